@@ -91,6 +91,8 @@ def _running(evidence: Evidence, now_ms: int) -> Status:
     seen, life, hooks = evidence.seen, evidence.life, evidence.hooks
     subagents = _subagents(evidence, now_ms)
     own = _by_hooks(hooks.actors.get(MAIN), seen) or by_files(seen, life, evidence.last_active_ms, now_ms)
+    if own.word != "your_turn" and _is_only_resumed(evidence):
+        own = Status("your_turn", life.started_ms, source="process")
     status = _with_subagents(own, [sub.status for sub in subagents])
     if status.word == "your_turn" and status.source == "hook" and hooks.background and not subagents:
         status = replace(status, word="working")
@@ -117,12 +119,22 @@ def _running(evidence: Evidence, now_ms: int) -> Status:
     return replace(status, subagents=subagents)
 
 
+def _is_only_resumed(evidence: Evidence) -> bool:
+    """Return whether the process in a terminal is newer than the last turn, which therefore cannot be running.
+
+    Codex neither ends that turn in its transcript nor fires a hook before the next prompt.
+    """
+    life, main = evidence.life, evidence.hooks.actors.get(MAIN)
+    last_ms = max(evidence.seen.event_ms or 0, main.last_ms if main else 0)
+    return life.word is None and life.terminal_pid is not None and 0 < last_ms < life.started_ms
+
+
 def _is_stopping(evidence: Evidence) -> bool:
     """Return whether the hooks of a ``Stop`` still run, or one has continued the turn; neither fires an event.
 
     Only afterwards does Claude Code change its status file, and Codex write the end of the turn.
     """
-    if (stop := evidence.hooks.last_stop) is None or evidence.life.state != "alive":
+    if (stop := evidence.hooks.last_stop) is None or evidence.life.state != "alive" or _is_only_resumed(evidence):
         return False
     return evidence.seen.event not in _TURN_ENDS if stop.agent == "codex" else evidence.life.word == "busy"
 

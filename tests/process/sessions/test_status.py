@@ -239,6 +239,19 @@ def test_every_moment_of_codex(fleet: Fleet):
     session.stays(health=["api_error"])
 
 
+def test_a_codex_that_is_resumed_after_it_died_in_a_turn_is_idle(fleet: Fleet):
+    session = Session(fleet, "codex", "resumed", "--no-daemon")
+    with session.becomes("working", doing="Bash sleep 600"):
+        session.terminal.prompt("DO sleep 600", "SAY slept")
+    with session.becomes("ended", health=["died"]):
+        session.terminal.kill()
+    session.terminal = fleet.agents.terminal("codex", session.folder, "resume", "--no-daemon", session.row["session"])
+    session.shows("your_turn", doing=None)
+    with session.becomes("your_turn", last_words="again"):
+        session.terminal.prompt("SAY again")
+    session.terminal.kill()
+
+
 @pytest.mark.parametrize("agent", ["claude", "codex"])
 def test_a_session_through_retries_esc_clear_and_restarts_of_the_node(
     fleet: Fleet, agent: str, monkeypatch: pytest.MonkeyPatch

@@ -464,3 +464,14 @@ def test_the_size_of_the_context_is_the_stated_one_or_unknown():
     assert [used_pct(requested) for requested in (None, model, f"{model}[1m]")] == [None, 80, 16]
     machine.hook("Stop", 2, model=model, window_tokens=400_000)
     assert [used_pct(requested) for requested in (model, f"{model}[1m]")] == [40, 16]
+
+
+@pytest.mark.parametrize("calls", [(), pending("c", 2)], ids=["thinking", "in a call"])
+def test_a_codex_that_is_resumed_after_it_died_in_a_turn_is_idle(calls):
+    machine = Machine("codex")
+    machine.process(0, started_ms=ms(0), terminal_pid=7)
+    machine.hook("UserPromptSubmit", 1)
+    assert machine.file("prompt", 2, pending=calls)[0] == "working"
+    assert machine.process(5, state="gone")[0] == "ended"
+    assert machine.process(10, started_ms=ms(9), pid=8, terminal_pid=8) == ("your_turn", 9, None)
+    assert machine.hook("UserPromptSubmit", 11)[0] == "working"
