@@ -5,6 +5,7 @@ import subprocess
 import sys
 import time
 
+import psutil
 import pytest
 
 from mesh.base.clock import Now, read_clock
@@ -206,6 +207,8 @@ def test_a_standalone_codex_is_known_as_such_while_it_has_no_transcript_open(tmp
     program = shutil.copy("/bin/sh", tmp_path / "codex")
     words = ["setsid", "--ctty", program, "-c", "echo; read line", "resume", *options]
     outer, inner = os.openpty()
+    # psutil lists the terminals only once. On macOS the reader asks the kernel instead.
+    psutil._psposix.get_terminal_map.cache_clear()
     with subprocess.Popen(words, stdin=inner, stdout=subprocess.PIPE, env={"CODEX_HOME": str(tmp_path)}) as process:
         try:
             process.stdout.readline()
