@@ -88,7 +88,7 @@ async def hosting(pane: Pane, size: tuple[int, int] = (49, 23)) -> AsyncIterator
         yield host
         if not isinstance(pane, Pane):  # A terminal's pane has no such requests.
             return
-        # What a request does if its answer comes after the pane was closed.
+        # A request that outlives its pane still draws and reloads it.
         await pane.remove()
         pane.draw()
         pane.reload()
