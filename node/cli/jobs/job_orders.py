@@ -262,13 +262,13 @@ def _edit_copy(console: Console, job: Any, document: str) -> str | None:
         raise OurFault(f"the {document} cannot be edited: {error.strerror}") from None
     if is_same:
         os.unlink(path)
-        if code == _INTERRUPTED:
-            raise KeyboardInterrupt
+    kept = "" if is_same else f"your version is in {path}"
+    if code == _INTERRUPTED:
+        if kept:
+            console.note(kept)
+        raise KeyboardInterrupt(kept)
     if code:
-        raise OurFault(
-            f"the editor ended with exit code {code}; nothing was changed",
-            hint="" if is_same else f"your version is in {path}",
-        )
+        raise OurFault(f"the editor ended with exit code {code}; nothing was changed", hint=kept)
     return None if is_same else path
 
 

@@ -179,3 +179,11 @@ def test_an_editor_that_survives_ctrl_c_still_saves_the_plan(fleet: Fleet, tmp_p
         window.shows("e edit" if command == "tui" else "exit=0=")
     assert "per device" in fleet.home.run("job", "show", job, "--document", "plan").out
     fleet.home.ask("job", "cancel", job)
+
+
+def test_an_editor_that_dies_of_ctrl_c_gives_130_and_names_what_it_saved(fleet: Fleet, tmp_path: Path) -> None:
+    job = job_at_gate(fleet, "interrupted")["job"]
+    editor = 'echo >>"$1"; kill -INT $PPID; false'
+    ran = fleet.home.run("job", "revise", "edit", job, code=130, EDITOR=editor, TMPDIR=str(tmp_path))
+    assert "your version is in" in ran.err
+    fleet.home.ask("job", "cancel", job)

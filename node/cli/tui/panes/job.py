@@ -250,8 +250,8 @@ class JobPane(ListPane):
                     edit_document(console, self._id)
                 except MeshError as error:
                     failure = explained(error)
-                except KeyboardInterrupt:
-                    failure = "the editor ended after Ctrl-C; nothing was changed"
+                except KeyboardInterrupt as interrupt:
+                    failure = f"the editor ended after Ctrl-C; {str(interrupt) or 'nothing was changed'}"
         except SuspendNotSupported:
             failure = f"this terminal cannot run an editor; use hivemesh job revise edit {self._id[:12]}"
         finally:
