@@ -6,11 +6,12 @@ from __future__ import annotations
 
 import re
 from collections.abc import Awaitable, Callable, Iterator
+from contextlib import suppress
 from functools import partial
 
 import trio
 
-from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from node.base.messages.attach import PIECE_BYTES_MAX, Closed, Output, Submit, Text
 from node.base.system.late_keys import (
     DRAW_MS,
@@ -23,6 +24,7 @@ from node.base.system.late_keys import (
     without_paste_markers,
 )
 from node.terminals.attach.wire import ANSWER_S, Wire, error_of
+from node.terminals.host.drafts_and_background import read_input_box
 from node.terminals.keystroke_guard import LINE_BYTES_MAX, LOOK_S, UNREAD_BYTES_MAX, Keyboard
 from node.terminals.tmux import Pane
 
@@ -31,6 +33,8 @@ ENTER_PAUSE_S = 0.15
 """Time between a text and its Enter; agents take an Enter that follows sooner for part of a paste."""
 READ_S = 1.0
 """Longest wait for the program to read a text before its Enter is sent."""
+ECHO_S = 3.0
+"""Longest further wait for an agent to show that text in its input box."""
 _BUFFER = "hivemesh-type"
 _LOOK = "look at the terminal before you repeat it"
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
@@ -124,7 +128,7 @@ async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit, *, 
     )
     if enter and not reason:
         if text:
-            await _wait_read(keyboard)
+            await _wait_taken(pane, keyboard, text, as_paste=as_paste)
             stamp = stamp._replace(typed_ms=steady_ms())
         reason = (await feed(keyboard, stamp, b"\r", press, 1))[1]
     if reason:
@@ -158,13 +162,20 @@ async def _run_in_time(pane: Pane, commands: str) -> None:
         )
 
 
-async def _wait_read(keyboard: Keyboard) -> None:
+async def _wait_taken(pane: Pane, keyboard: Keyboard, text: bytes, *, as_paste: bool) -> None:
     if keyboard.reads_lines():
         return
     with trio.move_on_after(READ_S):
         await trio.sleep(LOOK_S)
         while keyboard.unread():  # noqa: ASYNC110 - the kernel has no event for it
             await trio.sleep(LOOK_S)
+    if not as_paste and len(text) > 1 and not _CONTROL.search(text):
+        # Codex takes a burst of keys for a paste, until 120 ms after it has handled them. If it is busy, that is long
+        # after it has read them.
+        typed = text.decode(errors="replace")
+        with trio.move_on_after(ECHO_S), suppress(MeshError):
+            while (box := await read_input_box(pane)) and not box.shows_end_of(typed):  # noqa: ASYNC110 - no event
+                await trio.sleep(ENTER_PAUSE_S)
     await trio.sleep(ENTER_PAUSE_S)
 
 

@@ -15,6 +15,7 @@ from node.terminals.picture.styles import plain, runs_untrusted
 _MARKS = ("\u276f", "\u203a", "!")
 """First character of the box: of Claude Code, of Codex, and of both while they take a shell command."""
 _RULE = "\u2500"
+_END_CHARS = 20
 _DIM, _INVERSE = 2, 7
 _UNRELIABLE = re.compile(r"[^!-~]")
 """Characters that a picture may not show as they were typed: lines wrap, and terminals combine or drop letters."""
@@ -38,6 +39,10 @@ class InputBox(NamedTuple):
         """Tell whether Codex's box shows a pasted text and nothing else. It folds long pieces, and scrolls."""
         whole, parts = _UNRELIABLE.sub("", pasted), _FOLDED_PASTE.split(_UNRELIABLE.sub("", self.text))
         return bool(self.text) and whole.endswith(parts[-1]) and all(part in whole for part in parts)
+
+    def shows_end_of(self, typed: str) -> bool:
+        """Tell whether the box shows the last keys of a text, whose start may have scrolled away."""
+        return bool(self.text) and _UNRELIABLE.sub("", typed)[-_END_CHARS:] in _UNRELIABLE.sub("", self.text)
 
 
 def find_input_box(lines: Sequence[str], cursor_y: int) -> InputBox | None:

@@ -315,6 +315,25 @@ def test_pastes_lose_their_markers_and_a_large_one_is_refused(desk: Desk, shell:
     )
 
 
+SLOW_INPUT_BOX = r"""
+import os, select, tty
+tty.setraw(0)
+os.write(1, "\033[2J\033[5Hfooter\033[3H\u203a ".encode())
+text = os.read(0, 100)
+is_early = select.select([0], [], [], 0.6)[0]
+os.write(1, text)
+os.write(1, b"\033[7H%s %r\r\n" % (b"early" if is_early else b"in time", os.read(0, 100)))
+"""
+
+
+def test_enter_waits_until_a_busy_agent_shows_the_text_that_it_has_read(shell: Shell) -> None:
+    (shell.folder / "box.py").write_text(SLOW_INPUT_BOX)
+    shell.run(shlex.join([sys.executable, "box.py"]))
+    shell.wait("footer")
+    shell.run("run the tests")
+    assert until("Enter arrives", lambda: [line for line in shell.lines() if "\\r" in line]) == ["in time b'\\r'"]
+
+
 def test_agents_may_neither_attach_nor_type(desk: Desk, shell: Shell) -> None:
     for words in (("attach", shell.id), ("type", shell.id, "x")):
         assert desk.tower.fault(*words, code=5, CLAUDECODE="1")["reason"] == "agent_caller"

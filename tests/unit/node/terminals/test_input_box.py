@@ -83,3 +83,17 @@ def test_a_background_command_is_named_and_the_agents_servers_are_not(agent: str
 )
 def test_a_paste_is_recognised_wrapped_scrolled_or_folded_but_not_with_other_keys(shown: str, expected: bool) -> None:
     assert InputBox(shown).shows_only("one two three ") is expected
+
+
+@pytest.mark.parametrize(
+    ("shown", "typed", "expected"),
+    [
+        ("a draft, one\ntwo and more", "one two", True),
+        ("one t", "one two", False),
+        ("word " * 10, "first " + "word " * 90, True),
+        ("", "\u4f60\u597d", False),
+        ("\u4f60\u597d", "\u4f60\u597d", True),
+    ],
+)
+def test_typed_keys_are_recognised_by_their_end(shown: str, typed: str, expected: bool) -> None:
+    assert InputBox(shown).shows_end_of(typed) is expected
