@@ -20,6 +20,7 @@ QUEUE_MAX = 128
 _INFO_BYTES_MAX = 4_096
 """Bytes read of the description that `bwrap` writes of its sandbox."""
 _INT_BYTES = 4
+_IP_FREEBIND = 15
 _NS_GET_USERNS = 0xB701
 _CLONE_NEWUSER, _CLONE_NEWNET = 0x1000_0000, 0x4000_0000
 
@@ -61,6 +62,11 @@ def listen_in_sandbox(pid: int, port: int) -> int:
         try:
             _enter(owner, network)
             made = _socket.socket(_socket.AF_INET, _socket.SOCK_STREAM)
+            # bwrap may be adding the loopback's address at this moment, and a plain bind then fails.
+            try:  # noqa: SIM105 - contextlib is slow to import
+                made.setsockopt(_socket.IPPROTO_IP, _IP_FREEBIND, 1)
+            except OSError:  # An emulated kernel may lack the option.
+                pass
             made.bind(("127.0.0.1", port))
             made.listen(QUEUE_MAX)
             theirs.sendmsg(

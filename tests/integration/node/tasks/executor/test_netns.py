@@ -33,10 +33,14 @@ def test_the_first_process_is_read_from_the_output_of_bwrap():
 
 
 @pytest.mark.skipif(sys.platform != "linux", reason="networks are entered on Linux only")
-def test_the_socket_listens_inside_the_sandbox_only():
+@pytest.mark.parametrize(
+    "setup", ["true", "ip address add 127.0.0.2/32 dev lo", "ip link set lo up"], ids=["before", "during", "after"]
+)
+def test_the_socket_listens_inside_the_sandbox_only_however_far_its_loopback_is_set_up(setup):
     network = subprocess.Popen(
-        ["unshare", "-rn", "sh", "-c", "ip link set lo up; echo up; exec sleep 60"], stdout=subprocess.PIPE
+        ["unshare", "-rn", "sh", "-c", f"{setup} && echo up && exec sleep 60"], stdout=subprocess.PIPE
     )
+    enter = ["nsenter", "-t", str(network.pid), "-U", "-n", "--preserve-credentials"]
     assert network.stdout is not None
     try:
         assert network.stdout.readline() == b"up\n"
@@ -48,9 +52,8 @@ def test_the_socket_listens_inside_the_sandbox_only():
                 f"import socket; s = socket.create_connection(('127.0.0.1', {PORT}), timeout=5); "
                 "s.sendall(b'from inside')"
             )
-            caller = subprocess.Popen(
-                ["nsenter", "-t", str(network.pid), "-U", "-n", "--preserve-credentials", sys.executable, "-c", inside]
-            )
+            subprocess.run([*enter, "ip", "link", "set", "lo", "up"], check=True)
+            caller = subprocess.Popen([*enter, sys.executable, "-c", inside])
             listener.settimeout(10)
             peer, _ = listener.accept()
             with peer:
