@@ -94,7 +94,13 @@ def test_nobody_acknowledges_a_founder_that_is_cut_off_and_its_members_stay_when
     third.up("--runs", "mine")
     for node in (mini, third):
         until("it is back", lambda node=node: boss.sees(node) and node.sees(boss))
-        assert node.peer("boss")["fingerprint"] == found["fingerprint"]
+        # A member that was away learns of the old key's end only over the link to the new one.
+        until(
+            "only the new key is listed",
+            lambda node=node: (
+                [peer["fingerprint"] for peer in node.peers() if peer["name"] == "boss"] == [found["fingerprint"]]
+            ),
+        )
         assert node.ask("status")["warnings"] == []
     until("the two see each other", lambda: mini.sees(third))
     guest = network.node("guest").up()
