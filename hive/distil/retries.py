@@ -21,7 +21,7 @@ COMMAND_CHARS_MAX = 100
 ERROR_CHARS_MIN = 8
 """Characters that the errors of two sessions must have in common."""
 
-_WORD = re.compile(r"""2>&1|(?:\\.|'[^']*+'|"[^"]*+"|[^\s;&|])++|&&|\|\|?|[;\n]""")
+_WORD = re.compile(r"""2>&1|(?>\\.|'[^']*+'|"[^"]*+"|[^\s;&|])++|&&|\|\|?|[;\n]""")
 _QUOTES = str.maketrans("", "", "'\"\\")
 _NAME = re.compile(r"[a-z][\w:-]*")
 

@@ -17,11 +17,11 @@ COMMANDS_MAX = 8
 TEST, BUILD, LINT, CHANGE, OTHER = "test", "build", "lint", "change", "other"
 CHECKS = (TEST, BUILD, LINT)
 
-_QUOTED = re.compile(r"""\\.|'[^']*+'|"(?:[^"\\]|\\.)*+"|<[a-z-]{3,20}>|<<.*|(?<!\S)#[^\n]*+""", re.DOTALL)
+_QUOTED = re.compile(r"""\\.|'[^']*+'|"(?>[^"\\]|\\.)*+"|<[a-z-]{3,20}>|<<.*|(?<!\S)#[^\n]*+""", re.DOTALL)
 _REDIRECT = re.compile(r"(?:\b[12]|&)?>>?(?:&[12]| ?[^\s;&|]++)")
 _OPERATOR = re.compile(r"(&&|\|\||[;|&\n])")
 _WRAPPERS = re.compile(
-    r"(?:(?:\w+=\S*|env|time|sudo|do|then|else|timeout \w+|npx|bunx|uvx|(?:uv|poetry|pipenv|pdm) run|(?:bundle|pnpm) "
+    r"(?>(?:\w+=\S*|env|time|sudo|do|then|else|timeout \w+|npx|bunx|uvx|(?:uv|poetry|pipenv|pdm) run|(?:bundle|pnpm) "
     r"exec"
     r"|\S*python[0-9.]* -m|(?:\S*/)?(?:ba|z)?sh(?: -l?c)?) )*+(?:\S*/)?"
 )
@@ -47,7 +47,7 @@ _KINDS = re.compile(
     rf"run)? [a-z][\w:./-]{{0,30}}|[A-Za-z][\w.+-]{{0,60}}))(?= |\Z)"
 )
 _WHOLE_SUITE = re.compile(
-    r"(?: (?:-[qvxs]+|-j[0-9]*|--?(?:race|quiet|verbose|release|workspace|all|run|noEmit|count=1|tb=\w+)|\./\.\.\.|\.|"
+    r"(?> (?:-[qvxs]+|-j[0-9]*|--?(?:race|quiet|verbose|release|workspace|all|run|noEmit|count=1|tb=\w+)|\./\.\.\.|\.|"
     r"tests?/?|run))*+"
 )
 _PLAIN_WORD = re.compile(r"[\w./:@+=-]+")

@@ -22,7 +22,7 @@ _NOT_TYPED = re.compile(
 )
 _SENTENCE_END = re.compile(r"(?<=[.!?])(?<!\.\.)\s+|\n")
 _OPENING = (
-    r"(?:(?:no|nope|wait|stop|wrong|actually|ok|okay|hmm|but|and|also|again|please|just|that.s wrong)\b[ ,.:;!-]*+)*+"
+    r"(?>(?:no|nope|wait|stop|wrong|actually|ok|okay|hmm|but|and|also|again|please|just|that.s wrong)\b[ ,.:;!-]*+)*+"
 )
 _RULE = re.compile(
     rf"{_OPENING}(?:(?:(?:you|we) (?:should |must )?)?(?:always|never(?! mind)) \w|(?:don.?t|do not) "

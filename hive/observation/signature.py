@@ -37,7 +37,7 @@ _TESTS = re.compile(
     r"|\[  FAILED  \] (\w+\.\w+)"  # GoogleTest
     r"|FAIL \[ *[0-9.]+s\] (?:\([ 0-9/]+\) )?\S+ (\S+)"  # nextest
     r"|[0-9]+ - (\S+) \((?:Failed|Timeout|SEGFAULT)\)"  # CTest
-    r"|[0-9]+\) (?:\w++\\)*+(\w++::test\w*)"  # PHPUnit
+    r"|[0-9]+\) (?>\w++\\)*+(\w++::test\w*)"  # PHPUnit
     r"|([\w.]++ > \w++)(?:\(\))? FAILED)"  # Gradle
 )
 _TEST_NAME = re.compile(r"\w[\w./:-]{0,119}", re.ASCII)

@@ -14,9 +14,9 @@ SPLIT_TRIES_MAX = 64
 
 _BEGIN, _END = "<hivemesh-lessons", "</hivemesh-lessons>"
 _COLOUR = re.compile(r"\x1b\[[0-9;?]{0,32}[A-Za-z]")
-_GAP = r"""(?:\\[nr]|[\s"'`\\+,]){1,16}+"""
+_GAP = r"""(?>\\[nr]|[\s"'`\\+,]){1,16}+"""
 _RANDOM = r"(?=[\w/-]{0,12}(?:[A-Za-z][0-9]|[0-9][A-Za-z]|[a-z][A-Z]|[A-Z]{4}|[0-9]{4}))\w[\w/-]{2,}+(?![=.:]\S)"
-_PIECES = re.compile(rf"(?<![\w/-])[\w/-]++(?:{_GAP}{_RANDOM})++")
+_PIECES = re.compile(rf"(?<![\w/-])[\w/-]++(?>{_GAP}{_RANDOM})++")
 _GAPS = re.compile(f"({_GAP})")
 
 

@@ -22,12 +22,12 @@ _SHORT_NAME = (
     r"(?<![A-Za-z0-9_])(?:KEY|PIN)="
 )
 _ESCAPED_QUOTES = r"\\{1,3}\"[^\"\n]++\"?|\\{1,3}'[^'\n]++'?"
-_QUOTES = r"\"(?:[^\"\\\n]|\\.)++\"|'(?:[^'\\\n]|\\.)++'|`[^`\n]++`"
+_QUOTES = r"\"(?>[^\"\\\n]|\\.)++\"|'(?>[^'\\\n]|\\.)++'|`[^`\n]++`"
 _JOINED = r"[\"'](?=[\w$])[^\s\"'`;&|<>]++[\"']?"
 _BARE = r"(?:\\[^\n\"']|\$\([^()\n]{0,200}\)|[^\s\"'`;&|<>()\\])"
 _VALUE = (
     rf"(?P<value>{_ESCAPED_QUOTES}|(?:(?:{_QUOTES})(?![^\w$\\])|[\"'`][^\"'`\n"
-    rf"]++(?![\"'`])|&?{_BARE})(?:{_BARE}|{_JOINED})*+|{_QUOTES})"
+    rf"]++(?![\"'`])|&?{_BARE})(?>{_BARE}|{_JOINED})*+|{_QUOTES})"
 )
 
 _ASSIGNED = Prefiltered(
@@ -50,9 +50,9 @@ _QUERY = re.compile(
 )
 _HEADER = Prefiltered(
     "authorization bearer cookie: x-",
-    r"(?:[Aa]uthorization|AUTHORIZATION)[\\\"'\]]{0,4}\s{0,4}[:=]\s{0,4}[\\\"']{0,4}(?:(?:[Bb]earer|[Bb]asic|[Tt]oken|"
+    r"(?:[Aa]uthorization|AUTHORIZATION)[\\\"'\]]{0,4}\s{0,4}[:=]\s{0,4}[\\\"']{0,4}(?>(?:[Bb]earer|[Bb]asic|[Tt]oken|"
     r"[Dd]igest|ApiKey)\s{1,4})?+"
-    r"(?P<bare>[^\s\"'`<>]++(?:\s{1,3}[A-Za-z]{2,24}=[^\s\"'`<>]++)*+)"
+    r"(?P<bare>[^\s\"'`<>]++(?>\s{1,3}[A-Za-z]{2,24}=[^\s\"'`<>]++)*+)"
     r"|(?:[Bb]earer|BEARER)\s{1,4}(?P<bearer>[\w.~+/=-]{12,}+)"
     r"|(?:[Cc]ookie|COOKIE):\s{0,4}+(?P<cookie>[^\n\"'`<>]++)"
     r"|(?<![\w-])[Xx]-[\w-]{0,24}?(?:[Aa]uth|[Kk]ey)(?:-[\w-]{0,16})?:\s{0,4}(?P<own>[^\s\"'`<>]++)",

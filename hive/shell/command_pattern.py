@@ -19,7 +19,7 @@ ACTS_MAX = 8
 _REDIRECTS = frozenset({">", ">>", "2>", "2>>", "<>", "<"})
 _ESCAPED = re.compile(r"[\\* '\"]")
 _PART = r"[A-Za-z0-9_][A-Za-z0-9_.-]*+"
-_PLAIN = re.compile(rf"(?:\./)?{_PART}(?:/{_PART})*+/?(?:::[A-Za-z0-9_]++)*+\Z", re.ASCII)
+_PLAIN = re.compile(rf"(?:\./)?{_PART}(?>/{_PART})*+/?(?>::[A-Za-z0-9_]++)*+\Z", re.ASCII)
 
 
 class Act(NamedTuple):

@@ -12,9 +12,9 @@ from hive.shell.placeholders import fits
 from hive.shell.plain_programs import CONTROL_FILES, SECRET_FILES
 
 _NAME = re.compile(r"[\w\[(][\w.,+@ \[\]()-]*+")
-_VALUE = re.compile(r"\+?\w[\w.,-]*+(?:::\w*+)*+")
-_REVISION = re.compile(r"\w[\w~^-]*+(?:(?:/|\.{1,3})\w[\w~^-]*+)*+")
-_SUBSTITUTION = re.compile(r"s(?:/(?:[^/\\\[\n]|\\[b.()])*+){2}/g?")
+_VALUE = re.compile(r"\+?\w[\w.,-]*+(?>::\w*+)*+")
+_REVISION = re.compile(r"\w[\w~^-]*+(?>(?:/|\.{1,3})\w[\w~^-]*+)*+")
+_SUBSTITUTION = re.compile(r"s(?:/(?>[^/\\\[\n]|\\[b.()])*+){2}/g?")
 _GLOB = re.compile(r"(?:[\w./-]++\*|\*\.)[\w.-]*+")
 _SECRET = re.compile("|".join(map(fnmatch.translate, SECRET_FILES)), re.IGNORECASE)
 _LINES = re.compile(r"[0-9]+(?:,(?:[0-9]+|\$))?p")

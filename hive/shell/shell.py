@@ -532,9 +532,9 @@ def _as_message(part: Part) -> Part:
         ):
             import re  # slow to import
 
-            inner = r"""(?:[^\s'"`$\\()]| (?!#))*+"""
+            inner = r"""(?>[^\s'"`$\\()]| (?!#))*+"""
             if body.kind == "text" and re.fullmatch(
-                rf"""(?:[^'"`$\\()]|'{inner}'|"{inner}"|`{inner}`|\({inner}\))*+""", body.text
+                rf"""(?>[^'"`$\\()]|'{inner}'|"{inner}"|`{inner}`|\({inner}\))*+""", body.text
             ):
                 return Part("text", body.text.rstrip("\n"), True)
     return part

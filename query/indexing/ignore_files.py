@@ -37,7 +37,7 @@ _CLASSES = {
     "space": " ",
     "blank": " ",
 }
-_ATTRIBUTE_LINE = re.compile(r'(?:"((?:[^"\\]|\\.)*+)"|(\S+))(.*)')
+_ATTRIBUTE_LINE = re.compile(r'(?:"((?>[^"\\]|\\.)*+)"|(\S+))(.*)')
 
 
 @dataclass(frozen=True, slots=True)

@@ -34,11 +34,11 @@ _DATA_ADDRESS = re.compile(
     rb"data:[a-z0-9.+/-]{0,64}(?:;[a-z0-9=-]{1,32}){0,3};base64,[a-z0-9+/=_%-]+|data:image/[a-z0-9.+;=-]{1,64},[^\r\n"
     rb"\")]+"
 )
-_CODE_BEFORE = re.compile(rb"(?:[^`]*+`++[^`]++`++)*+[^`]*+(?<![\w\\])`++(?!\s)[^`]*+")
+_CODE_BEFORE = re.compile(rb"(?>[^`]*+`++[^`]++`++)*+[^`]*+(?<![\w\\])`++(?!\s)[^`]*+")
 _CODE_AFTER = re.compile(rb"[^`\r\n]{0,200}+`")
 _STOP = (
     r"(?:[.!?](?<!\b[A-Za-z]\.)(?<!\s\d\.)(?<!\b(?:vs|cf|Mr|Dr)\.)(?<!\.\.)[\"')*_]{0,3}+(?=\s)"
-    r"|(?:。|！|？|．|｡|।|؟|۔|።|။|។)(?:」|』|）|”){0,3}+)"
+    r"|(?:。|！|？|．|｡|।|؟|۔|።|။|។)(?>」|』|）|”){0,3}+)"
 ).encode()
 """End of a sentence; the full stop of an abbreviation or of a list number is none."""
 _SENTENCE = re.compile(_STOP + rb"| (?<=\xe0[\xb8-\xbb]. )(?=\xe0[\xb8-\xbb])")

@@ -111,10 +111,10 @@ _SUBCOMMAND = (
     r"(push|commit|checkout|rebase|stash|filter-branch|publish|unpublish|destroy|prune|system prune|delete(?! "
     r"from\b)|(reset|clean|branch)(?= -))( |\Z)"
 )
-_QUOTED = r""""(?:[^"\\]|\\.)*+"|'[^']*+'"""
-_WORD = re.compile(rf"""\s*+((?:[^\s"']|{_QUOTED})++)""")
-_URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?:\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
-_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=]|(?<=then=)(?:webhook|ntfy) )\s*+(?:{_QUOTED}|\S)*+|{_URL}""")
+_QUOTED = r""""(?>[^"\\]|\\.)*+"|'[^']*+'"""
+_WORD = re.compile(rf"""\s*+((?>[^\s"']|{_QUOTED})++)""")
+_URL = r"""(?:\bhttps?:/|(?<![\w./~-])[\w-]++(?>\.[\w-]++)++(?::\d++)?)/[^\s"']*+"""
+_SECRET = re.compile(rf"""(?i)(["']?)((?:webhook|ntfy)[:=]|(?<=then=)(?:webhook|ntfy) )\s*+(?>{_QUOTED}|\S)*+|{_URL}""")
 
 
 class Rule:

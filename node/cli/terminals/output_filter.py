@@ -40,7 +40,7 @@ _PLAIN = (
     r"[su])|[78=>DEM]|[()][0AB])"
 )
 _TOKEN = re.compile(
-    rf"(?P<plain>(?:{_PLAIN})++)"
+    rf"(?P<plain>(?>{_PLAIN})++)"
     r"|(?P<open>\x1b(?:\[[ -?]*+|\][^\x07\x18\x1a\x1b\x9c]*+\x1b?|[PX^_k][^\x18\x1a\x1b\x9c]*+|[ -/]*+)\Z)"
     r"|\x1b\[(?P<control>[ -?]*+[@-~]?)"
     r"|\x1b\](?P<command>[^\x07\x18\x1a\x1b\x9c]*+(?:\x07|\x1b\\)?)"

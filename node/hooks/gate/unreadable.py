@@ -17,7 +17,7 @@ from node.hooks.gate.path_patterns import Places
 CHARS_MAX = 100_000
 """Characters that are read loosely; a call with more asks."""
 _BREAKS = r"\s;&|(){}`<>"
-_PAIRED = rf"""(?:"[^"]*+"|'[^']*+'|[^{_BREAKS}"'])++|[;&|(){{}}`>\n]"""
+_PAIRED = rf"""(?>"[^"]*+"|'[^']*+'|[^{_BREAKS}"'])++|[;&|(){{}}`>\n]"""
 _UNPAIRED = rf"""[^{_BREAKS}"']++|[;&|(){{}}`>\n"']"""
 """Tokens with quotes as they seem to pair, and with each quote as the start of a command, as after ``sh -c``."""
 _CMDLET = r"\b(?:Get|Set|Select|ForEach|Where|Write|Out|New|Test|Join|Invoke)-[A-Z][a-z]"

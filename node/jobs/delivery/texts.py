@@ -26,10 +26,10 @@ _UNSEEN = re.compile(
     | <(?P<tag>details|script|style|template|svg|math|video|audio|object|iframe|noscript|noembed|noframes|title|rp)(?=[\s/>])
       (.*</(?P=tag)\s*>|.*)                                               # folded or dropped with their content
     | <(?P<own>[a-z]\w*)\s[^>]*?\b(hidden|style)\b (.*</(?P=own)\s*>|[^>]*>.*)  # hidden by an attribute
-    | </?[a-z](?=[^>]*[\s=]|[^>]{24}) ("[^"]*"|'[^']*'|[^>])*+ >           # tags with room for words
-    | ^[ \t>*+\d.)-]*\[(\\.|[^\]])*+\]:.*?(\n\s*\n|\Z)                     # definitions of links
-    | !\[(\\.|\[[^\[\]]*\]|[^\]])*+(?=\])                                  # descriptions of images
-    | (?<=\])\( ("[^"]*"|'[^']*'|\\.|\([^()]*\)|[^)])*+ \)                 # targets and titles of links
+    | </?[a-z](?=[^>]*[\s=]|[^>]{24}) (?>"[^"]*"|'[^']*'|[^>])*+ >        # tags with room for words
+    | ^[ \t>*+\d.)-]*\[(?>\\.|[^\]])*+\]:.*?(\n\s*\n|\Z)                  # definitions of links
+    | !\[(?>\\.|\[[^\[\]]*\]|[^\]])*+(?=\])                               # descriptions of images
+    | (?<=\])\( (?>"[^"]*"|'[^']*'|\\.|\([^()]*\)|[^)])*+ \)              # targets and titles of links
     | (?<=\])\[[^\]]*\s[^\]]*\]                                            # labels of links with room for words
     | \\[hv]?phantom\b.*?(\$|```|\Z)                                       # blanks in formulas
     | (```|~~~)\s*mermaid.*?(```|~~~|\Z)                                   # the source of a diagram
@@ -37,8 +37,8 @@ _UNSEEN = re.compile(
     re.IGNORECASE | re.DOTALL | re.MULTILINE | re.VERBOSE,
 )
 _UNCLOSED = re.compile(
-    r"""(</?[a-z]("[^"]*"|'[^']*'|[^>"'])*+ | \]\(("[^"]*"|'[^']*'|\\.|\([^()]*\)|[^)"'])*+) (["'].*)?\Z | """
-    r"""\[(\\.|\[[^\[\]]*\]|[^\]])*+\Z""",
+    r"""(</?[a-z](?>"[^"]*"|'[^']*'|[^>"'])*+ | \]\((?>"[^"]*"|'[^']*'|\\.|\([^()]*\)|[^)"'])*+) (["'].*)?\Z | """
+    r"""\[(?>\\.|\[[^\[\]]*\]|[^\]])*+\Z""",
     re.IGNORECASE | re.DOTALL | re.VERBOSE,
 )
 """The start of a hidden part whose end was cut off."""

@@ -183,7 +183,7 @@ def _calls(entry: Entry) -> list[tuple[str, str]]:
     elif entry.event.startswith("inbox."):
         tool, command = text("what").partition("wants to use ")[2].partition(" ")[0] or "Bash", text("command")
         found = [(NOTE_TOOL, text("text")), (tool, command.partition("\n# with {")[0].removeprefix("--- "))]
-        for value in re.findall(r'": ?("(?:[^"\\]|\\.)*+")', command) if command.startswith("{") else ():
+        for value in re.findall(r'": ?("(?>[^"\\]|\\.)*+")', command) if command.startswith("{") else ():
             with suppress(ValueError):
                 found.append((tool, encodable(json.loads(value))))
     else:

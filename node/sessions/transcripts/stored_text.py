@@ -12,7 +12,7 @@ from node.base.agents.transcript import TEXT_CHARS_MAX, fit, one_line
 SUBJECT_BYTES_MAX = 2_048
 """Bytes of the command, path or URL of an open tool call; the rest is cut off."""
 _SECRET_CHARS = 120
-_TAGGED = re.compile(r"(?:\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
+_TAGGED = re.compile(r"(?>\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
 _PASTED = re.compile(r'</?pasted_content id="\w*">')
 
 

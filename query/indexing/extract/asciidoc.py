@@ -12,10 +12,10 @@ _UNDERLINED = re.compile(rb"([\w\x80-\xff`'\"].*+)\n(([-=~^+])\3++)[ \t]*+$", re
 _UNDERLINES = b"=-~^+"
 _DELIMITER = re.compile(rb"(-{4,}+|\.{4,}+|/{4,}+|\+{4,}+)[ \t]*+$|(```)[^`\n]*+$", re.MULTILINE)
 _COMMENT_STYLE = re.compile(
-    rb"\[comment[\],#.%].*+\n(?:(?:\[.*+|\.\w.*+|[ \t]*+)\n)*+(?:(--|[-=*_.+]{4,}+)[ \t]*+$)?", re.MULTILINE
+    rb"\[comment[\],#.%].*+\n(?>(?:\[.*+|\.\w.*+|[ \t]*+)\n)*+(?:(--|[-=*_.+]{4,}+)[ \t]*+$)?", re.MULTILINE
 )
 _HIDDEN_LINE = re.compile(
-    rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?:.*\\[ \t]*+\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+"
+    rb"//.*+|:!?\w[\w-]*+!?:(?!\S)(?>.*\\[ \t]*+\n)*+.*+|toc::\[.*+|image::?\S{0,200}(?:shields\.io|badge).*+"
 )
 _BLANK_LINE = re.compile(rb"\n[ \t]*+\n")
 _MARKUP = re.compile(

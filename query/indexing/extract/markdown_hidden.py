@@ -14,14 +14,14 @@ from query.indexing.extract.sections import blanked, indent_of, line_end
 from query.search.spans import Range, data_urls, is_inline_code
 
 _FRONT_MATTER = re.compile(
-    rb"\s*+(?:---[ \t]*+\n(?=(?:[ \t]*+(?:#[^\n]*+)?\n"
+    rb"\s*+(?:---[ \t]*+\n(?=(?>[ \t]*+(?:#[^\n]*+)?\n"
     rb")*+[ \t]*+(?:[^\s:]++(?: [^\s:]++){0,2} ?:|\{|---)).*?^(?:---|\.\.\.)"
     rb"|\+\+\+[ \t]*+\n.*?^\+\+\+)[ \t]*+$",
     re.MULTILINE | re.DOTALL,
 )
 _TITLE = re.compile(
     rb"^title[ \t]*+[:=][ \t]*+(?:[>|]-?[ \t]*+)?(?:\n[ \t]++)?"
-    rb"""(?:"((?:[^"\\\n]|\\.)*+)"|'((?:[^'\n]|'')*+)'|((?:(?!(?<=\s)#).)*+))""",
+    rb"""(?:"((?>[^"\\\n]|\\.)*+)"|'((?>[^'\n]|'')*+)'|((?>(?!(?<=\s)#).)*+))""",
     re.MULTILINE | re.IGNORECASE,
 )
 _OPENING = re.compile(
@@ -35,7 +35,7 @@ _OPENING = re.compile(
     rb"|\n(?P<module>(?:import|export)[ \t{])"
     rb"|<(?P<html>!--)|<(?P<script>(?i:script|style)(?=[\s>]))"
     rb"|\{(?P<jsx>(?:\{-?)?\s{0,40}+/\*)|\{(?P<liquid>%-? ?comment\b)|\{(?P<jinja>#-?\s)|\{(?P<kramdown>::comment\})"
-    rb"|\{(?P<jsx_line>(?:\s{0,40}+//[^\n]{0,400}+){1,40}+\s{1,40}+\})"
+    rb"|\{(?P<jsx_line>(?>\s{0,40}+//[^\n]{0,400}+){1,40}+\s{1,40}+\})"
     rb"|<(?P<element>div|span|p|section|details|table|tr|ul|li|a)(?:\s++[\w-]++(?:=\"[^\"<>]*+\"|='[^'<>]*+')?){0,20}?"
     rb"\s++(?:hidden(?=[\s>]|=[\"'])|style=[^<>=]{0,200}?display: ?[\"']?none)[^<>]*+(?<!/)>"
 )
@@ -56,12 +56,12 @@ _COMMENT = re.compile(rb"<!--|\]:[ \t]*+(?:#|<>)")
 _IMPORT = re.compile(rb"import\s[^'\"`]{0,400}?\bfrom ['\"]")
 _DIRECTIVE = re.compile(rb"[ \t]*+(?:\{(?!code|r\b|python)([a-z-]++)\}|mdx-code-block)")
 _HIDDEN_DIRECTIVES = (b"toctree", b"contents", b"comment", b"todo", b"raw", b"include")
-_RST_COMMENT = re.compile(rb"^[ \t]*+\.\.(?=\s)(?! [\w:-]{1,80}::).*+(?:\n++[ \t].*+)*+", re.MULTILINE)
+_RST_COMMENT = re.compile(rb"^[ \t]*+\.\.(?=\s)(?! [\w:-]{1,80}::).*+(?>\n++[ \t].*+)*+", re.MULTILINE)
 _TARGET = rb"(?:\([^()\n]{0,999}+\)|\[[^\[\]\n]{0,200}+\])"
 _IMAGE = rb"!\[[^\[\]]{0,200}+\]" + _TARGET + b"?"
 _BADGES = re.compile(rb"\[" + _IMAGE + rb"\]" + _TARGET + rb"|(?=!\[[^)\n]{0,200}(?:shields\.io|badge))" + _IMAGE)
 _LINK_LIST = re.compile(
-    rb"(?:\n[ \t]*+(?:[-*+]|\d{1,3}\.)[ \t]++[*_]{0,2}\[.{1,300}?(?:\n[^\[\n]{1,200}?)?\]\(#[^)\n]*+\)[*_ \t]*+(?=\n"
+    rb"(?>\n[ \t]*+(?:[-*+]|\d{1,3}\.)[ \t]++[*_]{0,2}\[.{1,300}?(?:\n[^\[\n]{1,200}?)?\]\(#[^)\n]*+\)[*_ \t]*+(?=\n"
     rb"|\Z)){2,}+"
 )
 _ANNOUNCEMENT = re.compile(rb"(?:\w+ ){4}\S+:\s*\Z")

@@ -22,7 +22,7 @@ _HIDDEN = re.compile(
 )
 """Start of a comment, substitution or badge, or of a directive that shows no text of its own."""
 _DIRECTIVE = re.compile(
-    rb"[ \t]*+\.\.[ \t]++(?:[a-z]{1,8}:)?([\w:-]{1,80}?) ?::(?!\S)(.*+)\n?(?:[ \t]++:[\w-]{1,40}:(?!\S).*+\n?)*+"
+    rb"[ \t]*+\.\.[ \t]++(?:[a-z]{1,8}:)?([\w:-]{1,80}?) ?::(?!\S)(.*+)\n?(?>[ \t]++:[\w-]{1,40}:(?!\S).*+\n?)*+"
 )
 _OBJECT = re.compile(
     rb"(?:auto)?(?:function|(?:class|static)?method|class|exception|attribute|data|decorator|module|(?:cmd)?option|setting|property"
@@ -36,7 +36,7 @@ _SILENT = re.compile(rb"(?:current)?module|highlight|image|figure|include|rst-cl
 _BLOCK_END = re.compile(
     rb"\n(?=[ \t]*+(?:\n|\.\. |[-*+] |[\d#]{1,3}\. |\+[-=])|\S.*+\n(?:={3,}+|-{3,}+|~{3,}+)[ \t]*+\n)"
 )
-_MARKUP_ONLY = re.compile(rb"(?:\|[\w-][\w -]{0,60}+\|_{0,2}|:(?:orphan|tocdepth|nosearch|hide-toc):.*+|[\s=*~_|-])*+")
+_MARKUP_ONLY = re.compile(rb"(?>\|[\w-][\w -]{0,60}+\|_{0,2}|:(?:orphan|tocdepth|nosearch|hide-toc):.*+|[\s=*~_|-])*+")
 _TARGET = re.compile(rb"[ \t]*+(?:\.\. _|__ ).*+(?:\n[ \t]++http.*+)?")
 _BULLET = re.compile(rb"[ \t]*+(?:(?:[-*+]|[\d#]{1,3}\.) ++)?")
 _INLINE = re.compile(

@@ -76,7 +76,7 @@ _SPEEDS = {"priority": "fast", "default": "standard", "auto": "standard"}
 _TERMINAL = "codex-tui"
 """Originator of a session in a terminal; through Codex's background server its source is ``vscode``."""
 _SCRIPT_CALL = re.compile(r"\btools\.exec_command\(\s*(\{)?")
-_STRING = r"""(?:"(?:[^"\\]|\\.)*+"|'(?:[^'\\]|\\.)*+'|`(?:[^`\\]|\\.)*+`)"""
+_STRING = r"""(?:"(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+'|`(?>[^`\\]|\\.)*+`)"""
 _SCRIPT_STRING = re.compile(_STRING, re.DOTALL)
 _PATCH_START = re.compile(r"\*\*\* Begin Patch")
 _SCRIPT_FIELD = re.compile(rf"""\s*["']?(\w+)["']?\s*:\s*({_STRING}|\[[^\]]*\]|[^,{{}}\[\]"'`]+)\s*,?""", re.DOTALL)

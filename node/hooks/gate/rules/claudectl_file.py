@@ -81,7 +81,7 @@ def _section(keys: dict[str, Any], name: str, number: int) -> tuple[dict[str, An
 
 
 def _uncommented(value: str) -> str:
-    found = re.match(r"""(?:"[^"]*+"|'[^']*+'|[^#])*+""", value)
+    found = re.match(r"""(?>"[^"]*+"|'[^']*+'|[^#])*+""", value)
     return found[0].strip() if found else value
 
 

@@ -399,4 +399,4 @@ def with_variables(command: str) -> str:
         inner = re.sub(r'[\\"$`]', r"\\\g<0>", text[1:-1]) if text[0] == "'" else text[1:-1] if text[0] == '"' else text
         return f'"{re.sub(_PLACEHOLDER, variable, inner)}"'
 
-    return re.sub(rf"""'[^']*+'|"(?:[^"\\]|\\.)*+"|\\.|{_PLACEHOLDER}""", requote, command)
+    return re.sub(rf"""'[^']*+'|"(?>[^"\\]|\\.)*+"|\\.|{_PLACEHOLDER}""", requote, command)

@@ -16,10 +16,10 @@ from node.hooks.gate.patterns import WITH_SUBCOMMAND
 
 LINES_SHOWN_MAX = 8
 """Lines that are offered in place of one; with more, none is."""
-_QUOTED = r"""'[^']*+'|"(?:[^"\\]|\\.)*+\""""
+_QUOTED = r"""'[^']*+'|"(?>[^"\\]|\\.)*+\""""
 _DASHES = "\u2010-\u2015\u2212"
 _GROUP = (
-    r"(?<![$\w])\((?:\?:)?([^()|]*+(?:\|[^()|]*+)++)\)|(?<=\w)\(([^()|]*+(?:\|[^()|]*+)++)\)|(?<!\$)\{([^{},:]*+(?:,"
+    r"(?<![$\w])\((?:\?:)?([^()|]*+(?>\|[^()|]*+)++)\)|(?<=\w)\(([^()|]*+(?>\|[^()|]*+)++)\)|(?<!\$)\{([^{},:]*+(?>,"
     r"[^{},:]*+)++)\}"
 )
 _PROSE = ("echo", "printf", "select", "insert", "update", "grant", "revoke", "alter", "drop", "truncate", "create")

@@ -14,14 +14,14 @@ from query.search.spans import Range
 CONDITIONS_MAX = 64
 """Depth of nested ``#if``; a file with more is not indexed."""
 
-_BLOCK = rb"/\*(?:[^*]++|\*(?!/))*+(?:\*/)?"
-_LINE = rb"//(?:[^\\\n]++|\\\r?\n|\\)*+"
-_STRING = rb'"(?:(?<=R")(?P<%b>[^\s()\\"]{0,16})\(.*?(?:\)(?P=%b)"|\Z)|(?:[^"\\\n]++|\\\r?.)*+"?)'
+_BLOCK = rb"/\*(?>[^*]++|\*(?!/))*+(?:\*/)?"
+_LINE = rb"//(?>[^\\\n]++|\\\r?\n|\\)*+"
+_STRING = rb'"(?:(?<=R")(?P<%b>[^\s()\\"]{0,16})\(.*?(?:\)(?P=%b)"|\Z)|(?>[^"\\\n]++|\\\r?.)*+"?)'
 _CHARACTER = rb"'(?:(?<![0-9A-Fa-f]')|(?<=u8')|(?<=case'))(?:[^'\\\n]|\\.){1,12}'"
-_DIRECTIVE = rb"#[ \t]*(?P<word>\w*)(?:[^\\\n/\"']++|\\\r?\n|%b|%b|%b|%b|[^\n])*+" % (
+_DIRECTIVE = rb"#[ \t]*(?P<word>\w*)(?>[^\\\n/\"']++|\\\r?\n|%b|%b|%b|%b|[^\n])*+" % (
     _BLOCK,
     _LINE,
-    rb'"(?:[^"\\\n]++|\\\r?.)*+"?',
+    rb'"(?>[^"\\\n]++|\\\r?.)*+"?',
     _CHARACTER,
 )
 _TOKEN = re.compile(b"|".join((_BLOCK, _LINE, _STRING % (b"raw", b"raw"), _CHARACTER, _DIRECTIVE)), re.DOTALL)

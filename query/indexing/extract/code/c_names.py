@@ -9,7 +9,7 @@ from tree_sitter import Node
 
 from query.indexing.extract.code.parser import BoundedParser
 
-ARGUMENTS = rb"\((?:[^()]++|\((?:[^()]++|\((?:[^()]++|\([^()]*+\))*+\))*+\))*+\)"
+ARGUMENTS = rb"\((?>[^()]++|\((?>[^()]++|\((?>[^()]++|\([^()]*+\))*+\))*+\))*+\)"
 MACRO = rb"\b(?:_*+[A-Z][A-Z0-9_]++|__\w++|_?[A-Z][a-z]++_?[A-Z]{3}[A-Z0-9_]*+)\b"
 _MACRO_WORD = re.compile(MACRO + rb"(?!\s*+(?:\((?!\s*\*)|::|<))")
 _MACRO_USE = re.compile(rb"%b(?!::|<)(?:\s*+(?!\(\s*\*)%b)?" % (MACRO, ARGUMENTS))

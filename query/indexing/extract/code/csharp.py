@@ -11,7 +11,7 @@ from query.indexing.extract.code.symbols import Bare
 
 _LISTS = ("declaration_list", "enum_member_declaration_list")
 _BODIES = ("block", "arrow_expression_clause", "accessor_list", "constructor_initializer", "=", "#", "preproc_else")
-_AUTOMATIC = re.compile(rb"\s*+\{(?:\s*+(?:get|set|init);)++\s*+\}")
+_AUTOMATIC = re.compile(rb"\s*+\{(?>\s*+(?:get|set|init);)++\s*+\}")
 _TEST = re.compile(r"\[(?:Fact|Theory|Test(?:Case|Class|Fixture|Method)?)\b")
 
 

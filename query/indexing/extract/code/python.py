@@ -21,7 +21,7 @@ INDENTATIONS_MAX = 250
 The scanner of tree-sitter-python 0.25 overruns its buffer, and ends the process, from 384 nested blocks on.
 """
 
-_INDENTATION = re.compile(rb"\n[ \t\f\r]*+(?:\\\r?\n[ \t\f\r]*+)*+")
+_INDENTATION = re.compile(rb"\n[ \t\f\r]*+(?>\\\r?\n[ \t\f\r]*+)*+")
 _BRANCHES = ("if_statement", "try_statement", "with_statement")
 _CLAUSES = ("elif_clause", "else_clause", "except_clause", "finally_clause")
 _PLAIN_STRING = re.compile(rb"[rRuU]?['\"]")

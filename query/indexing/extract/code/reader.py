@@ -23,7 +23,7 @@ from query.search.spans import HEADING_CHARS_MAX, Range
 COMMENTS = frozenset({"comment", "line_comment", "block_comment", "multiline_comment", "documentation_comment"})
 INDENT_BYTES_MAX = 200
 """Indentation of a declaration or comment; one that stands further right does not count as the start of a line."""
-_DEPRECATION = re.compile(rb"(?:@|#?\[)\\?(?:Obsolete|Deprecated|available)\((?:[^()\"]|\"[^\"]*+\")*+\)\]?")
+_DEPRECATION = re.compile(rb"(?:@|#?\[)\\?(?:Obsolete|Deprecated|available)\((?>[^()\"]|\"[^\"]*+\")*+\)\]?")
 
 
 @dataclass(frozen=True, slots=True)

@@ -23,7 +23,7 @@ _ITEMS = {
 }
 _LISTS = ("declaration_list", "field_declaration_list", "enum_variant_list")
 _HIDING = re.compile(r"#!?\[\s*(?:(?:\w+::)*(?:test|bench|rstest)\b|cfg\((?:all\()?test\b|doc\(hidden)")
-_PLAIN_ATTRIBUTE = re.compile(rb'#\[(?:[\w\s(),=:.-]|"(?:[^"\\|]|\\.)*+"|\'\w\')*+\]', re.DOTALL)
+_PLAIN_ATTRIBUTE = re.compile(rb'#\[(?>[\w\s(),=:.-]|"(?>[^"\\|]|\\.)*+"|\'\w\')*+\]', re.DOTALL)
 
 
 class Rust(Reader):

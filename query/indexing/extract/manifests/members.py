@@ -15,19 +15,19 @@ from query.indexing.extract.sections import indented_end, line_end
 DEPTH_MAX = 32
 """Nesting depth of a manifest; a file that is nested deeper counts as unparsable."""
 
-_QUOTED = rb""""(?:[^"\\\n]|\\.)*+"|'[^'\n]*+'"""
-_LONG_QUOTED = rb'''"""(?:[^"\\]|\\[\s\S]|"(?!""))*+"{3,5}''' + rb"""|'''(?:[^']|'(?!''))*+'{3,5}"""
-_YAML_QUOTED = rb""""(?:[^"\\]|\\[\s\S])*+"|'(?:[^']|'')*+'"""
+_QUOTED = rb""""(?>[^"\\\n]|\\.)*+"|'[^'\n]*+'"""
+_LONG_QUOTED = rb'''"""(?>[^"\\]|\\[\s\S]|"(?!""))*+"{3,5}''' + rb"""|'''(?>[^']|'(?!''))*+'{3,5}"""
+_YAML_QUOTED = rb""""(?>[^"\\]|\\[\s\S])*+"|'(?>[^']|'')*+'"""
 _YAML_FLOW = (
-    _YAML_QUOTED + rb"|(?![\"'])(?:\$\{\{[^{}\n]*+\}\}|[^\s,:\[\]{}]|:(?![\s,\[\]{}])|\s++(?=[^\s#,:\[\]{}]))++"
+    _YAML_QUOTED + rb"|(?![\"'])(?>\$\{\{[^{}\n]*+\}\}|[^\s,:\[\]{}]|:(?![\s,\[\]{}])|\s++(?=[^\s#,:\[\]{}]))++"
 )
 _TOML_NAME = rb"(?:[\w\x80-\xff-]++|" + _QUOTED + b")"
-_TOML_KEY = b"(" + _TOML_NAME + rb"(?:[ \t]*+\.[ \t]*+" + _TOML_NAME + b")*+)"
+_TOML_KEY = b"(" + _TOML_NAME + rb"(?>[ \t]*+\.[ \t]*+" + _TOML_NAME + b")*+)"
 _TOML_TABLE = re.compile(rb"\[\[?[ \t]*+" + _TOML_KEY + rb"[ \t]*+\]\]?")
-_YAML_MARGIN = re.compile(rb"(?:[ \t]*+(?:#.*+)?\n|---(?=\s)|%.*+)*+([ \t]*+(?:-(?:[ \t]++|(?=\n)))*+)")
-_YAML_KEY = re.compile(b"(" + _QUOTED + rb"|[^\s\[{\"'#](?:[^:\n#]|:(?=\S)|(?<=\S)#)*+)[ \t]*+:(?!\S)")
-_YAML_PROPERTIES = re.compile(rb"[ \t]*+(?:[&!]\S*+[ \t]*+)*+")
-_YAML_SCALAR = re.compile(_YAML_QUOTED + rb"|[^\s#](?:\S|[ \t]++(?=[^\s#]))*+")
+_YAML_MARGIN = re.compile(rb"(?>[ \t]*+(?:#.*+)?\n|---(?=\s)|%.*+)*+([ \t]*+(?>-(?:[ \t]++|(?=\n)))*+)")
+_YAML_KEY = re.compile(b"(" + _QUOTED + rb"|[^\s\[{\"'#](?>[^:\n#]|:(?=\S)|(?<=\S)#)*+)[ \t]*+:(?!\S)")
+_YAML_PROPERTIES = re.compile(rb"[ \t]*+(?>[&!]\S*+[ \t]*+)*+")
+_YAML_SCALAR = re.compile(_YAML_QUOTED + rb"|[^\s#](?>\S|[ \t]++(?=[^\s#]))*+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,13 +61,13 @@ _SYNTAXES = {
     language: _Syntax(*map(re.compile, patterns))
     for language, patterns in {
         "toml": (
-            rb"(?:[\s,]++|#.*+)*+",
+            rb"(?>[\s,]++|#.*+)*+",
             _TOML_KEY + rb"[ \t]*+=",
             _TOML_NAME,
             _LONG_QUOTED + b"|" + _QUOTED + rb"|[\w.:+-]++(?: \d\d:[\w.:+-]++)?",
         ),
-        "json": (rb"(?:[\s,]++|//.*+|/\*[\s\S]*?\*/)*+", b"(" + _QUOTED + rb")\s*+:", rb".+", _QUOTED + rb"|[\w.+-]++"),
-        "yaml": (rb"(?:\s++|#.*+|[&!][\w!-]++|,)*+", b"(" + _YAML_FLOW + rb")\s*+:", rb"(?s).+", _YAML_FLOW),
+        "json": (rb"(?>[\s,]++|//.*+|/\*[\s\S]*?\*/)*+", b"(" + _QUOTED + rb")\s*+:", rb".+", _QUOTED + rb"|[\w.+-]++"),
+        "yaml": (rb"(?>\s++|#.*+|[&!][\w!-]++|,)*+", b"(" + _YAML_FLOW + rb")\s*+:", rb"(?s).+", _YAML_FLOW),
     }.items()
 }
 

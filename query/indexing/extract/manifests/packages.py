@@ -64,7 +64,7 @@ _CLASSIFIERS = {
     "Operating System ::": _SYSTEMS,
 }
 _GO_LINE = re.compile(
-    rb"^[ \t]*+(?:(module)[ \t]++(?:\(\s*+)?(?:(?!//)\S)++|(go)[ \t]++\d[\w.]*+|(toolchain)[ \t]++go[\w.-]++)",
+    rb"^[ \t]*+(?:(module)[ \t]++(?:\(\s*+)?(?>(?!//)\S)++|(go)[ \t]++\d[\w.]*+|(toolchain)[ \t]++go[\w.-]++)",
     re.MULTILINE,
 )
 _GO_HEADINGS = {

@@ -12,26 +12,26 @@ from query.search.spans import FILE_SPANS_MAX, Span
 COMMENT_LINES_MAX = 12
 """Lines of the comment above a target; a longer one is taken for the file's header and left out."""
 
-_NAME = rb"[A-Za-z0-9\x80-\xff](?:[\w\x80-\xff./+-]|\\:)*+"
-_MAKE_LINE = re.compile(rb"(?:[^\\\n]++|\\ *+\n|\\)*+\n?")
+_NAME = rb"[A-Za-z0-9\x80-\xff](?>[\w\x80-\xff./+-]|\\:)*+"
+_MAKE_LINE = re.compile(rb"(?>[^\\\n]++|\\ *+\n|\\)*+\n?")
 _MAKE_RULE = re.compile(
     rb"(?!(?:export|override|ifn?eq|ifn?def|include|vpath) )(?P<names>"
     + _NAME
-    + rb"(?:[ \t]++"
+    + rb"(?>[ \t]++"
     + _NAME
     + rb")*+)[ \t]*+:++(?![^;#=]*+=)"
-    rb"(?:[\w\x80-\xff \t./+|:-]|\$[({][\w-]++[)}])*+(?:#.*+)?"
+    rb"(?>[\w\x80-\xff \t./+|:-]|\$[({][\w-]++[)}])*+(?:#.*+)?"
 )
-_DEFINE = re.compile(rb" *+(?:(?:export|override|private)[ \t]++)*+(?:(define)[ \t]|endef\b)")
+_DEFINE = re.compile(rb" *+(?>(?:export|override|private)[ \t]++)*+(?:(define)[ \t]|endef\b)")
 _FILE = re.compile(r"\.(?:[a-z]{1,2}|\d|cpp|hpp|obj|exe|dll|lib|txt|html|json|xml|pdf|ya?ml|stamp)\Z")
 _STRING = (
-    rb"""'''[\s\S]*?(?:'''|\Z)|\"\"\"[\s\S]*?(?:\"\"\"|\Z)|```[\s\S]*?(?:```|\Z)|'[^']*+'?|"(?:[^"\\]|\\[\s\S])*+"?|"""
+    rb"""'''[\s\S]*?(?:'''|\Z)|\"\"\"[\s\S]*?(?:\"\"\"|\Z)|```[\s\S]*?(?:```|\Z)|'[^']*+'?|"(?>[^"\\]|\\[\s\S])*+"?|"""
     rb"""`[^`]*+`?"""
 )
-_JUST_LINE = re.compile(rb"[ \t].*+\n?|(?:" + _STRING + rb"|#.*+|\\ *+\n|.)*+\n?")
-_JUST_RULE = re.compile(rb"@?(?P<names>[A-Za-z][\w-]*+)(?:" + _STRING + rb"|[^:#\n])*+:(?!=)[\w \t&:-]*+(?:#.*+)?")
+_JUST_LINE = re.compile(rb"[ \t].*+\n?|(?>" + _STRING + rb"|#.*+|\\ *+\n|.)*+\n?")
+_JUST_RULE = re.compile(rb"@?(?P<names>[A-Za-z][\w-]*+)(?>" + _STRING + rb"|[^:#\n])*+:(?!=)[\w \t&:-]*+(?:#.*+)?")
 _ATTRIBUTE = re.compile(
-    rb"\.PHONY[ \t]*+:[^;=]*+|\[(?:(?:doc|group|confirm)[(:] ?(?:'[^']*+'|\"[^\"]*+\")\)?|[\w, -])*+\]\s*+"
+    rb"\.PHONY[ \t]*+:[^;=]*+|\[(?>(?:doc|group|confirm)[(:] ?(?:'[^']*+'|\"[^\"]*+\")\)?|[\w, -])*+\]\s*+"
 )
 _PRIVATE = re.compile(rb"\[(?:[^\n]{0,200}, ?)?private[,\]]")
 _DISABLED = re.compile(rb"#++(?:!| ?\t| *+[@$]| *+(?:export )?[\w.-]++[ \t]*+[:?+!]{0,2}=)")
