@@ -102,9 +102,17 @@ def split_machine(text: str) -> tuple[str, str]:
     return (machine, name) if colon and "/" not in machine else ("", text)
 
 
-def targets_of(rows: Iterable[Json], tasks: Iterable[Json] = ()) -> list[Target]:
+def last_attempts(tasks: Iterable[dict[str, Any]]) -> dict[str, dict[str, Any]]:
+    """Return tasks by id. The operation ``tasks`` lists every attempt of each, the newest first."""
+    found: dict[str, dict[str, Any]] = {}
+    for task in tasks:
+        found.setdefault(task["task"], task)
+    return found
+
+
+def targets_of(rows: Iterable[Json], tasks: Iterable[dict[str, Any]] = ()) -> list[Target]:
     """Join rows of ``fleet`` and tasks; running things come first."""
-    unlisted = {task["task"]: task for task in tasks}
+    unlisted = last_attempts(tasks)
     found = []
     for row in sorted(rows, key=lambda row: (row["status"] == "ended", row["stale"])):
         kind: Kind = "terminal" if row.get("terminal") else "task" if row.get("task") else "session"

@@ -11,6 +11,7 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused
 from node.base.home.paths import Home
 from node.cli.client import NodeError, call
+from node.cli.names.targets import last_attempts
 from node.cli.table import machine
 from node.cli.tui.client import RETRY_S, NodeClient
 
@@ -53,7 +54,7 @@ class FleetState:
 
     def all_tasks(self) -> dict[str, Row]:
         """Return the tasks by id, the newest first."""
-        listed = {task["task"]: task for task in self.tasks}
+        listed = last_attempts(self.tasks)
         return listed | {id_: task for id_, task in self.handled.items() if id_ not in listed}
 
     def keep(self, task: Row) -> None:

@@ -86,6 +86,20 @@ def test_stop_all_cancels_the_agents_that_any_machine_has_delegated(fleet: Fleet
         fleet.release(node.name)
 
 
+def test_stop_all_cancels_an_agent_in_its_second_attempt(fleet: Fleet) -> None:
+    laptop = fleet.nodes[0]
+    task = delegate(fleet, "retried")
+    laptop.run("stop", task)
+    laptop.run("wait", task, code=None)
+    laptop.run("task", "retry", task, "--detach")
+    until("it runs again", lambda: laptop.ask("show", task)["state"] == "running")
+    assert task in [one["id"] for one in laptop.ask("stop", "--all")]
+    ended = laptop.ask("wait", task, code=None)
+    assert (ended["attempt"], ended["state"]) == (2, "cancelled")
+    laptop.run("hold", "off", "--sessions")
+    fleet.release("retried")
+
+
 def test_a_planned_job_is_approved_told_and_opened_by_its_name(fleet: Fleet) -> None:
     laptop, mini, _ = fleet.nodes
     shop = fleet.repository("planned")

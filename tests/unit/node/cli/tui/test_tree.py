@@ -206,3 +206,9 @@ def test_a_plan_is_listed_by_its_goal():
     state = state_of(inbox=(item(row("a"), "", kind="gate", session=None, what=what),))
     _, name, place = listed(state)
     assert ("◆ Docs: error codes" in name, place) == (True, "to approve · laptop")
+
+
+def test_a_retried_task_is_listed_with_its_last_attempt() -> None:
+    state = state_of(tasks=(task("make", attempt=2), task("make", "cancelled")))
+    [entry] = [one for one in entries(state, View(), NOW_S, 300) if one.kind == "task"]
+    assert (entry.row["attempt"], entry.row["state"]) == (2, "running")
