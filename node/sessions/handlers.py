@@ -6,7 +6,7 @@ import math
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from functools import reduce
-from typing import TypeVar
+from typing import Any, TypeVar
 
 import trio
 
@@ -17,6 +17,7 @@ from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
 from mesh.records.kinds import SESSION
+from node.base.agents.catalog import AGENTS
 from node.base.agents.transcript import encodable
 from node.base.messages.sessions import (
     DIFF_REVISION,
@@ -325,10 +326,7 @@ class SessionHandlers:
         is_exact = call.flag("exact")
         if not is_exact and (named := terminal_row(rows, text)):
             if named["session"] is None:
-                raise Usage(
-                    f"no agent runs in the terminal {named['terminal_name']}",
-                    hint=f"to see it: hivemesh terminal screen {named['terminal'][:8]}",
-                )
+                raise no_session(named)
             text = named["session"]
         session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
         if is_exact and session != text:
@@ -382,3 +380,14 @@ class SessionHandlers:
         delivered_ms = self.messages.delivered_ms(body.agent, body.session) or 0
         is_fresh = self.fleet.read_clock().wall_ms - delivered_ms < TAKE_UP_MS
         return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)
+
+
+def no_session(row: dict[str, Any]) -> Usage:
+    """Explain why the row of a terminal has no session; Codex begins one only at its first prompt."""
+    name, id_ = row["terminal_name"], row["terminal"][:8]
+    if row["agent"] in AGENTS and row["status"] != "ended":
+        return Usage(
+            f"the agent in the terminal {name} has no session yet",
+            hint=f"type its first prompt there: hivemesh terminal attach {id_}",
+        )
+    return Usage(f"no agent runs in the terminal {name}", hint=f"to see it: hivemesh terminal screen {id_}")

@@ -32,6 +32,7 @@ from node.base.operations.server import OperationHandler
 from node.base.supervisor import Supervisor, contained
 from node.sessions.conversations import Conversations
 from node.sessions.feature import SESSION_DETAILS
+from node.sessions.handlers import no_session
 from node.sessions.record.remote import Send, ask, serve_request
 from node.sessions.show.turns import all_parts, last_highlights, turns_json
 
@@ -152,10 +153,7 @@ class ConversationHandlers:
 
 def _check_readable(session: str | None, row: dict[str, Any]) -> None:
     if session is None:
-        raise Usage(
-            f"no agent runs in the terminal {row['terminal_name']}",
-            hint=f"to see it: hivemesh terminal screen {row['terminal'][:8]}",
-        )
+        raise no_session(row)
     if "shared_by" in row:
         raise Refused(f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared")
     if row.get("task"):

@@ -16,6 +16,7 @@ from node.cli.sessions.fleet_table import addresses, pipe_lines, screen_lines, s
 from node.cli.sessions.fleet_tree import tree_lines
 from node.cli.sessions.git_text import git_words
 from node.cli.text_width import width_of
+from node.sessions.handlers import no_session
 from node.sessions.status import summary
 from tests.unit.node.sessions.fleet.test_filter import NOW_MS, row
 
@@ -222,3 +223,16 @@ def test_commands_for_sessions_take_the_name_of_a_terminal() -> None:
     assert found == [TERMINALS[0], TERMINALS[3], TERMINALS[4], None, None]
     with pytest.raises(Usage, match="several terminals"):
         terminal_row(TERMINALS, "shell")
+
+
+@pytest.mark.parametrize(
+    ("agent", "status", "words"),
+    [
+        ("codex", "unknown", "no session yet"),
+        ("codex", "ended", "no agent runs"),
+        ("shell", "unknown", "no agent runs"),
+    ],
+)
+def test_a_terminal_without_a_session_names_the_cause(agent: str, status: str, words: str) -> None:
+    terminal = {"terminal": "uxosq2n4zysj", "terminal_name": "api", "agent": agent, "status": status}
+    assert words in no_session(terminal).message
