@@ -91,6 +91,7 @@ def _exact_command(arguments: argparse.Namespace, found: Any) -> str:
     return shlex.join(
         [
             "hivemesh",
+            "lesson",
             "skills",
             "install",
             found["name"],
