@@ -31,7 +31,7 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
     """Send a message to a session, and print how far it has come; exits with 1 if it was dropped at once.
 
     Raises:
-        Usage: It is a terminal without an agent, or a session that ended long ago.
+        Usage: It is a terminal without a session, or a session that ended long ago.
         Refused: The session is another person's.
     """
     if not target.row:
@@ -42,9 +42,14 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
             reason="shared",
         )
     if target.session is None:
-        raise Usage(
-            f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
-        )
+        from node.base.agents.catalog import AGENTS
+
+        command = f"hivemesh terminal type {target.id[:8]} TEXT"
+        if target.row["agent"] in AGENTS and target.row["status"] != "ended":
+            raise Usage(
+                f"the agent in the {target.label} has no session yet", hint=f"type its first prompt: {command} --enter"
+            )
+        raise Usage(f"no agent runs in the {target.label}", hint=f"to type into it: {command}")
     args = {key: target.row[key] for key in ("node", "agent", "session")}
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)

@@ -263,7 +263,7 @@ class LinkHandlers:
             raise Refused(f"this session is {state['shared_by']}'s, and only they can share it", reason="shared")
         if shown["session"] is None or state.get("task"):
             what = (
-                "no agent runs in this terminal"
+                "this terminal has no agent's session"
                 if shown["session"] is None
                 else "this is a delegated task, whose output a link cannot show"
             )
