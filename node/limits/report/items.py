@@ -205,7 +205,12 @@ def _of_brakes(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIt
         return (_text(row.fields, "session") or _text(row.fields, "project", "agent"),)
 
     last_at = {(row.event, *subject(row)): at for at, row in enumerate(rows)}
+    own = {*sources.sessions, *(row.fields.get("session") for row in rows if row.event in _OF_SESSIONS)}
     for at, row in enumerate(rows):
+        session = row.fields.get("session")
+        # Every machine records a session's hold and the pause that follows; the pause on its own machine is enough.
+        if session and (row.event == "hold.on" or (row.fields.get("source") == "hold" and session not in own)):
+            continue
         if row.event in _BRAKES:
             words, end = _BRAKES[row.event]
             why = ": ".join(filter(None, (words, _text(row.fields, "reason", "rule", "why"))))

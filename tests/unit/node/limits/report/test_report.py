@@ -68,3 +68,11 @@ def test_sessions_and_brakes_say_why_they_stopped():
         ("", "over now; on hold"),
         ("d", "nobody answered in time: make"),
     ]
+
+
+def test_a_held_session_is_told_once_and_only_by_its_machine():
+    held = [Entry(1, "hold.on", {"session": "a"}), Entry(2, "session.paused", {"session": "a", "source": "hold"})]
+    sources = ItemSources({}, lambda _: None, str, str, str)
+    assert items_of(held, sources) == []
+    here = Entry(0, "session.status", {"session": "a", "status": "working"})
+    assert [item.why for item in items_of([here, *held], sources)] == ["paused"]
