@@ -109,6 +109,14 @@ def test_a_version_that_crashes_is_taken_back_with_its_databases_and_a_sound_one
         end_task(pair, tmp_path, task)
 
 
+def test_a_relay_reports_the_end_of_its_update_and_can_offer_none(tmp_path: Path) -> None:
+    with open_pair(tmp_path, BRIEF, role="relay") as pair:
+        assert pair.offer(variant("7.0.0"))["state"] == "updated"
+        pair.laptop.run("config", "set", "updates", "mine")
+        refused = Pair(pair.network, pair.mini, pair.laptop, pair.root).offer(variant("7.0.1"), to="laptop")
+        assert (refused["state"], "role member" in refused["reason"]) == ("refused", True)
+
+
 @pytest.fixture(scope="module")
 def shared(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Pair]:
     """Its tests work with whichever version mini has."""

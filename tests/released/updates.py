@@ -136,7 +136,11 @@ class Pair:
 
 @contextmanager
 def open_pair(
-    folder: Path, *edits: Edits, install: Callable[[Node, Path], Path] | None = None, updates: str = "mine"
+    folder: Path,
+    *edits: Edits,
+    install: Callable[[Node, Path], Path] | None = None,
+    updates: str = "mine",
+    role: str = "",
 ) -> Iterator[Pair]:
     """Start both in the foreground, and pair them; ``install`` gives mini its program from a wheel, and returns its
     site-packages.
@@ -152,7 +156,7 @@ def open_pair(
         mini.settings = f'updates = "{updates}"\n{mini.settings}'
         mini.up("--runs", "mine")
         laptop.facts = laptop.first_line()
-        network.pair(laptop, mini)
+        network.pair(laptop, mini, *(("--role", role) if role else ()))
         try:
             yield Pair(network, laptop, mini, site / "hivemesh")
         finally:

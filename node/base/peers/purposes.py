@@ -95,7 +95,8 @@ PURPOSE_SPEND = Purpose(220, "spending", READ, at_once=64, failure_words="done",
 PURPOSE_HOLD = Purpose(230, "hold", BRAKE, at_once=16)
 PURPOSE_REPORT = Purpose(240, "report", READ, serve_s=10, failure_words="refused", done_words="done")
 PURPOSE_CLOCK = Purpose(245, "clock", serve_s=5)
-PURPOSE_UPDATE = Purpose(250, "update", INSTALL, at_once=4, serve_s=300)
+# Workers and relays report the end of their updates on it, so its handler checks the role for an offer.
+PURPOSE_UPDATE = Purpose(250, "update", at_once=4, serve_s=300)
 PURPOSE_HANDOFFS = Purpose(251, "hand-overs", READ, role="member", at_once=8)
 PURPOSE_JOBS = Purpose(252, "jobs", READ)
 PURPOSE_PROFILE = Purpose(253, "profile", READ, role="member", serve_s=5, failure_words="refused")

@@ -15,6 +15,7 @@ from node.base.messages.update import CHUNK_BYTES, UPDATE_MESSAGES, UpdateChunk,
 from node.base.peers.asking import Silent, ask, open_conversation
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.purposes import PURPOSE_UPDATE
+from node.base.peers.rights import INSTALL, roles_for
 from node.machines.update.attempt import short_reason
 
 TRANSFER_S = PURPOSE_UPDATE.serve_s
@@ -67,6 +68,8 @@ async def answer_request(
         if isinstance(request, UpdateReport):
             await note(sender, request)
             return UpdateReply("noted")
+        if sender.roles.isdisjoint(roles_for(INSTALL)):
+            return UpdateReply("refused", "only machines with the role member can offer an update")
         offer = expected(UpdateOffer, request)
         if (verdict := taker.judge(sender, offer)).state != "ready":
             return verdict

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import secrets
+from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
@@ -15,6 +16,7 @@ from node.base.journal.journal import Journal
 from node.base.messages.update import UpdateOffer, UpdateReply, UpdateReport
 from node.base.peers.asking import why_missing
 from node.base.peers.on_demand import is_reachable
+from node.base.peers.rights import INSTALL, roles_for
 from node.base.system.build import compare, label, takes_updates
 from node.machines.update.attempt import ENDS, short_reason
 from node.machines.update.remote import send_offer
@@ -28,6 +30,8 @@ END_S = 900.0
 SILENT_S = 240.0
 """Seconds that a machine may be without a link during its update; then the wait ends."""
 WARNED_S = 7 * 86_400
+OFFERS_MAX = 1_024
+"""Offers without a report that are remembered; then the oldest is forgotten."""
 _POLL_S = 0.2
 _TOO_OLD = ("too_old", "its version cannot be updated over the link")
 
@@ -49,14 +53,20 @@ class Sender:
         self._channels = channels
         self._journal = journal
         self._reports: dict[NodeId, tuple[UpdateReport, float]] = {}
+        self._offers: deque[tuple[NodeId, bytes]] = deque(maxlen=OFFERS_MAX)
 
     async def note(self, member: Member, report: UpdateReport) -> None:
         """Record a report; it is in the journal when this returns."""
         if report.state not in ENDS or self._reports.get(member.node, (None,))[0] == report:
             return
+        offered = member.node, report.offer
+        if offered not in self._offers and member.roles.isdisjoint(roles_for(INSTALL)):
+            return  # A worker or relay could otherwise write into the journal and the warnings at will.
         fields = {"machine": member.name, "state": report.state, "to": report.version, "reason": report.reason or None}
         await self._journal.commit("update.done" if report.state == "updated" else "update.failed", **fields)
         self._reports[member.node] = report, trio.current_time()
+        if offered in self._offers:
+            self._offers.remove(offered)
 
     def warnings(self) -> list[str]:
         """Name the machines on which an update did not work, until they have that version or a week has passed."""
@@ -83,6 +93,7 @@ class Sender:
         if not takes_updates(member.version):
             return _TOO_OLD
         offer = UpdateOffer(secrets.token_bytes(16), release.version, release.build, len(release.wheel), older)
+        self._offers.append((member.node, offer.offer))
         try:
             reply = await self._offer(member, offer, release.wheel)
         except MeshError as error:
