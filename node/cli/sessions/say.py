@@ -44,12 +44,15 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
     if target.session is None:
         from node.base.agents.catalog import AGENTS
 
-        command = f"hivemesh terminal type {target.id[:8]} TEXT"
         if target.row["agent"] in AGENTS and target.row["status"] != "ended":
+            # The Enter of `terminal type` could answer a dialog unseen, such as whether to trust the folder.
             raise Usage(
-                f"the agent in the {target.label} has no session yet", hint=f"type its first prompt: {command} --enter"
+                f"the agent in the {target.label} has no session yet",
+                hint=f"type its first prompt there: hivemesh terminal attach {target.id[:8]}",
             )
-        raise Usage(f"no agent runs in the {target.label}", hint=f"to type into it: {command}")
+        raise Usage(
+            f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
+        )
     args = {key: target.row[key] for key in ("node", "agent", "session")}
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)

@@ -342,15 +342,13 @@ def test_an_idle_claude_in_a_sandbox_takes_a_message_after_a_restart_of_its_node
 
 
 @needs_sandbox
-def test_say_to_codex_before_its_first_prompt_gives_advice_that_works(scene):
+def test_say_to_codex_before_its_first_prompt_points_to_its_terminal(scene):
     laptop, mini, _, shop = scene
     terminal = new(laptop, "mini", "--agent", "codex", cwd=shop)
     wait_for(mini, terminal, "\u203a")
     refused = laptop.fault("say", terminal, "hello", code=2)
     assert "no session yet" in refused["message"]
-    words = refused["hint"].split()
-    laptop.run(*(word.replace("TEXT", "SAY begun") for word in words[words.index("terminal") :]))
-    reaches(mini, mini, terminal, "your_turn", last_words="begun")
+    assert refused["hint"].endswith(f"terminal attach {terminal[:8]}")
     ask(laptop, "terminal.rm", terminal=terminal)
 
 
