@@ -10,6 +10,7 @@ from textual import events
 
 from node.cli.console import counted
 from node.cli.folder import current_folder
+from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
@@ -25,6 +26,8 @@ DECISION_KEYS = (
     ("t", "show rejected and archived ones too"),
     ("/", "only those with these words in their text or files"),
 )
+_QUESTIONS = {"a": 'tell agents "{}"?', "r": 'reject "{}"?', "d": 'forget "{}" on all your machines?'}
+_QUOTED_COLUMNS = 60
 
 Row = dict[str, Any]
 
@@ -132,7 +135,7 @@ class LessonsPane(ListPane):
         elif key == "a" and (self._detailed != _content(row) or not self.detail.end_drawn):
             self.tell("read it to its end first; Space scrolls", error=True)
         else:
-            question = {"a": "tell this to agents?", "r": "reject it?", "d": "forget it on all your machines?"}[key]
+            question = _QUESTIONS[key].format(cut(" ".join(row["text"].split()), _QUOTED_COLUMNS))
             self.ask_key(f"{question}  y yes", {"y": partial(self.start, partial(self._decide, key, row))})
         return True
 
