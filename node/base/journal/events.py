@@ -80,6 +80,7 @@ EVENTS = (
         "token.issued",
         "token.changed",
         "token.revoked",
+        "update.offered",
         "update.started",
         "update.done",
         "update.failed",

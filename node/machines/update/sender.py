@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import secrets
-from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
@@ -30,8 +29,6 @@ END_S = 900.0
 SILENT_S = 240.0
 """Seconds that a machine may be without a link during its update; then the wait ends."""
 WARNED_S = 7 * 86_400
-OFFERS_MAX = 1_024
-"""Offers without a report that are remembered; then the oldest is forgotten."""
 _POLL_S = 0.2
 _TOO_OLD = ("too_old", "its version cannot be updated over the link")
 
@@ -53,20 +50,26 @@ class Sender:
         self._channels = channels
         self._journal = journal
         self._reports: dict[NodeId, tuple[UpdateReport, float]] = {}
-        self._offers: deque[tuple[NodeId, bytes]] = deque(maxlen=OFFERS_MAX)
 
     async def note(self, member: Member, report: UpdateReport) -> None:
         """Record a report; it is in the journal when this returns."""
         if report.state not in ENDS or self._reports.get(member.node, (None,))[0] == report:
             return
-        offered = member.node, report.offer
-        if offered not in self._offers and member.roles.isdisjoint(roles_for(INSTALL)):
+        offer = report.offer.hex()
+        if member.roles.isdisjoint(roles_for(INSTALL)) and not self._is_open(member.name, offer):
             return  # A worker or relay could otherwise write into the journal and the warnings at will.
         fields = {"machine": member.name, "state": report.state, "to": report.version, "reason": report.reason or None}
-        await self._journal.commit("update.done" if report.state == "updated" else "update.failed", **fields)
+        event = "update.done" if report.state == "updated" else "update.failed"
+        await self._journal.commit(event, **fields, offer=offer)
         self._reports[member.node] = report, trio.current_time()
-        if offered in self._offers:
-            self._offers.remove(offered)
+
+    def _is_open(self, machine: str, offer: str) -> bool:
+        """Return True if the offer was made to that machine and has no report yet."""
+        offered, *ended = (
+            self._journal.latest(event, machine=machine, offer=offer)
+            for event in ("update.offered", "update.done", "update.failed")
+        )
+        return bool(offered) and not any(ended)
 
     def warnings(self) -> list[str]:
         """Name the machines on which an update did not work, until they have that version or a week has passed."""
@@ -93,7 +96,8 @@ class Sender:
         if not takes_updates(member.version):
             return _TOO_OLD
         offer = UpdateOffer(secrets.token_bytes(16), release.version, release.build, len(release.wheel), older)
-        self._offers.append((member.node, offer.offer))
+        fields = {"machine": member.name, "to": label(release.version, release.build), "offer": offer.offer.hex()}
+        self._journal.record("update.offered", **fields)
         try:
             reply = await self._offer(member, offer, release.wheel)
         except MeshError as error:
@@ -101,7 +105,7 @@ class Sender:
             return _TOO_OLD if why == "too_old" else ("refused" if why == "refused" else "away", error.message)
         if reply.state != "started":
             return reply.state if reply.state in ("same", "asked") else "refused", reply.detail
-        self._journal.record("update.started", machine=member.name, to=label(release.version, release.build))
+        self._journal.record("update.started", **fields)
         await on_start()
         return await self._wait_report(member.node, offer.offer)
 
