@@ -336,8 +336,8 @@ class Members:
             key = self.genesis.root_key
         else:
             issuer = self.certificates.get(NodeId(body.issuer))
-            if issuer is None and extra is not None and extra.node == body.issuer:
-                issuer = extra
+            if extra is not None and extra.node == body.issuer and (issuer is None or issuer.issuer != self.root):
+                issuer = extra  # It may have been promoted while this machine was away.
             if issuer is None:
                 raise Refused("the certificate was issued by a machine that is not known here", reason="unknown_issuer")
             if issuer.issuer != self.root or not issuer.roles & Role.ADMIN or body.roles & Role.ADMIN:

@@ -3,9 +3,13 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 
+from mesh.base.readonly_db import read_once
+from mesh.records.kinds import CERTIFICATE
+from mesh.replica.store import records_of
 from node.base.home.paths import find_home
 from node.cli.client import call
 from tests.features.fleet import open_network
@@ -23,6 +27,12 @@ def issued_by(boss: Node, asked: Node) -> list[str]:
     plan = call(find_home(str(asked.home), {}), "expel.plan", {"node": boss.name, "keep": []})
     assert isinstance(plan, dict)
     return [row["name"] for row in plan["issued"]]
+
+
+def count_issuers(node: Node) -> int:
+    """Count the keys that issued the certificates which a machine has stored."""
+    stored = read_once(find_home(str(node.home), {}).mesh_db, partial(records_of, kind=CERTIFICATE, now_ms=0))
+    return len({record.author for record, _ in stored})
 
 
 def risks(node: Node) -> dict[str, tuple[str, str]]:
@@ -68,6 +78,17 @@ def test_the_fleet_outlives_its_founder(network: Network) -> None:
     until("all see each other", lambda: third.sees(mini, guest) and guest.sees(mini, third))
     assert all(peer["mine"] for peer in third.peers() if peer["name"] != "boss")
     assert guest.run("run", "third", "--no-tree", "--", "echo", "ran").out == "ran\n"
+
+
+def test_a_machine_that_missed_a_promotion_learns_it_from_one_that_is_no_admin(network: Network) -> None:
+    boss, mini, third, away = network.mesh("boss", "mini", "third", "away")
+    away.end()
+    boss.ask("mesh", "promote", "mini", "--yes")
+    until("third has certificates from the root, boss and mini", lambda: count_issuers(third) == 3)
+    boss.end()
+    mini.end()
+    away.up()
+    until("they link", lambda: away.sees(third) and "admin" in away.peer("mini")["roles"])
 
 
 def test_another_persons_machine_gets_the_role_and_no_key(network: Network) -> None:

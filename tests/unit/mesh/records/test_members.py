@@ -112,6 +112,19 @@ def test_an_issuer_shown_beside_the_certificate_must_be_the_one_it_names():
     assert refusal(stranger, (wire, mesh.founder.certificate)) == ""
 
 
+def test_the_roots_certificate_in_a_chain_proves_a_promotion_that_is_not_known_here():
+    mesh = Mesh()
+    mini = mesh.machine("mini")
+    promoted = mesh.certificate(mini.key, mesh.ana, roles=ADMIN)
+    forged = mesh.certificate(mini.key, mesh.ana, roles=ADMIN, issuer=mesh.founder.key)
+    relay = mesh.certificate(mesh.signing_key(), mesh.ana, issuer=mini.key)
+    assert refusal(mesh.members(), (relay, promoted)) == ""
+    assert refusal(mesh.members(), (relay, forged)) == "bad_chain"
+    assert refusal(mesh.members(), (relay, mesh.founder.certificate)) == "bad_chain"
+    mesh.expel(mesh.founder.key, mini.node)
+    assert refusal(mesh.members(), (relay, promoted)) == "expelled"
+
+
 def test_a_certificate_of_another_mesh_is_refused():
     """Even where the root, the admin and the machine are the same keys."""
     mesh, other = Mesh(), Mesh("other")
