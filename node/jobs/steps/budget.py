@@ -51,7 +51,7 @@ def is_spent(step: Step) -> bool:
 def need_usd(job: Job, step: Step) -> float:
     """Return the least money with which a step's turn can start."""
     known, unknown = _checkers(job, step)
-    own = writer_left_usd(step)
+    own = _turn_usd(job, step)
     if own is None:
         return known + CENT * (unknown + (not step.plan.run))
     return known + own
@@ -67,7 +67,7 @@ def set_aside(job: Job, step: Step, sharers: int) -> bool:
     """
     free, need = free_usd(job), need_usd(job, step)
     known, unknown = _checkers(job, step)
-    own = writer_left_usd(step)
+    own = _turn_usd(job, step)
     if free is None:
         step.reserved_usd = known + (own or 0)
     elif not need:
@@ -87,7 +87,7 @@ def set_aside(job: Job, step: Step, sharers: int) -> bool:
 
 def writer_usd(job: Job, step: Step) -> float | None:
     """Work out the budget of a step's next writer."""
-    amount = writer_left_usd(step)
+    amount = _turn_usd(job, step)
     if amount is None and free_usd(job) is not None:
         known, unknown = _checkers(job, step)
         amount = max(CENT, (step.reserved_usd - known) / (1 + _CHECKERS_PART * unknown))
@@ -139,6 +139,19 @@ def book(job: Job, pending: Pending, ended: Ended | Judged) -> None:
         step.reserved_usd = max(0.0, step.reserved_usd + pending.reserved_usd - cost)
         if pending.stage in ("write", "test"):
             step.spent_usd += cost
+
+
+def _turn_usd(job: Job, step: Step) -> float | None:
+    """Return the money for the next turn of a step with its own budget.
+
+    A step that has begun goes on with less if the job has at least half of it: its earlier turns and their reviews may
+    be why the job lacks the rest.
+    """
+    own, left = writer_left_usd(step), own_left_usd(job)
+    if own is None or left is None or not step.cost_usd:
+        return own
+    left -= _checkers(job, step)[0]
+    return left if own / 2 <= left < own else own
 
 
 def _checkers(job: Job, step: Step) -> tuple[float, int]:

@@ -255,6 +255,14 @@ def test_a_steps_budget_covers_all_its_attempts():
     assert world.answer("retry").of("write")[-1].budget_usd == 1.0
 
 
+def test_a_step_with_the_jobs_whole_budget_is_retried_with_what_the_job_has_left():
+    world = world_of(step("a", PYTEST, budget_usd=20, max_retries=0), budget_usd=20)
+    world.agents["a"] = lambda call: Reply(files={"a.txt": "x" * (call.number + 1)}, cost_usd=1)
+    world.commands["pytest"] = lambda call: call.tree["a.txt"] == "xx"
+    assert (world.run().answer("retry").run().job.state, world.job.budget_usd) == ("ready", 20)
+    assert [one.budget_usd for one in world.of("write")] == [20, 19]
+
+
 def test_a_limit_of_the_day_holds_a_job_until_it_leaves_money():
     world = world_of(step("a"), step("b", budget_usd=1, after=("a",)))
     world.send(Conditions(left_usd=0.5))
