@@ -172,12 +172,9 @@ class _Driver:
         while not aborted.is_set() and (number < owed or not over.is_set()):
             begun_s = time.monotonic()
             step = 1 + number // len(machines) % (len(machines) - 1)
+            here, there = machines[number % len(machines)], machines[(number + step) % len(machines)]
             try:
-                piece(
-                    work.Turn(
-                        machines[number % len(machines)], machines[(number + step) % len(machines)], chance, self._count
-                    )
-                )
+                piece(work.Turn(here, there, chance, self._count, is_first_round=number < len(machines)))
             except (MeshError, AssertionError, OSError, HTTPException, LookupError, ValueError) as error:
                 if isinstance(error, NodeError) and (error.kind == Unreachable.kind or error.reason == "late"):
                     self._count(f"{piece.__name__}: told that the other machine was not reached in time")

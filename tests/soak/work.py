@@ -38,6 +38,7 @@ class Turn:
     there: Machine
     chance: random.Random
     count: Callable[[str], None]
+    is_first_round: bool
 
 
 def ask(machine: Machine, verb: str, data: bytes | None = None, /, **args: object) -> Any:
@@ -166,7 +167,8 @@ def session(turn: Turn) -> None:
 def task(turn: Turn) -> None:
     """A command on the other machine, with a changed tree and a result; one in five is cancelled."""
     (turn.here.project / "a.txt").write_text(f"{turn.chance.random()}\n")
-    cancel = turn.chance.random() < 0.2
+    # A task that is cancelled during a cut never runs, and its machine would start the fork server after the warm-up.
+    cancel = not turn.is_first_round and turn.chance.random() < 0.2
     argv = ["sh", "-c", "seq 5000; date > out.txt; sleep " + ("600" if cancel else "2")]
     begun = ask(
         turn.here, "run", node=turn.there.node.name, argv=argv, cwd=str(turn.here.project), tree=True, detach=True
