@@ -45,6 +45,17 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     page.lacks("a.lesson", "project:other")
 
 
+def test_a_lesson_that_a_trusted_machine_accepted_shows_as_accepted(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    laptop.run("machine", "trust", "mini", "--sessions", "yes", "--yes")
+    mini.run("lesson", "add", "Prices are whole cents.", "--project", "till")
+    until("it is in use", lambda: any(row["in_use"] for row in laptop.ask("lesson", "list", "--project", "till")))
+    page.go("hive")
+    page.click("a.lesson", "Prices are whole")
+    page.find(".detail .badge", "accepted")
+    page.find("a.lesson[aria-current] .badge", "accepted")
+
+
 def test_a_late_reply_does_not_change_the_view(page: Page, machines: list[Node]):
     laptop = machines[0]
     laptop.run("lesson", "add", "Sizes are whole bytes.", "--project", "shop")

@@ -34,7 +34,7 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
     nursery.keep_running("learning", of_tasks.run)
     use = LessonUse(teacher, curator, f"{node.home.gate_dir}/told.json")
     teacher.on_told = use.started
-    for operation in ("hive.lessons", "hive.show"):
+    for operation in ("hive.lessons", "hive.show", "hive.contents"):
         node.wrap(operation, use.add_to)
     nursery.keep_running("learning", use.run)
     at_calls = CallLessons(teacher, curator, use, node.home.gate_dir)

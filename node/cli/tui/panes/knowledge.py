@@ -8,6 +8,7 @@ from typing import Any, ClassVar
 from textual import events
 from textual.app import ComposeResult
 
+from node.cli.hive.lessons import state_of
 from node.cli.tui.client import NodeClient
 from node.cli.tui.graph import Node
 from node.cli.tui.graph_view import GraphView
@@ -35,7 +36,7 @@ def lesson_nodes(rows: Mapping[str, Row]) -> Iterator[Node]:
                     ("✗", "red")
                     if rows[key]["category"] == "failure"
                     else ("○", "yellow")
-                    if rows[key]["state"] in WAITING
+                    if state_of(rows[key]) in WAITING
                     else ("•", "green")
                 )
                 yield Node(parent + key, parent, (mark, (" " + rows[key]["text"], "")))

@@ -10,6 +10,7 @@ from textual import events
 
 from node.cli.console import counted
 from node.cli.folder import current_folder
+from node.cli.hive.lessons import state_of
 from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
@@ -27,7 +28,7 @@ DECISION_KEYS = (
     ("/", "only those with these words in their text or files"),
 )
 _QUESTIONS = {"a": 'tell agents "{}"?', "r": 'reject "{}"?', "d": 'forget "{}" on all your machines?'}
-_QUOTED_COLUMNS = 60
+_QUOTED_COLUMNS = 54
 
 Row = dict[str, Any]
 
@@ -88,7 +89,7 @@ class LessonsPane(ListPane):
     def draw(self) -> None:
         """Show the list, and the chosen lesson."""
         rows = self.rows
-        waiting = sum(row["state"] in WAITING for row in rows.values())
+        waiting = sum(state_of(row) in WAITING for row in rows.values())
         self.set_title(
             f"Lessons with {self.words}" if self.words else "Lessons",
             f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project,
@@ -96,7 +97,7 @@ class LessonsPane(ListPane):
         self.set_keys(self.HINT)
         self.entries.show(
             [
-                Line(row["text"], YELLOW * (row["state"] in WAITING), f"{_state(row):<10}", item=key, one_row=True)
+                Line(row["text"], YELLOW * (state_of(row) in WAITING), f"{state_of(row):<10}", item=key, one_row=True)
                 for key, row in rows.items()
             ]
         )
@@ -153,10 +154,6 @@ class LessonsPane(ListPane):
             )
         self.tell({"a": "approved on this machine", "r": "rejected", "d": "forgotten"}[key])
         self.reload()
-
-
-def _state(row: Row) -> str:
-    return "archived" if row["archived"] else str(row["state"])
 
 
 def _content(row: Row) -> tuple[object, ...]:

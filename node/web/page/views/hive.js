@@ -9,6 +9,7 @@ import { may, state } from "../state.js";
 import { action, badge, button, detail, dot, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search, tone } from "../widgets.js";
 
 const subject = (row) => row.text || (row.tool ? `${row.tool}(${row.pattern})` : row.pattern);
+const stateOf = (row) => (row.retired ? "retired" : row.in_use ? "accepted" : row.state);
 const people = (row) => (row.owners ?? []).join(", ");
 
 function lessonRow(row, chosen) {
@@ -17,7 +18,7 @@ function lessonRow(row, chosen) {
       dot(row.stance),
       h("span.what", h("span.line", { class: row.text ? "title" : "mono" }, subject(row)), meta(row.scope, people(row), `${row.positive} yes, ${row.negative} no`)),
       h("span.toned.number", { class: tone(row.stance) }, row.stance),
-      h("span.number", badge(row.state))));
+      h("span.number", badge(stateOf(row)))));
 }
 
 function lessonDetail(id) {
@@ -31,7 +32,7 @@ function lessonDetail(id) {
   const guard = `${id} ${row.content}`;
   const inert = () => teaching.blocked || !isArmed(guard);
   const offered = (verb) => may("teach") && refusal(row, verb) === "";
-  return detail({ ...frame, top: h("div.tools", badge(row.state), badge(row.stance), meta(row.category, row.scope)) },
+  return detail({ ...frame, top: h("div.tools", badge(stateOf(row)), badge(row.stance), meta(row.category, row.scope)) },
     h("pre.command", [row.pattern && (row.tool ? `${row.tool}(${row.pattern})` : row.pattern), row.text].filter(Boolean).join("\n\n")),
     facts({
       Decisions: `${row.positive} yes, ${row.negative} no`,
@@ -50,7 +51,7 @@ function lessonDetail(id) {
 
 export function hiveView(id) {
   const { value, error } = resource("lessons", () => get(path("hive", "lessons")), { version: state.lessonChanges });
-  const rows = matching("lessons", value ?? [], (row) => [subject(row), row.scope, row.state, row.stance, people(row)]);
+  const rows = matching("lessons", value ?? [], (row) => [subject(row), row.scope, stateOf(row), row.stance, people(row)]);
   const none = draft("lessons") ? empty("No lesson matches", "Try fewer words.")
     : empty("No lessons yet", "HiveMesh learns from what you allow, deny and fix. To learn from past sessions, run ", h("code", "hivemesh lesson add"), ".");
   return [

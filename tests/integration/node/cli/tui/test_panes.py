@@ -13,6 +13,7 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.conversation import ConversationPane
 from node.cli.tui.panes.diff import DIFF_LINES_MAX, diff_lines
 from node.cli.tui.panes.inbox import InboxPane, numbered_options
+from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.skills import SkillsPane
@@ -64,6 +65,12 @@ def test_a_flood_of_output_leaves_its_last_lines_and_a_line_without_an_end_is_cu
         tail.take("stderr", b"x" * 100_000)
     lines = tail.lines()
     assert ([line.text for line in lines], tail.cut) == ([*["y"] * LINES_MAX, "x" * LINE_CHARS_MAX], True)
+
+
+def test_a_lesson_that_a_trusted_machine_accepted_does_not_wait_for_a_review():
+    row = {"state": "suggested", "category": "lesson", "files": [], "text": "Prices are whole cents."}
+    *_, waiting, accepted = lesson_nodes({"a": row, "b": row | {"in_use": True}})
+    assert (waiting.label[0], accepted.label[0]) == (("○", "yellow"), ("•", "green"))
 
 
 def test_a_long_diff_is_cut_and_says_so():
