@@ -9,9 +9,11 @@ import time
 from collections.abc import Iterator
 from pathlib import Path
 
+import psutil
 import pytest
 
 from node.base.system.process_table import LinuxProcesses, OtherProcesses
+from tests.process.nodes import until
 
 TABLES = [LinuxProcesses(), OtherProcesses()]
 CODE = """
@@ -38,7 +40,10 @@ def parent(tmp_path: Path) -> Iterator[tuple[int, int]]:
         ) as process,
     ):
         assert process.stdout is not None
-        yield process.pid, int(process.stdout.readline())
+        child = psutil.Process(int(process.stdout.readline()))
+        # Popen can return during exec, before the kernel shows the new name, arguments and environment.
+        until("the child sleeps", lambda: child.status() == psutil.STATUS_SLEEPING)
+        yield process.pid, child.pid
 
 
 @pytest.mark.parametrize("table", TABLES, ids=["linux", "other"])

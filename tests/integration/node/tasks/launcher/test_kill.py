@@ -13,6 +13,7 @@ import pytest
 
 from node.base.system.processes import stat_fields
 from node.tasks.launcher.kill import continue_stopped, kill_processes
+from tests.process.nodes import until
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="reads /proc")
 
@@ -40,6 +41,7 @@ def test_a_stopped_parent_and_its_unmarked_children_are_killed(tmp_path: Path):
         assert parent.stdout is not None
         parent.stdout.readline()
         os.waitid(os.P_PID, parent.pid, os.WSTOPPED | os.WNOWAIT)
+        until("the bystander sleeps", lambda: stat_fields(bystander.pid)[:1] == [b"S"])
         assert kill_processes(tmp_path, "stopped-task", executor=parent.pid) == 2
         assert parent.wait(timeout=10) == -9
         assert kill_processes(tmp_path, "stopped-task") == 0
