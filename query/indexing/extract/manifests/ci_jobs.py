@@ -55,7 +55,8 @@ def extract_untrusted(format_name: str, data: bytes) -> list[Span]:
         if job and _BLANK.fullmatch(view, job.end, member.start):
             key = member.path[-2]
             del jobs[key]
-            jobs[key if name.lower() in ("", key) else f"{key}: {name}"] = Member(job.path, job.start, member.end, name)
+            heading = key if name.lower() in ("", key) else f"{key}: {name}"
+            jobs.setdefault(heading, Member(job.path, job.start, member.end, name))
         elif name:
             jobs.setdefault(name, member)
         if len(jobs) > FILE_SPANS_MAX:

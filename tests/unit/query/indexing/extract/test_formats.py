@@ -124,3 +124,12 @@ def test_the_heading_of_a_job_has_no_remains_of_expressions(name, heading):
     assert [span.heading for span in extract_untrusted(".github/workflows/a.yml", text.encode(), text)] == [
         f"CI job {heading}"
     ]
+
+
+def test_a_repeated_job_is_quoted_from_its_first_place():
+    text = "jobs:\n  unit:\n    name: Tests\n  lint:\n    name: Style\n  unit:\n    name: Tests\n"
+    spans = extract_untrusted(".github/workflows/a.yml", text.encode(), text)
+    assert [(span.heading, span.start) for span in spans] == [
+        ("CI job unit: Tests", text.index("unit")),
+        ("CI job lint: Style", text.index("lint")),
+    ]
