@@ -28,11 +28,12 @@ HEADS = (
     Column("PATTERN", 0, 24),
 )
 STATES = ("mine", "accepted", "suggested", "trial", "contested", "muted", "stale")
+_WAITING = ("suggested", "trial")
 LESSONS = Listing(
     "lessons",
     (*STATES, "retired", "archived"),
     lambda row: (_summary(row), row["text"]),
-    states_of=lambda row: (row["state"], state_of(row)),
+    states_of=lambda row: _states_of(row),
     without=("machine",),
     by_node=("project",),
     hidden="archived and rejected ones and mere counts",
@@ -105,6 +106,16 @@ def state_of(row: Any) -> str:
     """Name a lesson's state for a person, to whom it does not matter on which machine it was accepted."""
     names = {"archived": "archived", "retired": "retired", "in_use": "accepted"}
     return next((name for field, name in names.items() if row.get(field)), str(row["state"]))
+
+
+def needs_review(row: Any) -> bool:
+    """Tell whether a lesson waits for the person to accept or reject it."""
+    return state_of(row) in _WAITING
+
+
+def _states_of(row: Any) -> tuple[str, ...]:
+    """Name the states by which ``--state`` finds a lesson: the printed one, and that of its JSON if it still holds."""
+    return (state_of(row),) if row.get("in_use") and row["state"] in _WAITING else (state_of(row), row["state"])
 
 
 def use_of(row: Any) -> str:
@@ -185,7 +196,7 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
     """Print the lessons in words with their whole texts, and then the others as a table."""
     listed = [row for row in found if not (is_brief and _is_mere_count(row))]
     worded = [row for row in listed if row["category"] == "lesson" and row["text"]]
-    for row in sorted(worded, key=lambda row: (not row.get("in_use"), row["state"] not in ("suggested", "trial"))):
+    for row in sorted(worded, key=lambda row: (not row.get("in_use"), row["state"] not in _WAITING)):
         head = (row["lesson"], state_of(row), row["scope"], ", ".join(row["owners"]), use_of(row))
         console.text(shown("  ".join(filter(None, head))))
         console.text(shown(f"  > {row['text']}"), indent=4)
@@ -196,7 +207,7 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
     if hidden := len(found) - len(listed):
         console.flush()
         console.note(f"left out: {counted(hidden, 'count')} of single answers, failures and the like; see --all")
-    if any(state_of(row) in ("suggested", "trial") for row in found):
+    if any(needs_review(row) for row in found):
         console.flush()
         console.note(
             "to use a suggested one: hivemesh lesson accept LESSON; "

@@ -8,12 +8,12 @@ from typing import Any, ClassVar
 from textual import events
 from textual.app import ComposeResult
 
-from node.cli.hive.lessons import state_of
+from node.cli.hive.lessons import needs_review
 from node.cli.tui.client import NodeClient
 from node.cli.tui.graph import Node
 from node.cli.tui.graph_view import GraphView
 from node.cli.tui.messages import ShowPane
-from node.cli.tui.panes.lessons import DECISION_KEYS, WAITING, LessonsPane, Row
+from node.cli.tui.panes.lessons import DECISION_KEYS, LessonsPane, Row
 
 ROOT = "(root)"
 _PANS = {"h": "left", "j": "down", "k": "up", "l": "right", "0": "0", "+": "+", "-": "-"}
@@ -36,7 +36,7 @@ def lesson_nodes(rows: Mapping[str, Row]) -> Iterator[Node]:
                     ("✗", "red")
                     if rows[key]["category"] == "failure"
                     else ("○", "yellow")
-                    if state_of(rows[key]) in WAITING
+                    if needs_review(rows[key])
                     else ("•", "green")
                 )
                 yield Node(parent + key, parent, (mark, (" " + rows[key]["text"], "")))

@@ -10,7 +10,7 @@ from textual import events
 
 from node.cli.console import counted
 from node.cli.folder import current_folder
-from node.cli.hive.lessons import state_of
+from node.cli.hive.lessons import needs_review, state_of
 from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
@@ -19,7 +19,6 @@ from node.cli.tui.panes.pane import ListPane, field_lines
 
 READ_S = 3.0
 """Time between two readings of the lessons."""
-WAITING = ("suggested", "trial")
 DECISION_KEYS = (
     ("a", "approve: agents are told it"),
     ("r", "reject"),
@@ -89,7 +88,7 @@ class LessonsPane(ListPane):
     def draw(self) -> None:
         """Show the list, and the chosen lesson."""
         rows = self.rows
-        waiting = sum(state_of(row) in WAITING for row in rows.values())
+        waiting = sum(needs_review(row) for row in rows.values())
         self.set_title(
             f"Lessons with {self.words}" if self.words else "Lessons",
             f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project,
@@ -97,7 +96,7 @@ class LessonsPane(ListPane):
         self.set_keys(self.HINT)
         self.entries.show(
             [
-                Line(row["text"], YELLOW * (state_of(row) in WAITING), f"{state_of(row):<10}", item=key, one_row=True)
+                Line(row["text"], YELLOW * needs_review(row), f"{state_of(row):<10}", item=key, one_row=True)
                 for key, row in rows.items()
             ]
         )

@@ -12,10 +12,10 @@ from textual import events
 
 from node.cli.client import NodeError
 from node.cli.folder import current_folder
+from node.cli.hive.lessons import needs_review
 from node.cli.jobs.profile import proof_text, status_text, value_text
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
-from node.cli.tui.panes.lessons import WAITING
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, field_lines
 
@@ -71,9 +71,7 @@ class ProfilePane(ListPane):
             await self._call("show")
             with suppress(NodeError):
                 lessons = await self.client.call("hive.lessons", {"project": (self._found or {})["project"]})
-                self._to_review = sum(
-                    row["category"] in ("lesson", "failure") and row["state"] in WAITING for row in lessons
-                )
+                self._to_review = sum(row["category"] in ("lesson", "failure") and needs_review(row) for row in lessons)
                 self.draw()
             self.set_trouble("")
             await asyncio.sleep(READ_S)

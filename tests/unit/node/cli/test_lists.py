@@ -11,6 +11,7 @@ from node.base.messages import mail as mail_messages
 from node.base.messages.tasks import STATES as TASK_STATES
 from node.cli.commands import parse_line
 from node.cli.coordination import mail
+from node.cli.hive.lessons import LESSONS
 from node.cli.parser import GlobalOptions, shown_options
 from node.cli.tasks.tasks import TASKS
 from node.coordination.mail.message import State as MailState
@@ -58,3 +59,17 @@ def test_a_task_is_found_by_its_state_and_by_the_words_that_are_printed_for_it()
 
 def test_a_filter_looks_in_as_much_mail_as_the_node_lists() -> None:
     assert mail.LISTED_MAX == mail_messages.LISTED_MAX
+
+
+@pytest.mark.parametrize(
+    ("row", "states"),
+    [
+        ({"state": "suggested"}, {"suggested"}),
+        ({"state": "suggested", "in_use": True}, {"accepted"}),
+        ({"state": "trial", "in_use": True}, {"accepted"}),
+        ({"state": "mine", "in_use": True}, {"mine", "accepted"}),
+        ({"state": "suggested", "archived": True}, {"suggested", "archived"}),
+    ],
+)
+def test_a_lesson_that_another_machine_accepted_is_not_listed_as_waiting(row: dict, states: set[str]) -> None:
+    assert set(LESSONS.states_of(row)) == states
