@@ -250,6 +250,8 @@ class Executor:
         self._flush()
         if not LINUX and tree.pid:
             send_signal(-tree.pid, _SIGKILL)
+        if self._pane is not None:
+            self._pane.stop_focus_events()
         lines = {
             "outcome": outcome,
             "status": "" if tree.status is None else os.waitstatus_to_exitcode(tree.status),

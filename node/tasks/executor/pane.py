@@ -64,3 +64,14 @@ class Pane:
         with suppress(OSError):
             if (group := os.tcgetpgrp(self._fd)) > 1 and group != os.getpgrp():
                 send_signal(-group, signal.SIGHUP)
+
+    def stop_focus_events(self) -> None:
+        """Switch off the focus events that a killed command has left on.
+
+        tmux 3.3 and 3.4 crash with all their panes when they send one to an ended pane (tmux issue 3776).
+        """
+        # The executor is in the background, and Ctrl-S may have stopped the output. Neither may keep it from ending.
+        signal.signal(signal.SIGTTOU, signal.SIG_IGN)
+        with suppress(OSError):
+            os.set_blocking(self._fd, False)
+            os.write(self._fd, b"\x1b[?1004l")

@@ -207,7 +207,8 @@ class TmuxServer:
         self._panes.pop(id_, None)
         if (tmux := self._running()) is not None:
             with suppress(TmuxFailed):
-                await tmux.run("kill-session", "-t", f"={id_}")
+                # The reset switches off focus events if the executor could not; they crash tmux 3.3 and 3.4.
+                await tmux.run("send-keys", "-R", "-t", f"={id_}:", ";", "kill-session", "-t", f"={id_}")
 
 
 def _parse_pane(tmux: Tmux, line: bytes) -> Pane:

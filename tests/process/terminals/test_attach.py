@@ -650,3 +650,29 @@ def test_mistakes_get_one_line(desk: Desk, shell: Shell) -> None:
         assert desk.tower.run(*words, code=2).err.count("\n") == 2
     shell.run(f"PYTHONPATH={ROOT} {shlex.join(desk.tower.words('attach', shell.id))}")
     until("it refuses itself", lambda: any("itself" in line for line in shell.lines()))
+
+
+@pytest.mark.parametrize("killed", ["program", "executor"])
+def test_an_ended_program_that_wanted_focus_events_ends_no_other_terminal(
+    desk: Desk, shell: Shell, killed: str
+) -> None:
+    """Before version 3.5, tmux crashes when it sends such an event."""
+    tower = desk.tower
+    ending = Shell(tower, new(tower, cwd=shell.folder), shell.folder)
+    ending.record("\\033[?1004h")
+    target = "-t", f"={ending.id}:"
+    address, pid = tmux(tower, "display", "-p", *target, "#{socket_path}\n#{pane_pid}").splitlines()
+    # Unlike the client of a viewer, this one is sure to outlast the program.
+    window = desk.windows.open(["tmux", "-S", address, "attach", *target], tower.environ)
+    window.wait("recording")
+    executor = psutil.Process(int(pid))
+    (executor if killed == "executor" else executor.children()[0]).kill()
+    until("the pane is dead", lambda: tmux(tower, "display", "-p", *target, "#{pane_dead}").strip() == "1")
+    if killed == "program":
+        tmux(tower, "detach-client", "-s", f"={ending.id}")
+        window.wait("exit=0")
+        assert "recording" in ending.lines()
+    tower.run("terminal", "remove", ending.id, "--yes")
+    assert ending.id not in tmux(tower, "list-sessions")
+    shell.run("echo $((40+2))")
+    shell.wait("42")
