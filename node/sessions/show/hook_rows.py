@@ -78,6 +78,8 @@ def _row_of(event: HookEvent) -> Row | None:
     if event.name in _KINDS:
         return replace(row, kind=_KINDS[event.name], text=text, final=True, failed=event.name == "StopFailure")
     call = tool_call(event.call_id, event.tool, _arguments(event.tool_input))
+    if call.question:  # Its words are in a list, which the kept arguments have only as text.
+        call = dataclasses.replace(call, subject=tool_call("", event.tool, dict(event.tool_input)).subject)
     if event.name in ("PreToolUse", "PermissionRequest"):
         denied = (event.decision or {}).get("verdict") == "deny"
         return replace(

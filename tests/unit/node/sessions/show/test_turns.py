@@ -195,6 +195,13 @@ async def test_hook_events_of_one_call_are_joined_whichever_of_them_arrive(conve
     assert outline(turn) == [("call", "a", False), ("call", "a", True), ("call", "b", None)]
 
 
+async def test_a_question_from_hooks_is_shown_by_its_words(conversations: Conversations):
+    asked = {"questions": [{"question": f"Use {TOKEN}?", "options": [{"label": "This"}, {"label": "That"}]}]}
+    conversations.hook_rows.observe(HookEvent("claude", "PreToolUse", "s", 1, tool="AskUserQuestion", tool_input=asked))
+    (turn,) = await turns_of(conversations, "claude", "s")
+    assert outline(turn) == [("call", redact(f"Use {TOKEN}?"), None)]
+
+
 async def test_a_session_without_a_transcript_is_described_with_the_same_fields(
     conversations: Conversations, tmp_path: Path
 ):
