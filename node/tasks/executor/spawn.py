@@ -141,7 +141,7 @@ def _spawn_sandboxed(
         info, info_writing = os.pipe()
         block, ready = os.pipe()
         # Fork the proxy first, so that it starts while the sandbox is made.
-        proxy = _fork_egress_proxy(sandbox.egress, info, ready)
+        proxy = _fork_egress_proxy(sandbox.egress, info, ready, fds[2])
         os.close(info)
         os.close(ready)
         opened += [info_writing, block]
@@ -204,34 +204,43 @@ def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
     return pid, port
 
 
-def _fork_egress_proxy(route: EgressRoute, info: int, ready: int) -> int:
+def _fork_egress_proxy(route: EgressRoute, info: int, ready: int, err: int) -> int:
     """Fork the process of a sandbox's egress proxy; the command starts when that process is ready or has ended."""
     pid = os.fork()
     if pid == 0:
         try:
-            _run_egress_proxy(route, info, ready)
+            _run_egress_proxy(route, info, ready, err)
         finally:
             os._exit(1)
     return pid
 
 
-def _run_egress_proxy(route: EgressRoute, info: int, ready: int) -> None:
-    """Run the egress proxy in the forked process, which closes all files of the executor and dies with it."""
+def _run_egress_proxy(route: EgressRoute, info: int, ready: int, err: int) -> None:
+    """Run the egress proxy in the forked process, which closes all files of the executor and dies with it.
+
+    It reports a failure to start on ``err``, the command's standard error.
+    """
     import ctypes
 
     ctypes.CDLL(None).prctl(_PR_SET_PDEATHSIG, _SIGKILL, 0, 0, 0)
     os.setpgid(0, 0)
-    info, ready = os.dup(info), os.dup(ready)
+    info, ready, err = os.dup(info), os.dup(ready), os.dup(err)
     os.dup2(info, 0)
     os.dup2(ready, 1)
-    os.closerange(3, _CLOSED_FDS)
+    err = os.dup2(err, 3)
+    os.closerange(4, _CLOSED_FDS)
     from node.tasks.executor.netns import listen_in_sandbox, read_sandbox_pid
 
     sandbox = read_sandbox_pid(0)
-    listening, forwarded = (
-        listen_in_sandbox(sandbox, route.port),
-        {listen_in_sandbox(sandbox, port): port for port in route.forwarded},
-    )
+    try:
+        listening = listen_in_sandbox(sandbox, route.port)
+        forwarded = {listen_in_sandbox(sandbox, port): port for port in route.forwarded}
+    except (FileNotFoundError, ProcessLookupError):  # The sandbox has ended, and bwrap says why.
+        return
+    except OSError as error:
+        os.write(err, f"hivemesh: the sandbox has no network, because its proxy did not start: {error}\n".encode())
+        return
+    os.close(err)
     os.write(1, b"g")
     os.close(1)
     # Loading the proxy takes as long as starting the command, and many commands never connect.

@@ -110,6 +110,17 @@ print(opener.open('http://{place}/').read().decode())" """
     listener.close()
 
 
+async def test_a_proxy_that_cannot_start_says_so_and_the_command_runs(tmp_path: Path):
+    taken = EgressRoute(port=4000, forwarded=(4000,))
+    spec = SandboxSpec(
+        task_binds(str(tmp_path / "task")), {"PATH": "/usr/bin:/bin"}, str(tmp_path / "task" / "tree"), "on", taken
+    )
+    launch = build_launch(await real_sandbox(tmp_path), spec)
+    ran = await run_command(tmp_path, "echo ran", sandboxed=False, sandbox=launch)
+    assert (ran.out, ran.exit.code) == (b"ran\n", 0)
+    assert ran.err.startswith(b"hivemesh: the sandbox has no network, because its proxy did not start: ")
+
+
 @pytest.mark.parametrize("sandboxed", [False, True], ids=["bare", "walled"])
 async def test_a_loaders_variable_of_a_task_loads_nothing_outside(tmp_path: Path, sandboxed: bool):
     """In the environment of ``bwrap`` itself it would run the task's library outside; and
