@@ -66,6 +66,7 @@ class _Part:
     text: str
     call: ToolCall | None = None
     result: ToolResult | None = None
+    message_id: str | None = None
 
     def add_result(self, new: ToolResult) -> None:
         """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate
@@ -138,7 +139,7 @@ class _Conversation:
 
     def _reply(self, row: Row) -> None:
         if row.text:
-            self._append(_Part("text", row.at_ms, row.text), "running")
+            self._append(_Part("text", row.at_ms, row.text, message_id=row.message_id), "running")
         for call in row.calls:
             if call.call_id not in self._calls:
                 part = _Part("call", row.at_ms, call.subject, call)
@@ -151,12 +152,13 @@ class _Conversation:
             self._end()
 
     def _append(self, part: _Part, state: str) -> None:
-        """Add a part to the agent's turn; agents write some texts twice."""
+        """Add a part to the agent's turn; agents write some texts of one message twice."""
         if not self.turns or self.turns[-1].role == "user":
             self.turns.append(_Turn("assistant", state))
         turn = self.turns[-1]
         turn.state = state
-        if part.call or not turn.parts or (turn.parts[-1].kind, turn.parts[-1].text) != (part.kind, part.text):
+        before = [(last.kind, last.text, last.message_id) for last in turn.parts[-1:]]
+        if part.call or (part.kind, part.text, part.message_id) not in before:
             turn.parts.append(part)
 
     def _end(self) -> None:

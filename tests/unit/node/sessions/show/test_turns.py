@@ -195,6 +195,16 @@ async def test_hook_events_of_one_call_are_joined_whichever_of_them_arrive(conve
     assert outline(turn) == [("call", "a", False), ("call", "a", True), ("call", "b", None)]
 
 
+async def test_an_equal_reply_is_left_out_only_if_it_is_the_same_message(conversations: Conversations, tmp_path: Path):
+    written = Claude("woken")
+    written.prompt()
+    written.reply("same", message_id=written.reply("same"))
+    written.reply("same")  # The line with which mail wakes Claude Code is no prompt.
+    written.write(tmp_path / "claude")
+    _, turn = await turns_of(conversations, "claude", "woken")
+    assert outline(turn) == [("text", "same", None)] * 2
+
+
 async def test_a_question_from_hooks_is_shown_by_its_words(conversations: Conversations):
     asked = {"questions": [{"question": f"Use {TOKEN}?", "options": [{"label": "This"}, {"label": "That"}]}]}
     conversations.hook_rows.observe(HookEvent("claude", "PreToolUse", "s", 1, tool="AskUserQuestion", tool_input=asked))
