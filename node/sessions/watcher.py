@@ -295,6 +295,12 @@ class Watcher:
             log.answer(lambda _, asked_ms: max(asked_ms, self._clock().wall_ms))
             self._update((agent, session))
 
+    def terminal_closes(self, session: str) -> None:
+        """Note that the terminal of a session is about to be closed, so that its end is no surprise."""
+        for agent in EVENTS:
+            if (log := self._listing.log((agent, session))) is not None:
+                log.close(self._clock().wall_ms)
+
     def decisions(self, limit: int = 100) -> list[PromptDecision]:
         """List the user's answers to permission prompts that the hive has not stored yet, oldest first.
 

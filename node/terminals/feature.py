@@ -90,6 +90,7 @@ def _open_host(node: Node, nursery: Supervisor) -> TerminalHost:
         lambda: live.current.terminals_scrollback,
         sessions.is_running,
         nursery,
+        before_kill=sessions.watcher.terminal_closes,
     )
 
 

@@ -10,7 +10,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
 from node.base.agents.transcript import Kind
-from node.sessions.status.hook_state import MAIN, Actor, HookCall, HookState
+from node.sessions.status.hook_state import CLOSED, MAIN, Actor, HookCall, HookState
 from node.sessions.status.status_rules import (
     LIMIT_UNKNOWN_MS,
     SETTLE_MS,
@@ -280,7 +280,9 @@ def _gone_ms(evidence: Evidence) -> int:
 
 
 def _ended(evidence: Evidence, at_ms: int, source: str, now_ms: int) -> Status:
-    """Describe a session that has ended; it has died if that happened in the middle of a turn."""
+    """Describe a session that has ended; it has died if that happened in the middle of a turn, unless it was closed
+    while it waited for a person.
+    """
     seen, life, hooks = evidence.seen, evidence.life, evidence.hooks
     subagents = _subagents(evidence, now_ms)
     own = _by_hooks(hooks.actors.get(MAIN), seen)
@@ -288,7 +290,9 @@ def _ended(evidence: Evidence, at_ms: int, source: str, now_ms: int) -> Status:
     # Esc before the first word of a reply shows only in the status file.
     idle = life.word == "idle" and (life.word_ms or 0) > max(hooks.last_ms, seen.event_ms or 0)
     cut_off = not seen.closed and any(sub.status.word != "ended" for sub in subagents)
-    died = (cut_off or (mid_turn and not idle)) and hooks.end_reason not in _ORDERLY_ENDS
+    waited = any(one and one.word == "needs_you" for one in (own, *(sub.status for sub in subagents)))
+    orderly = hooks.end_reason in _ORDERLY_ENDS or (waited and (source == "hook" or hooks.end_reason == CLOSED))
+    died = (cut_off or (mid_turn and not idle)) and not orderly
     return Status(
         "ended",
         at_ms,

@@ -39,6 +39,8 @@ MAIN = ""
 _ENDED_BY_GATE = "EndedByGate"
 ANSWERED = "Answered"
 """Name of the signal that an actor's dialogs were answered, for which agents have no event."""
+CLOSED = "Closed"
+"""Name of the signal, and reason of the end, when HiveMesh closes a session's terminal; Codex has no event for it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -194,6 +196,10 @@ class HookLog:
             asked_ms = max((call.asked_ms or 0 for call in actor.calls), default=0)
             if asked_ms and (at_ms := answered_at(name, asked_ms)) is not None:
                 self._add(Signal(ANSWERED, max(at_ms, self._latest[0].at_ms), name))
+
+    def close(self, at_ms: int) -> None:
+        """Note that the session's terminal is about to be closed."""
+        self._add(Signal(CLOSED, at_ms, MAIN))
 
     def _add(self, signal: Signal) -> None:
         if signal.at_ms < self._before.last_ms:
@@ -414,4 +420,5 @@ _STEPS: Mapping[str, Callable[[HookState, Signal], HookState]] = {
     "SubagentStop": _subagent_stops,
     "Notification": _notification,
     ANSWERED: _answered,
+    CLOSED: lambda state, _: replace(state, end_reason=state.end_reason or CLOSED),
 }

@@ -81,6 +81,7 @@ class TerminalHost:
         is_running: Tells whether any process here has a session, by agent and id, after a fresh look.
         moved_to: Returns the name of the machine that a session was moved to, or None; set by the part that moves them.
         resume_options: Returns further arguments for an agent that resumes a session; set by the same part.
+        before_kill: Gets the session of a terminal whose processes are about to be ended.
     """
 
     terminals: Terminals
@@ -95,6 +96,7 @@ class TerminalHost:
     nursery: Supervisor
     moved_to: Callable[[str, str], str | None] = lambda agent, session: None
     resume_options: Callable[[str, str], tuple[str, ...]] = lambda agent, session: ()
+    before_kill: Callable[[str], None] = lambda session: None
     _naming: trio.Lock = field(default_factory=trio.Lock)
     _busy: set[Key] = field(default_factory=set)
 
@@ -443,6 +445,8 @@ class TerminalHost:
         """End a terminal's processes with SIGHUP, SIGTERM and SIGKILL, and wait until they are gone; it
         stays listed.
         """
+        if (terminal := self.terminals.get(id_)) is not None and terminal.has_session:
+            self.before_kill(terminal.session)
         task = await self._advance(self.terminals.task(id_), CancelAsked())
         await self._wait(task, lambda now: now.final or not now.cancel_asked)
 

@@ -165,6 +165,17 @@ def test_newer_files_make_up_for_lost_events_and_the_time_does_not_jump():
     assert machine.process(70, "waiting", waiting_for="dialog open") == ("needs_you", 70, "dialog open")
 
 
+@pytest.mark.parametrize(("at_prompt", "health"), [(True, ()), (False, ("died",))])
+def test_an_agent_that_is_closed_at_a_prompt_has_not_died(at_prompt, health):
+    claude, codex = asking(), asking("codex")
+    for machine in () if at_prompt else (claude, codex):
+        machine.hook("PostToolUse", 4, call_id="a", **MAKE)
+    assert (claude.hook("SessionEnd", 5, reason="other")[0], claude.body.health) == ("ended", health)
+    codex.listing.log(codex.key).close(ms(5))
+    assert codex.at(5)[0] != "ended"
+    assert (codex.process(6, state="gone")[0], codex.body.health) == ("ended", health)
+
+
 def test_an_end_in_a_turn_is_a_death_and_a_resumed_session_lives():
     machine = asking()
     assert (machine.process(5, state="gone"), machine.body.health) == (("ended", 5, None), ("died",))
@@ -388,6 +399,7 @@ def test_the_end_of_a_call_without_id_and_input_is_found_by_its_tool():
 
 def test_a_session_without_a_transcript_outlasts_a_restart_unless_it_was_never_used():
     used, unused = asking(), Machine()
+    used.hook("PostToolUse", 3.5, call_id="a", **MAKE)
     used.hook("SessionEnd", 4)
     unused.hook("SessionStart", 1)
     for at_s in (10, 20):
