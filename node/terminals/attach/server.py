@@ -133,7 +133,8 @@ class AttachServer:
                 if request.mode == "type":
                     await wire.send(told)
                     nursery.start_soon(rights.run, wire, told)
-                    await serve_text(wire, pane, keyboard)
+                    new_agent = rights.terminal.agent != SHELL and not rights.terminal.session
+                    await serve_text(wire, pane, keyboard, new_agent=new_agent)
                     nursery.cancel_scope.cancel()
                     return
                 if rights.read_only or rights.terminal.sandboxed:

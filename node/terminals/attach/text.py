@@ -7,6 +7,7 @@ from __future__ import annotations
 import re
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import suppress
+from dataclasses import replace
 from functools import partial
 
 import trio
@@ -24,7 +25,7 @@ from node.base.system.late_keys import (
     without_paste_markers,
 )
 from node.terminals.attach.wire import ANSWER_S, Wire, error_of
-from node.terminals.host.drafts_and_background import read_input_box
+from node.terminals.host.drafts_and_background import TRUST, read_dialog, read_input_box
 from node.terminals.keystroke_guard import LINE_BYTES_MAX, LOOK_S, UNREAD_BYTES_MAX, Keyboard
 from node.terminals.tmux import Pane
 
@@ -35,6 +36,8 @@ READ_S = 1.0
 """Longest wait for the program to read a text before its Enter is sent."""
 ECHO_S = 3.0
 """Longest further wait for an agent to show that text in its input box."""
+DRAWN_S = 10.0
+"""Longest wait for a new agent to show its input box or a dialog, before a message is typed."""
 _BUFFER = "hivemesh-type"
 _LOOK = "look at the terminal before you repeat it"
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
@@ -73,8 +76,8 @@ async def feed(
     return written, ""
 
 
-async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
-    """Receive the text of ``type`` and type it.
+async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard, *, new_agent: bool) -> None:
+    """Receive the text of ``type`` and type it; with ``new_agent`` the terminal's agent has no session yet.
 
     Raises:
         MeshError: It was not typed, or only in part.
@@ -83,8 +86,35 @@ async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard) -> None:
     text, submit = await _receive_text(wire)
     async with trio.open_nursery() as nursery:
         nursery.start_soon(_wait_end, wire)
-        await _type(pane, keyboard, without_paste_markers(text), submit)
+        text, check = without_paste_markers(text), None
+        # One key, arrow keys or Enter alone are meant for whatever the screen shows; a line of words is not.
+        if (submit.enter or text.endswith((b"\n", b"\r"))) and len(text.rstrip()) > 1 and not _CONTROL.search(text):
+            check = partial(_refuse_at_start_dialog, pane, keyboard, new_agent=new_agent)
+            if new_agent:
+                submit = replace(submit, typed_ms=submit.typed_ms + await _wait_drawn(pane))
+            await check("nothing was typed")
+        await _type(pane, keyboard, text, submit, check=check)
         nursery.cancel_scope.cancel()
+
+
+async def _wait_drawn(pane: Pane) -> int:
+    """Wait until an agent shows its input box or a dialog; returns the milliseconds that this took."""
+    began_ms = steady_ms()
+    with trio.move_on_after(DRAWN_S):
+        while not (await read_input_box(pane) or await read_dialog(pane)):  # noqa: ASYNC110 - a picture has no event
+            await trio.sleep(ENTER_PAUSE_S)
+    return steady_ms() - began_ms
+
+
+async def _refuse_at_start_dialog(pane: Pane, keyboard: Keyboard, what: str, *, new_agent: bool) -> None:
+    """Refuse at a menu of a new agent, and at any agent's question of trust; no hook tells the guard of these."""
+    if keyboard.reads_lines():
+        return
+    dialog = None
+    with suppress(MeshError):  # The typing reports a fault of tmux.
+        dialog = await read_dialog(pane)
+    if dialog and dialog.choices and (new_agent or TRUST.search(dialog.shown())):
+        raise Refused(f"{what}: the agent shows a dialog", reason="prompt", hint="answer it first: hivemesh inbox")
 
 
 async def type_keys(pane: Pane, keyboard: Keyboard, text: bytes, *, as_paste: bool = False) -> None:
@@ -114,7 +144,15 @@ async def _wait_end(wire: Wire) -> None:
     raise PeerFault("a message followed the text to type")
 
 
-async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit, *, as_paste: bool = False) -> None:
+async def _type(
+    pane: Pane,
+    keyboard: Keyboard,
+    text: bytes,
+    submit: Submit,
+    *,
+    as_paste: bool = False,
+    check: Callable[[str], Awaitable[None]] | None = None,
+) -> None:
     enter = submit.enter or text.endswith((b"\n", b"\r"))
     text = _LINE_END.sub(b"\r", text).removesuffix(b"\r")
     as_paste = not _CONTROL.search(text) and (as_paste or b"\r" in text or len(text) > KEYS_BYTES_MAX)
@@ -129,6 +167,8 @@ async def _type(pane: Pane, keyboard: Keyboard, text: bytes, submit: Submit, *, 
     if enter and not reason:
         if text:
             await _wait_taken(pane, keyboard, text, as_paste=as_paste)
+            if check is not None:  # Codex shows an input box for a moment before its first dialog.
+                await check("Enter was not typed")
             stamp = stamp._replace(typed_ms=steady_ms())
         reason = (await feed(keyboard, stamp, b"\r", press, 1))[1]
     if reason:

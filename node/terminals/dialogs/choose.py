@@ -6,26 +6,15 @@ import trio
 
 from mesh.base.errors import Refused
 from node.terminals.attach.text import type_keys
+from node.terminals.host.drafts_and_background import read_dialog
 from node.terminals.keystroke_guard import Keyboard
-from node.terminals.picture.capture import LineConverter, capture_once
-from node.terminals.picture.dialog import Dialog, find_dialog
+from node.terminals.picture.dialog import Dialog
 from node.terminals.tmux import Pane
 
 ANSWER_S = 5.0
 """Time in which an agent must have taken the keys of an answer; less than another machine waits for a confirmation."""
 LOOK_S = 0.1
 _UP, _DOWN, _ENTER, _ESCAPE = b"\x1b[A", b"\x1b[B", b"\r", b"\x1b"
-
-
-async def read_dialog(pane: Pane) -> Dialog | None:
-    """Read the dialog in a pane; None if it shows none.
-
-    Raises:
-        MeshError: The picture cannot be read.
-    """
-    capture = await capture_once(pane, 0)
-    lines, state = await LineConverter().convert(capture.lines), capture.state
-    return None if state.ended else find_dialog(lines, state.y, cursor_visible=state.cursor_visible)
 
 
 async def choose(pane: Pane, keyboard: Keyboard, seen: Dialog, choice: int | None) -> bool:

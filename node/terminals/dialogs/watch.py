@@ -28,7 +28,8 @@ from node.inbox.items.open_items import OpenItem, OpenItems, OwnTerminal, Sessio
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_executor_process
-from node.terminals.dialogs.choose import choose, read_dialog
+from node.terminals.dialogs.choose import choose
+from node.terminals.host.drafts_and_background import read_dialog
 from node.terminals.host.server import TmuxServer
 from node.terminals.keystroke_guard import KeyGuard
 from node.terminals.picture.dialog import Dialog

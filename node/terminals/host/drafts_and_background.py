@@ -21,6 +21,7 @@ from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.host import TerminalHost
 from node.terminals.picture.capture import LineConverter, capture_once
+from node.terminals.picture.dialog import Dialog, find_dialog
 from node.terminals.picture.input_box import InputBox, find_input_box
 from node.terminals.picture.styles import plain
 from node.terminals.terminal import Terminal
@@ -31,7 +32,7 @@ NAMED_MAX = 5
 NAME_CHARS = 60
 DRAFT = "an unsent draft"
 _COUNTED = re.compile(r"\b[0-9]+ (?:background (?:task|terminal)|shell|monitor|scheduled task|loop)s?\b")
-_TRUST = re.compile(r"Yes, I trust|Trust this folder|Do you trust")
+TRUST = re.compile(r"Yes, I trust|Trust this folder|Do you trust")
 _OF_CLAUDE_TOOL = re.compile(r"/shell-snapshots/|pwd -P >")
 _WRAPPERS = ("bwrap", "codex", "sandbox-exec")
 
@@ -48,6 +49,17 @@ async def read_input_box(pane: Pane) -> InputBox | None:
         MeshError: The picture cannot be read.
     """
     return find_input_box(*await _read_picture(pane))
+
+
+async def read_dialog(pane: Pane) -> Dialog | None:
+    """Read the dialog in a pane; None if it shows none.
+
+    Raises:
+        MeshError: The picture cannot be read.
+    """
+    capture = await capture_once(pane, 0)
+    lines, state = await LineConverter().convert(capture.lines), capture.state
+    return None if state.ended else find_dialog(lines, state.y, cursor_visible=state.cursor_visible)
 
 
 async def find_unfinished(watcher: Watcher, host: TerminalHost, terminal: Terminal) -> list[str]:
@@ -72,7 +84,7 @@ async def find_unfinished(watcher: Watcher, host: TerminalHost, terminal: Termin
     lines, cursor_y = await _read_picture(await host.server.pane(terminal.id))
     box = find_input_box(lines, cursor_y)
     if box is None:
-        has_begun = process is not None and not any(_TRUST.search(plain(line)) for line in lines)
+        has_begun = process is not None and not any(TRUST.search(plain(line)) for line in lines)
         return found + ["an open menu or editor, which may hide a draft"] * has_begun
     # Without hooks only the agent's own count tells of wake-ups.
     if not found and (counted := _COUNTED.search(box.around)):

@@ -29,12 +29,18 @@ def dialog_with(pair: list[Machine], terminal: str, text: str) -> dict[str, Any]
     return dict(pair[0].until(terminal, f"mini lists {text!r}", find)[0])
 
 
+def refuses_a_message(machine: Machine, terminal: str) -> None:
+    refused = machine.node.fault("terminal", "type", terminal, "fix bug 1", "--enter", code=5)
+    assert (refused["reason"], refused["message"]) == ("prompt", "nothing was typed: the agent shows a dialog")
+
+
 def test_the_question_of_trust_needs_you_and_is_answered_by_who_may_type(pair: list[Machine]) -> None:
     laptop, mini = pair
     top = laptop.shop()
     opened = laptop.node.run("new", "--agent", "claude", "--name", "api", "--prompt", "SAY fixed", cwd=top)
     assert "whether to trust the folder" in opened.err
     terminal = opened.out.strip()
+    refuses_a_message(laptop, terminal)  # Also before the dialog is drawn.
     item = dialog_with(pair, terminal, "Trust this folder?")
     assert item["command"].endswith("  - 1. No, exit\n  - 2. Yes, I trust this folder")
     assert item["open"] == "hivemesh terminal attach laptop:api"
@@ -60,7 +66,9 @@ def test_codex_is_answered_from_its_start_to_its_question_and_its_prompt(pair: l
     terminal = ask(laptop.node, "terminal.new", agent="codex", cwd=str(top), model="gpt-5-codex", prompt=steps)[
         "terminal"
     ]
-    mini.node.run("inbox", "answer", dialog_with(pair, terminal, "Trust this folder?")["id"], "trust")
+    trust = dialog_with(pair, terminal, "Trust this folder?")
+    refuses_a_message(laptop, terminal)
+    mini.node.run("inbox", "answer", trust["id"], "trust")
     question = dialog_with(pair, terminal, "  - 1. This: take This\n  - 2. That: take That")
     assert "Which?" in question["command"]
     mini.node.run("inbox", "answer", question["id"], "2. That")
@@ -81,6 +89,7 @@ def test_a_dialog_of_an_agent_that_was_started_in_a_shell_is_denied_by_a_person_
     claude = shutil.which("claude", path=laptop.agents.environ["PATH"])
     laptop.node.run("terminal", "type", terminal, f"{claude}; echo left $((6 * 7))", "--enter")
     item = dialog_with(pair, terminal, "Trust this folder?")
+    refuses_a_message(laptop, terminal)
     refused = mini.node.fault("inbox", "answer", item["id"], "2", code=5, CLAUDECODE="1")
     assert refused["reason"] == "agent_caller"
     assert "Escape was pressed" in mini.node.run("deny", item["id"]).err
