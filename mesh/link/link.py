@@ -48,6 +48,8 @@ INCOMING_MAX = 64
 PROBE_S = 1.5
 """Time, besides its round trip, in which something must arrive on a link that is probably dead."""
 PROBE_STEP_S = 0.05
+RTT_KEPT_S = 60.0
+"""Age at which the round trip is measured again: a busy link, and the side that accepted, need no ping otherwise."""
 ROOM_S = 0.002
 """Interval for checking whether waiting bulk data may be sent."""
 
@@ -434,10 +436,10 @@ class Link:
                 writing_s=0.0 if self._writing_since is None else trio.current_time() - self._writing_since,
             )
             self._received_s = None
-            if verdict is LivenessAction.PING:
-                self._ping()
-            elif verdict is not LivenessAction.REST:
+            if verdict not in (LivenessAction.PING, LivenessAction.REST):
                 self._fail(f"the other side is {verdict.value}")
+            elif verdict is LivenessAction.PING or trio.current_time() - self._pinged[1] >= RTT_KEPT_S:
+                self._ping()
 
     def _end(self) -> None:
         self._fail("this machine stopped the link")

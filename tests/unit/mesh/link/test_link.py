@@ -284,6 +284,16 @@ async def test_a_machine_that_slept_asks_at_once_and_keeps_a_link_that_answers(m
         assert not near.closed.is_set()
 
 
+async def test_the_round_trip_is_measured_again_although_no_ping_is_needed(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The clock of the liveness check stands still, so that it asks for none."""
+    monkeypatch.setattr("mesh.link.link.TICK_S", 0.02)
+    async with open_links(clock=SteppedClock(), far_clock=SteppedClock()) as (near, far):
+        await until(lambda: near.rtt_ms is not None and far.rtt_ms is not None)
+        near.rtt_ms = far.rtt_ms = None
+        monkeypatch.setattr("mesh.link.link.RTT_KEPT_S", 0.1)
+        await until(lambda: near.rtt_ms is not None and far.rtt_ms is not None)
+
+
 @pytest.mark.parametrize("watcher", ["dialling", "accepting"])
 async def test_a_peer_that_went_silent_is_noticed(monkeypatch: pytest.MonkeyPatch, watcher: str) -> None:
     """Half-open; nothing comes any more, no error either. Time passes for the watching side only."""
