@@ -94,6 +94,11 @@ async def _say_to_session(request: Request) -> object:
     )
 
 
+async def _message(request: Request) -> object:
+    found = (await request.call("session.say.list", request.args))["messages"]
+    return {name: found[0][name] if found else None for name in ("state", "reason")}
+
+
 async def _start_task(request: Request) -> object:
     args = await start_arguments(request)
     if ("prompt" in args) == ("argv" in args):
@@ -319,6 +324,14 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             reply="Diff",
         ),
         post("/api/sessions/{session}/say", "say", _say_to_session, "Send a message to a session.", text, ("text",)),
+        get(
+            "/api/messages/{message}",
+            "read",
+            _message,
+            "`state` and `reason` of a message to a session; null once its machine has forgotten it.",
+            {"node": str},
+            ("node",),
+        ),
         get(
             "/api/tasks",
             "read",

@@ -214,6 +214,8 @@ def test_a_note_on_a_sessions_diff_outlives_a_change_of_its_line(page: Page, mac
     [message] = laptop.ask("say", "list", agent.id)
     assert 'line 1, which reads "two"' in message["text"]
     assert not page.has(".note")
+    laptop.ask("say", "drop", message["message"])
+    page.find(".review footer", "The message was dropped")
 
 
 def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
@@ -227,3 +229,16 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     page.find(".say", "Queued")
     assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]
     assert page.browser.evaluate("document.querySelector('.say textarea').value") == ""
+    agent.event("Stop").wait()
+    page.find(".say", "Delivered.")
+
+    agent.event("UserPromptSubmit", prompt="Go on").wait()
+    page.find(".detail .badge", "working")
+    page.type(".say textarea", "and the licence")
+    page.click(".say button", "Send")
+    page.find(".say", "Queued")
+    agent.process.kill()
+    agent.process.wait()
+    agent.event("SessionEnd").wait()
+    page.find(".detail .badge", "ended")
+    page.find(".detail", "The message was dropped: the session ended.")

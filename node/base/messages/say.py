@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 TEXT_BYTES_MAX = 8_000
 """Bytes of a message, and of all that one hook hands over, because agents cut longer output; a longer message is
@@ -30,9 +30,14 @@ class Say:
 
 @dataclass(frozen=True, slots=True)
 class ListQueued:
-    """Request for the waiting messages of the sessions whose id has this start."""
+    """Request for the waiting messages of the sessions whose id has this start.
+
+    Attributes:
+        message: Id of the one message to list, also if it has lately ended. Released versions ignore it.
+    """
 
     session: Annotated[str, Size(0, 64)]
+    message: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

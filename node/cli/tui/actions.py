@@ -6,6 +6,7 @@ import asyncio
 import os
 import re
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Any
 
@@ -22,6 +23,8 @@ from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", "claude", "codex")
 GOAL_ROWS = 10
+QUEUED_S = 2.0
+"""Time between two looks at a message that waits for its session."""
 _WITH_TEXT = ("say", "deny", "rename", "role")
 _MOVE_QUESTIONS = {
     "untracked": ("untracked", "Send them?"),
@@ -171,10 +174,9 @@ class Actions(TaskActions):
             return
 
         def said(found: Row, _: int) -> None:
-            text = f"{found['state']}: your message to {self._named(entry)}" + (
-                f": {found['reason']}" if found["reason"] else ""
-            )
-            self._app.tell(text, error=found["state"] == "dropped")
+            self._tell_of_message(entry, found)
+            if found["state"] == "queued":
+                self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
 
         args = {key: entry.row[key] for key in ("node", "agent", "session")}
         fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
@@ -182,6 +184,24 @@ class Actions(TaskActions):
         await self._app.ask(
             form, lambda values: self._call("session.say", args | values, said, form=(entry.key, values))
         )
+
+    def _tell_of_message(self, entry: Entry, found: Row) -> None:
+        reason = f": {found['reason']}" if found["reason"] else ""
+        text = f"{found['state']}: your message to {self._named(entry)}{reason}"
+        self._app.tell(text, error=found["state"] == "dropped")
+
+    async def _follow_message(self, entry: Entry, message: str, inputs: int) -> None:
+        """Replace the notice of a queued message when that ends; after a key, tell only of a drop."""
+        args = {"node": entry.row["node"], "message": message}
+        found: list[Row] = [{"state": "queued"}]
+        while found and found[0]["state"] == "queued":
+            await asyncio.sleep(QUEUED_S)
+            with suppress(MeshError, OSError):
+                found = (await self._app.client.call("session.say.list", args))["messages"]
+        if found and (inputs == self._app.inputs or found[0]["state"] == "dropped"):
+            self._tell_of_message(entry, found[0])
+        elif inputs == self._app.inputs:
+            self._app.tell(f"your message to {self._named(entry)} no longer waits")
 
     async def _do_allow(self, entry: Entry) -> None:
         item, was_read = self._app.shown_request(entry) or (None, False)

@@ -57,6 +57,12 @@ class SayHandlers:
         return (await self._ask(member, request))[0]
 
     async def _list(self, call: Call) -> object:
+        """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it."""
+        if message := encodable(call.optional_text("message", bytes_max=16) or ""):
+            member = find_machine(call.text("node", bytes_max=256), self._machines())
+            rows = await self._ask(member, wire.ListQueued("", message))
+            # A released version lists all that wait.
+            return {"messages": [row for row in rows if row["message"] == message], "unheard": []}
         messages, unheard = await self._gather(encodable(call.optional_text("session", bytes_max=64) or ""))
         return {"messages": messages, "unheard": unheard}
 
@@ -132,6 +138,8 @@ class SayHandlers:
                 await delivery.queue(request.agent, request.session, request.text, by=sender.name, sender=sender.node)
             ]
             await delivery.wait_outcome(entries[0])
+        elif isinstance(request, wire.ListQueued) and request.message:
+            entries = [found] if (found := delivery.messages.find(request.message)) else []
         elif isinstance(request, wire.ListQueued):
             entries = [
                 entry for entry in delivery.messages.waiting() if entry.message.session.startswith(request.session)

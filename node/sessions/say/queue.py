@@ -6,6 +6,7 @@ arrive twice only if the node is killed between these two.
 
 from __future__ import annotations
 
+from collections import deque
 from dataclasses import dataclass
 from functools import partial
 
@@ -51,6 +52,7 @@ class MessageQueue:
         self._database = database
         self._journal = journal
         self._entries = [Entry(message) for message in store.read_all(database.reader)]
+        self._ended: deque[Entry] = deque(maxlen=QUEUED_MAX)
         self._adding = trio.Lock()
         self.changed = Wakeup()
 
@@ -61,6 +63,10 @@ class MessageQueue:
     def waiting(self, key: Key | None = None) -> list[Entry]:
         """List the messages that wait, for one session or for all, oldest first."""
         return [entry for entry in self._entries if entry.state == "queued" and key in (None, entry.message.key)]
+
+    def find(self, message: str) -> Entry | None:
+        """Return a message by its id, if it waits or is one of the last that have ended."""
+        return next((entry for entry in (*self._entries, *self._ended) if entry.message.id == message), None)
 
     async def add(self, message: Message) -> Entry:
         """Add a message; returns once it is on disk.
@@ -125,6 +131,7 @@ class MessageQueue:
         for entry in [entry for entry in self._entries if entry.state != "queued"]:
             await self._database.write(partial(store.delete, entry.message))
             self._entries = [other for other in self._entries if other is not entry]
+            self._ended.append(entry)
 
     def _record(self, entry: Entry) -> None:
         one = entry.message

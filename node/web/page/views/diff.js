@@ -7,6 +7,7 @@ import { resource } from "../resource.js";
 import { drafts, redraw, redrawNow } from "../state.js";
 import { action, button, draft, empty, field, form, loading, problem } from "../widgets.js";
 import { notesMessage, parseDiff } from "./patch.js";
+import { outcome } from "./say.js";
 
 const LINES_SHOWN = 1500;
 const LINE_CHARS = 2000;
@@ -65,9 +66,9 @@ export function diffView(to, url) {
   const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
   const off = sending.blocked || !notes.length || to.refused !== "";
   const send = () => off || sending.run(async () => {
-    const said = await to.send(notesMessage(notes));
+    const sent = await to.send(notesMessage(notes));
     for (const { name, text } of notes) if (draft(name) === text) (review.notes.delete(name), drafts.delete(name));
-    return said;
+    return sent;
   });
   const placed = new Set();
   let left = review.lines;
@@ -89,7 +90,7 @@ export function diffView(to, url) {
       problem(sending.error),
       notes.length > 0 && h("details", h("summary", "The message"), h("pre", notesMessage(notes))),
       h("div.tools",
-        h("span.dim.grow", { role: "status" }, !notes.length && (sending.result || hint)),
+        h("span.dim.grow", { role: "status" }, !notes.length && (sending.result ? outcome(sending.result) : hint)),
         button("Refresh", () => ((review.version += 1), redraw()), { class: "quiet" }),
         to.refused === "" && h("button.primary", { "aria-disabled": String(off) }, notes.length ? `Send ${counted(notes.length, "note")}` : "Send notes"))));
 }

@@ -225,3 +225,23 @@ async def test_an_agent_that_shows_a_dialog_before_its_first_prompt_gets_true_ad
         assert "y allow" not in text_of(app)
         await press(app, "i")
         await shows(app, "a takes no messages now; type in its terminal")
+
+
+@pytest.mark.parametrize(
+    ("end", "text"),
+    [
+        ([{"state": "delivered", "reason": None}], "delivered: your message to a"),
+        ([{"state": "dropped", "reason": "the session ended"}], "dropped: your message to a on laptop: the session"),
+        ([], "your message to a on laptop no longer waits"),
+    ],
+)
+@on_asyncio
+async def test_the_notice_of_a_queued_message_follows_it(monkeypatch, end: list[dict[str, Any]], text: str):
+    monkeypatch.setattr("node.cli.tui.actions.QUEUED_S", 0.02)
+    app, queued = app_of(state_of(row("a"))), {"message": "m", "state": "queued", "reason": "it is working"}
+    app.client.answers |= {"session.say": queued, "session.say.list": {"messages": [queued]}}
+    async with app.run_test(size=(80, 24)):
+        await press(app, "i", *"hi", "enter")
+        await shows(app, "queued: your message")
+        app.client.answers["session.say.list"] = {"messages": end}
+        await shows(app, text)
