@@ -146,3 +146,16 @@ def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):
         (None, 7),
         (None, None),
     ]
+
+
+def test_the_attempts_of_a_retried_task_have_their_numbers(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    task = run_task(laptop, mini, "false", "twice")
+    wait_task(laptop, task, "failed")
+    page.go(f"tasks/{task}")
+    page.find("a.task", "false twice")
+    assert not page.has("main", "attempt")
+    laptop.ask("task", "retry", task)
+    page.find("a.task", "attempt 1")
+    page.find("a.task", "attempt 2")
+    page.find(".detail", "attempt 2")

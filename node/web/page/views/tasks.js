@@ -12,7 +12,7 @@ import { listed, request } from "./inbox.js";
 import { outputView } from "./output.js";
 import { recipient, sayBox } from "./say.js";
 import { newTask } from "./start.js";
-import { isListed, stateWord, taskRow } from "./task_row.js";
+import { attemptWord, isListed, stateWord, taskRow } from "./task_row.js";
 
 const TITLE_CHARS = 120;
 const diffView = lazy("diff", "diffView", (text) => text);
@@ -41,7 +41,7 @@ function taskDetail(id, shown) {
   const cancelling = action(`cancel ${id}`);
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
   const requests = listed().filter(({ item }) => item.task === id);
-  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(task.name, task.project, task.agent, id.slice(0, 12)));
+  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(task.name, task.project, task.agent, id.slice(0, 12), attemptWord(task)));
   const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },
@@ -79,7 +79,7 @@ export function tasksView(id, part) {
         button("Older", () => ((withOlder = !withOlder), redraw()), { class: "toggle", "aria-pressed": String(withOlder) }),
         may("work") && h("a.button.primary", { href: "#/tasks/new", "data-key": "n" }, "New task")),
       problem(older.error),
-      rows.length ? paged("tasks", rows, (shown) => h("ul.panel.list", shown.map((task) => taskRow(task, task.task === id)))) : none),
+      rows.length ? paged("tasks", rows, (shown) => h("ul.panel.list", shown.map((task) => taskRow(task, task.task === id, all)))) : none),
     id === "new" ? newTask() : id && taskDetail(id, part),
   ];
 }
