@@ -159,3 +159,13 @@ def test_the_attempts_of_a_retried_task_have_their_numbers(page: Page, machines:
     page.find("a.task", "attempt 1")
     page.find("a.task", "attempt 2")
     page.find(".detail", "attempt 2")
+
+
+def test_a_task_names_its_artifacts_and_their_folder(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    words = ("run", mini.name, "--detach", "--artifact", "*.log", "--", "touch", "<b>one.log", "two.log")
+    task = laptop.ask(*words, cwd=repository(laptop, "built"))["task"]
+    page.go(f"tasks/{task}")
+    page.click("summary", "2 artifacts")
+    page.find(".detail details", "<b>one.log")
+    page.find(".detail details", verb(laptop, "task", task=task)["artifacts_in"])

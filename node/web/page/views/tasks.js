@@ -51,6 +51,10 @@ function taskDetail(id, shown) {
     !isOver(task) && task.unheard_s > 30 && h("p.banner.grey", `${task.name} has not been heard for ${duration(task.unheard_s)}.`),
     (action("start task").result?.task === id ? action("start task").result.notes : []).map((note) => h("p.hint", note)),
     about(task),
+    task.artifacts_in && h("details",
+      h("summary", counted(task.result.artifacts.length, "artifact")),
+      h("p.hint", `On ${state.status.node.name} in `, h("code", task.artifacts_in)),
+      h("pre.command", task.result.artifacts.join("\n"))),
     (hasDiff || hasAgent || !isOver(task)) && h("div.tools",
       (hasDiff || hasAgent) && tabs(
         [hasAgent ? "Conversation" : "Output", link("tasks", id), !["diff", "raw"].includes(shown), "c"],
