@@ -91,6 +91,7 @@ def job_routes() -> list[Route]:
             {"step": str},
             reply="JobDiff",
         ),
+        get(f"{one}/prs", "read", partial(_passed, "job.prs"), "The pull requests of a job."),
         post(f"{one}/cancel", "work", partial(_passed, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
         *(
             post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job")

@@ -3,13 +3,16 @@
 from __future__ import annotations
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
+from tests.fakes.forges import open_github
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
-from tests.process.jobs import Fleet
+from tests.process.jobs import Fleet, open_job_fleet
+from tests.process.jobs.test_pull_requests import Scene, settings_for
 
 pytestmark = needs_browser
 
@@ -62,3 +65,18 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     page.find("a.row.task")
     page.leave(url)
     assert [line for line in browser.console() if "Failed to load resource" not in line] == []
+
+
+def test_the_address_of_a_jobs_pull_request_is_written_out(browser: Browser, tmp_path: Path):
+    with (
+        open_github(tmp_path / "forge") as server,
+        open_job_fleet(tmp_path, settings=settings_for(server), api=True) as fleet,
+    ):
+        for name in ("gh", "ssh"):
+            (fleet.home.user / "bin" / name).symlink_to(tmp_path / "forge" / "bin" / name)
+        scene, page = Scene(fleet, server), Page(browser)
+        [opened] = scene.open('[[task]]\nname = "one"\nrun = "echo one > one.txt"\n')
+        url = page.log_in(fleet.home)
+        page.go(f"jobs/{scene.job}")
+        page.find(".detail .facts", opened["url"])
+        page.leave(url)

@@ -104,6 +104,13 @@ function plan(job) {
   return problem(error) ?? (value ? h("pre.command", value.text) : loading());
 }
 
+// An address is written out, since the page has no links that lead elsewhere.
+function pullRequests(job) {
+  const { value, error } = current(`prs ${job.job}`, path("jobs", job.job, "prs"));
+  const opened = value?.prs.filter((one) => one.url).map((one) => h("p", h("code", one.url), ` ${one.state}`));
+  return problem(error) ?? (opened?.length === 0 ? "none yet" : opened);
+}
+
 function jobDetail(id, part, chosen) {
   const { value: job, error } = current(`job ${id}`, path("jobs", id));
   if (!job) return detail({ key: id, title: "Job", close: "#/jobs" }, problem(error) ?? loading());
@@ -122,6 +129,7 @@ function jobDetail(id, part, chosen) {
       Cost: [dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
       Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved && job.state !== "accepted" ? ", which has moved" : ""}`,
       Round: job.round > 1 && String(job.round),
+      "Pull requests": job.deliver === "pr" && pullRequests(job),
     }),
     requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
     job.cautions?.length > 0 && h("pre.command", job.cautions.join("\n")),
