@@ -69,6 +69,15 @@ def test_a_new_terminal_says_why_it_waits_takes_the_keys_and_has_a_scrollback(pa
         power_off(mini)
 
 
+def test_an_open_spend_view_is_at_most_five_seconds_old(page: Page, machines: list[Node]):
+    page.go("spend")
+    page.find(".figures", "Today")
+    Agent(machines[0], "/srv/spent", "Use tokens").reply("Done.").write()
+    spent = until("it is booked", lambda: verb(machines[0], "spend")["total_usd"])
+    page.browser.evaluate("void (performance.now = (at => () => at)(performance.now() + 5001))")
+    page.find(".figures", f"${spent:.2f}")
+
+
 def test_a_silent_task_does_not_seem_to_load(page: Page, machines: list[Node]):
     task = run_task(machines[0], machines[1], "sleep", "600")
     page.go(f"tasks/{task}")

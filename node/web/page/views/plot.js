@@ -12,7 +12,7 @@ const MEASURES = {
   sessions: { axis: compact, exact: (value) => counted(value, "session"), least: 2 },
 };
 
-export const spendBy = (by, count) => resource(`spend ${by} ${count}`, () => get(`${path("spend")}?by=${by}&days=${count}`), { maxAgeMs: 30_000 });
+export const spendBy = (by, count, maxAgeMs = 30_000) => resource(`spend ${by} ${count}`, () => get(`${path("spend")}?by=${by}&days=${count}`), { maxAgeMs });
 export const dayName = (key) => new Date(key).toLocaleDateString("en", { month: "short", day: "numeric", timeZone: "UTC" });
 
 /** List every day up to today, also those without use. The node's calendar may be ahead of the browser's. */

@@ -7,6 +7,7 @@ import { bars, dayName, days, spendBy } from "./plot.js";
 
 const PERIODS = [7, 14, 30, 90].map((count) => [count, `${count} days`]);
 const SHARES_SHOWN = 8;
+const AGAIN_MS = 5000;
 let period = 14;
 
 function share(name, value, part, colour) {
@@ -15,7 +16,7 @@ function share(name, value, part, colour) {
 }
 
 function shares(title, by) {
-  const { value, error } = spendBy(by, period);
+  const { value, error } = spendBy(by, period, AGAIN_MS);
   const rows = value?.rows.slice(0, SHARES_SHOWN) ?? [];
   return panel(title, value?.rows.length > rows.length && h("span", `${rows.length} of ${value.rows.length}`), problem(error),
     rows.length ? h("ul", rows.map((row) => share(row.key, dollars(row.usd), row.usd / value.total_usd, "amber"))) : h("p.legend", value ? "No use." : "Loading…"));
@@ -53,6 +54,6 @@ function report(spend) {
 }
 
 export function spendView() {
-  const { value, error } = spendBy("day", period);
+  const { value, error } = spendBy("day", period, AGAIN_MS);
   return h("div.pane", heading("Spend", choice("Period", PERIODS, period, (count) => (period = count))), problem(error), value ? report(value) : !error && loading());
 }
