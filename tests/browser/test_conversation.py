@@ -12,6 +12,17 @@ from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = needs_browser
 UP = "\ue013"
+# Clicks the row of a terminal, and types as soon as its field is there; returns the hint of that moment.
+TYPE_AT_ONCE = """new Promise((resolve) => {
+  new MutationObserver((_, observer) => {
+    const field = document.querySelector(".cursor");
+    if (!field) return;
+    observer.disconnect();
+    resolve(document.querySelector(".below").textContent);
+    queueMicrotask(() => field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter" })));
+  }).observe(document.body, { childList: true, subtree: true });
+  arguments[0].click();
+})"""
 REPLY = """## Result
 It is **done, with `code`** and *care*; snake_case_name and 2 * 3 * 4 stay. 合計は丸められます。
 
@@ -107,6 +118,10 @@ def test_a_terminal_takes_keys_from_the_page_and_from_no_script(page: Page, mach
         page.find("dialog .keys", "leave the terminal")
 
         terminal = page.browser.evaluate("document.querySelector('.screen').dataset.terminal")
+        page.log_in(laptop)
+        assert "Connecting" in page.browser.evaluate(TYPE_AT_ONCE, page.find("a.session", "shell"))
+        page.find(".below", "Keys were not delivered: the terminal was still connecting.")
+
         script = Client(laptop.facts["api"], laptop.ask("dashboard", "token", "script", "--work")["token"])
         for method, path, body in (
             ("GET", f"/api/terminals/{terminal}/view?cols=80&rows=24", None),

@@ -457,7 +457,8 @@ class Actions(TaskActions):
         ]
 
         def created(found: Row, inputs: int) -> None:
-            self._app.tell(f"opened {found['title']} on {found['name']}")
+            waits = "; connecting, so do not type yet" * (inputs == self._app.inputs)
+            self._app.tell(f"opened {found['title']} on {found['name']}{waits}")
             self._app.expect(found["terminal"], inputs)
 
         def create(values: dict[str, str]) -> None:

@@ -113,6 +113,8 @@ class TerminalStream:
 
     def obstacle(self) -> str:
         """Return the reason why no keys can be sent now, or an empty text."""
+        if self.state is None and not self.lost:
+            return "the terminal was still connecting"
         if not self._live or self._outbox is None or self._outbox.qsize() >= WAITING_MAX:
             return "there is no connection to the terminal"
         return DROPS["ended"] if self.state is not None and self.state.ended else self.read_only

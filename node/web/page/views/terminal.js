@@ -65,20 +65,22 @@ function follow() {
 setInterval(follow, LOOK_MS);
 
 function keyboard(terminal, shown) {
+  // The field is drawn before its stream exists, so a key looks that up.
+  const send = (...keys) => stream?.terminal === terminal && stream.send(...keys);
   const onkeydown = (event) => {
     event.stopPropagation();
     const text = event.isComposing ? null : keyText(event, shown?.frame?.state.cursor_keys);
     if (text === null || text === "\x16") return;
     event.preventDefault();
     if (text === "\x1d") event.target.closest(".pane").querySelector("h2").focus();
-    else shown?.send(text);
+    else send(text);
   };
   const typed = ({ target, isComposing }) => {
     if (isComposing || !target.value) return;
-    shown?.send(target.value);
+    send(target.value);
     target.value = "";
   };
-  const onpaste = (event) => (event.preventDefault(), shown?.send(event.clipboardData.getData("text"), true));
+  const onpaste = (event) => (event.preventDefault(), send(event.clipboardData.getData("text"), true));
   const created = (field) => {
     field.addEventListener("compositionend", (event) => field.oninput(event));
     if (toFocus === terminal) field.focus({ preventScroll: true });
@@ -112,7 +114,8 @@ export function terminalView(terminal, isNew) {
   const lines = shown?.lines ?? [];
   drawn = new Map(lines.map((text) => [text, drawn.get(text) ?? line(text)]));
   const onclick = (event) => getSelection().isCollapsed && event.currentTarget.querySelector(".cursor").focus({ preventScroll: true });
-  const hint = shown?.frame?.state.ended ? "The program has ended." : shown?.frame?.read_only || "Click it or press i to type. Ctrl-] gives the keys back to the page.";
+  const hint = !shown?.frame ? "Connecting. Keys are not sent until the picture is there."
+    : shown.frame.state.ended ? "The program has ended." : shown.frame.read_only || "Click it or press i to type. Ctrl-] gives the keys back to the page.";
   return [
     problem(shown?.error ?? (scrolled === terminal && reading.error)),
     h("div.terminal", { key: terminal, class: !shown?.frame && "apart", onclick },

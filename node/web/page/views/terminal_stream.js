@@ -43,7 +43,8 @@ export class TerminalStream {
   /** Send keys at once or not at all. After a loss they are refused until a pause, since they would continue a command with a gap in it. */
   send(text, paste = false) {
     const { frame } = this;
-    const obstacle = !frame ? "there is no connection to the terminal" : frame.state.ended ? "the program has ended" : frame.read_only;
+    const apart = this.error ? "there is no connection to the terminal" : "the terminal was still connecting";
+    const obstacle = !frame ? apart : frame.state.ended ? "the program has ended" : frame.read_only;
     if (obstacle) return this.#lose(obstacle);
     if (performance.now() - this.#lostAt < PAUSE_MS && text !== "\x03") return void (this.#lostAt = performance.now());
     this.notice = "";

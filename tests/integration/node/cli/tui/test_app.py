@@ -304,7 +304,7 @@ async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
         await press(app, "enter")
         await shows(app, "has a set-up script. Run it?")
         await press(app, "y")
-        await shows(app, "opened fix on mini")
+        await shows(app, "opened fix on mini; connecting")
         assert await asked(app, "terminal.new") == {
             "agent": "claude",
             "node": "mini~mini",
@@ -321,6 +321,8 @@ async def test_the_form_opens_a_terminal_on_a_machine_in_a_work_tree():
         }
         app.client.push("fleet", [row("a"), row("fix", machine="mini")])
         await until("it is entered", lambda: app.pane and opened(app) == ("TerminalPane", "fix"))
+        await press(app, "x")
+        await shows(app, "not sent: the terminal was still connecting")
 
 
 @on_asyncio
