@@ -138,6 +138,8 @@ class FleetApp(App[None], inherit_bindings=False):
         self._request: tuple[Row, float] | None = None
         self._previewed: str | None = None
         self._preview: Preview | None = None
+        self._covered = 0
+        """Rows of the inspector that lie below a notice; its padding takes the first line of that."""
 
     def compose(self) -> ComposeResult:
         """Lay out the three places."""
@@ -226,7 +228,7 @@ class FleetApp(App[None], inherit_bindings=False):
             await preview.run(lambda: self.sidebar.chosen if preview is self._preview else None, self._draw_inspector)
 
     def _preview_lines(self, columns: int, rows: int) -> list[Line]:
-        return self._preview.lines(columns, rows) if self._preview else []
+        return self._preview.lines(columns, rows - self._covered) if self._preview else []
 
     # Drawing
 
@@ -353,6 +355,9 @@ class FleetApp(App[None], inherit_bindings=False):
         # A pane makes room, so that its keys and questions stay in sight; a terminal keeps its size.
         makes_room = self.pane is not None and self._opened is not None and self._opened[0] != "terminal"
         self._main.styles.padding = (0, 0, len(lines) * makes_room, 0)
+        if (covered := max(0, len(lines) - 1)) != self._covered:
+            self._covered = covered
+            self._draw_inspector()
 
     def _offer_lines(self, columns: int) -> list[Line]:
         """Offer a nearby machine. Anybody can announce one, so the offer takes no keys and never covers a request."""

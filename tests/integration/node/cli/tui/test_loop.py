@@ -245,3 +245,15 @@ async def test_the_notice_of_a_queued_message_follows_it(monkeypatch, end: list[
         await shows(app, "queued: your message")
         app.client.answers["session.say.list"] = {"messages": end}
         await shows(app, text)
+
+
+@pytest.mark.parametrize("keys", [(), ("enter",)])
+@on_asyncio
+async def test_a_notice_of_several_lines_leaves_the_newest_reply_in_sight(keys: tuple[str, ...]):
+    app = app_of(state_of(row("a", terminal=False)))
+    app.client.answers["session.turns"] = turns("go", *(part(f"reply {number}.") for number in range(40)))
+    async with app.run_test(size=(80, 24)):
+        await press(app, *keys)
+        await shows(app, "reply 39.")
+        app.tell("a long notice " * 15 + "ends")
+        await shows(app, "ends", "reply 39.")
