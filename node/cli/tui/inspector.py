@@ -25,7 +25,9 @@ LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
 VALUE_LINES_MAX = 4
 REQUEST_LINES_MAX = 8
-"""Lines of a request that the inspector shows; a longer one is read and allowed in the inbox pane."""
+"""Lines of a request that the inspector shows; a longer one is read and allowed in the inbox pane. A question gets
+all the room that there is.
+"""
 
 _WARNINGS = ("stale", "health", "quota", "reason")
 """Details that stand above the preview."""
@@ -133,8 +135,19 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
     if items := state.items_of(row):
         how = "Enter shows all of it, to answer it" if entry.kind == "item" else _how(items, columns, rows)
         style = "bold red" if items[0].get("dangerous") else "bold cyan"
-        return request_lines(items[0], columns)[:REQUEST_LINES_MAX] + [((one, style),) for one in folded(how, columns)]
+        lines, keys = request_lines(items[0], columns), [((one, style),) for one in folded(how, columns)]
+        if items[0]["kind"] == "question":
+            return [*_both_ends(lines, max(REQUEST_LINES_MAX, rows - 3 - len(keys))), *keys]
+        return [*lines[:REQUEST_LINES_MAX], *keys]
     return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
+
+
+def _both_ends(lines: list[Line], rows: int) -> list[Line]:
+    """Shorten a question in its middle, since an agent's dialog has the command and the choices at its end."""
+    if len(lines) <= rows:
+        return lines
+    start = rows // 4
+    return [*lines[:start], ((f"… {len(lines) - rows + 1} more lines", "dim"),), *lines[start + 1 - rows :]]
 
 
 def _fields(entry: Entry, state: FleetState, now_s: float) -> Iterable[Field]:

@@ -11,6 +11,7 @@ import pytest
 from node.cli.client import NodeError
 from node.cli.tui.task_actions import command_words
 from node.cli.tui.tree import View, actions_of, entries
+from node.terminals.picture.dialog import Dialog
 from tests.fakes.fleet_screen import (
     NOW_S,
     ago,
@@ -257,3 +258,16 @@ async def test_a_notice_of_several_lines_leaves_the_newest_reply_in_sight(keys: 
         await shows(app, "reply 39.")
         app.tell("a long notice " * 15 + "ends")
         await shows(app, "ends", "reply 39.")
+
+
+@pytest.mark.parametrize("sentences", [2, 40])
+@on_asyncio
+async def test_the_preview_of_a_dialog_reaches_its_command(sentences: int):
+    one, reason = row("a", "needs_you", agent="codex"), "It writes outside the sandbox. " * sentences
+    text = f"Would you like to run the following command?\n\nEnvironment: local\n\nReason: {reason}\n\n$ touch made"
+    always = "Yes, and don't ask again for commands that start with `touch` (p)"
+    dialog = Dialog(text, ("Yes, proceed (y)", always, "No, and tell Codex what to do differently (esc)"))
+    app = app_of(state_of(one, inbox=(item(one, dialog.shown(), kind="question", form="question"),)))
+    async with app.run_test(size=(80, 24)):
+        await shows(app, "Would you like to run", "$ touch made", "y answers")
+        assert ("more lines" in text_of(app)) == (sentences == 40)
