@@ -171,7 +171,8 @@ class TaskPane(Pane):
             return
         lines = self._output.lines()
         earlier = [Line(f"for the earlier output: hivemesh logs {task['task'][:12]}", YELLOW)] * self._output.cut
-        self.view.show(earlier + lines or [Line(task.get("detail") or "no output", DIM)])
+        why = [Line(one, YELLOW) for one in (task.get("detail") or "").splitlines()]
+        self.view.show(earlier + lines + why or [Line("no output", DIM)])
 
     def press(self, key: str, event: events.Key) -> bool:
         """Change between output and details, or ask for an action."""

@@ -17,9 +17,9 @@ from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
 from node.cli.tui.panes.skills import SkillsPane
-from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail
+from node.cli.tui.panes.task import LINE_CHARS_MAX, LINES_MAX, OutputTail, TaskPane
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.fleet_screen import part
+from tests.fakes.fleet_screen import part, task
 from tests.fakes.pane_host import hosting, in_asyncio
 
 AT = "2027-01-31T08:00:00.000Z"
@@ -215,6 +215,21 @@ async def test_the_wheel_reads_earlier_turns_at_the_top_and_new_ones_leave_the_v
             await host.until("the new one is read", lambda: "reply 70." in pane.view.text)
             await host.sees("reply 41.")
             assert pane.view.text.split() == [word for one in said for word in one["text"].split()]
+
+
+@in_asyncio
+async def test_a_refused_agent_has_the_reason_below_its_prompt(tmp_path):
+    refused = task("", "refused", agent="codex", prompt="Fix the login.", detail="Codex is not logged in")
+
+    async def read(call):
+        return refused
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"task": read, "logs": read}):
+        async with hosting(pane := TaskPane(NodeClient(home), refused)) as host:
+            await host.sees("refused on mini")
+            assert "Fix the login." in pane.view.text
+            assert pane.view.text.endswith("Codex is not logged in")
 
 
 @in_asyncio
