@@ -31,7 +31,7 @@ _NOT_PROJECTS = re.compile(
     r"templates?|fuzz)_*",
     re.IGNORECASE,
 )
-_REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_]requirements\.txt")
+_REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_/]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
 _LINT = ("lint", "linting", "typing", "types", "typecheck", "mypy", "style")
 _LINTER = re.compile(r"(ruff|mypy|flake8|pyright|black|isort|pylint)(?![\w.-])", re.IGNORECASE)
@@ -40,7 +40,9 @@ _OF_WHOLE_BUILD = ("cargo", "maven", "gradle")
 """Tools whose topmost manifest covers those below it."""
 
 Folders = Mapping[str, Collection[str]]
-"""Names of the files in each folder; those of ``requirements/`` count for its parent too."""
+"""Names of the files in each folder; those of ``requirements/``, and ``tests/requirements.txt``, count for the parent
+too.
+"""
 _Choose = Callable[[Iterable[str]], list[str]]
 
 
@@ -52,6 +54,11 @@ def list_folders(paths: Iterable[str]) -> Folders:
         if folder.rpartition("/")[2] == "requirements":
             folder, name = posixpath.dirname(folder), f"requirements/{name}"
         found.setdefault(folder, set()).add(name)
+    for folder, names in found.items():
+        parent, _, own = folder.rpartition("/")
+        # A project in another language may need them for a few tests only.
+        if own.lower() in _TEST and "requirements.txt" in names and _tools(found.get(parent, ()), PYTHON):
+            found[parent].add(f"{own}/requirements.txt")
     return {
         folder: names
         for folder, names in found.items()

@@ -39,6 +39,9 @@ def planned(files: dict[str, str] | list[str], start: str = "") -> list[str]:
             ["requirements/dev.txt", "requirements/tests.txt", "setup.py"],
             f"{VENV}{PIP}-r requirements/tests.txt{PIP}-e .",
         ),
+        (["tests/requirements.txt", "setup.py"], f"{VENV}{PIP}-r tests/requirements.txt{PIP}-e ."),
+        (["Test/requirements.txt", "pyproject.toml"], f"{VENV}{PIP}-r Test/requirements.txt"),
+        (["tests/requirements.txt", "Cargo.toml", "Cargo.lock"], "cargo fetch --locked"),
         ({"pyproject.toml": "[build-system]\n" + EXTRAS}, f"{VENV}{PIP}-e '.[Test]'"),
         (
             {"pyproject.toml": '[project]\ndependencies = ["six>=1; x == \'y\'", "--index-url=evil"]'},
