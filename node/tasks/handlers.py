@@ -109,7 +109,7 @@ class TaskHandlers:
         if not agent:
             project = read_place(cwd).project or ""
             agent, why = last_agent(project, self.used_agents())
-            await call.event({"kind": "note", "text": f"agent: {agent} ({why}); to use another, add --agent"})
+            await call.event({"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"})
         agent_request = AgentRequest(
             call.text("prompt", bytes_max=ARGV_BYTES_MAX),
             agent,

@@ -318,7 +318,7 @@ def print_event(console: Console, event: Mapping[str, object], known: Mapping[st
     if kind == "untracked":
         _print_untracked(console, event)
     elif kind == "note":
-        console.note(shown(event.get("text")))
+        console.note("; ".join(shown(event[part]) for part in ("text", "hint") if event.get(part)))
     elif kind == "gap":
         console.warn(
             f"hivemesh: output from byte {shown(event.get('from'))} to {shown(event.get('to'))} was not stored"

@@ -45,6 +45,7 @@ def test_the_agent_of_a_job_is_not_the_one_last_used(tmp_path: Path):
         assert fleet.run('[[task]]\nname = "a"\nagent = "codex"\nprompt = "SAY done"\n')["state"] == "ready"
         said = fleet.home.run("delegate", "mini", "SAY done", cwd=fleet.shop).err
         assert "agent: claude (the default" in said
+        assert "; to use another, add --agent" in said
 
 
 def test_a_second_machine_with_default_settings_asks_once_for_all_steps(tmp_path: Path):
