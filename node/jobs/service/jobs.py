@@ -563,7 +563,9 @@ class Jobs:
         me = self.ports.context.directory.me
         empty = Job(summary["job"], "", "", "", "", 0, Settings(), state="cancelled")
         here = {} if summary.get("given_to") else {"node": base32(me.node), "name": me.name}
-        return self.summary(empty, Origin(Base("", "", ""))) | summary | here
+        # The pull requests of a finished job still ask, and the stored summary has no items.
+        items = {"inbox": list(run.items.values())} if (run := self._runs.get(summary["job"])) else {}
+        return self.summary(empty, Origin(Base("", "", ""))) | summary | here | items
 
     def _json(self, run: JobRun, *, details: bool) -> Json:
         job, ports, me = run.job, self.ports, self.ports.context.directory.me
