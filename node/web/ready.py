@@ -40,7 +40,8 @@ class ReadyHandlers:
         if self.node.find(JOBS) is None and not any(one.mine and one.is_in for one in self.node.replica.members()):
             return []  # There are none, so their code is not loaded.
         found: Any = await self.node.handlers["job.list"](Call("job.list", {"state": "ready"}))
-        return list(found["jobs"])
+        # A push that waits for a yes is an item of the inbox, and the job cannot go on without it: it is one wait.
+        return [job for job in found["jobs"] if not (job.get("deliver") == "pr" and job.get("inbox"))]
 
 
 def _of_task(task: dict[str, Any]) -> dict[str, object]:

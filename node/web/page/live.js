@@ -51,7 +51,8 @@ export async function eachEvent(response, use, heard) {
 }
 
 function take(event, data) {
-  if (event === "tasks" || event === "jobs") readReady();
+  // A job with pull requests is listed as ready only while it has no item in the inbox.
+  if (["tasks", "jobs", "inbox"].includes(event)) readReady();
   if (LISTS.includes(event)) state[event] = merged(state[event], data);
   else if (OBJECTS.includes(event)) state[event] = data;
   else if (event === "lessons") state.lessonChanges += 1;

@@ -95,6 +95,11 @@ class Scene:
         assert found["trouble"] is None
         return found["prs"]
 
+    def counted(self):
+        """Name the list of each row about the job; the screens add up these two lists."""
+        items = ["inbox" for item in self.home.ask("inbox") if self.job[:12] in item["what"]]
+        return items + ["ready" for row in self.fleet.call("ready") if row["id"] == self.job]
+
     def remote(self, *words):
         return run_git(self.server.bare(self.name), *words)
 
@@ -117,9 +122,11 @@ def test_two_stages_become_two_pull_requests_that_a_person_merges(scene):
     scene.stage(1, inbox=...)
     assert scene.fleet.wait(scene.job, "ready")["deliver"] == "pr"
     assert (scene.look()[1]["inbox"], scene.branches()) == (None, ["main"])
+    assert scene.counted() == ["inbox"]
     assert "+first" in scene.answer(1, "push")
     assert "one.txt" not in scene.answer(2, "allow")
     one, two = scene.stage(1, state="open"), scene.stage(2, state="open")
+    assert scene.counted() == ["ready"]
     assert [(pull["head"]["ref"], pull["base"]["ref"]) for pull in server.pulls(name)] == [
         (one["branch"], "main"),
         (two["branch"], one["branch"]),
