@@ -145,25 +145,27 @@ def size(job: Job) -> str:
     return _whole(job, task, _goal(job))
 
 
+_EXPLORE = (
+    "You explore a goal before it is planned. Read the code that it touches. "
+    "Then set out two or three ways to reach it, each with its cost and risks, "
+    "the one that you recommend, and the questions that the goal leaves open. "
+    f"Write this to $HOME/{DOCUMENT}, in two pages at most."
+)
+
+
 def draft(job: Job, words: str) -> str:
     """Ask one of two agents for its own view of a goal."""
-    task = (
-        "You explore a goal before it is planned. Read the code that it touches. "
-        "Then set out two or three ways to reach it, each with its cost and risks, "
-        "the one that you recommend, and the questions that the goal leaves open. "
-        f"Write this to $HOME/{DOCUMENT}, in two pages at most."
-    )
-    return _whole(job, task, _asked(job), section("The user adds", words))
+    return _whole(job, _EXPLORE, _asked(job), section("The user adds", words))
 
 
 def brainstorm(job: Job, words: str, files: Sequence[str]) -> str:
-    """Ask for one report from the drafts."""
-    task = (
+    """Ask for one report from the drafts; if both are missing, for the planner's own view, which a person approves."""
+    compare = (
         "You compare drafts. Agents have explored the goal apart from each other; their drafts are $HOME/draft-*.md. "
         f"Check their claims against the code, and write $HOME/{DOCUMENT}, "
         'one page with the headings "Agreed", "Disputed" (each side, and which is right) and "Recommendation".'
     )
-    return _whole(job, task, _asked(job), _again(words, BRAINSTORM, files))
+    return _whole(job, compare if any(job.lead.drafts) else _EXPLORE, _asked(job), _again(words, BRAINSTORM, files))
 
 
 def spec(job: Job, words: str, files: Sequence[str], findings: Sequence[str]) -> str:

@@ -130,12 +130,7 @@ def _after_size(turn: Turn, *, is_small: bool) -> None:
 def _after_draft(turn: Turn, lead_turn: LeadTurn, text: str) -> None:
     lead = turn.job.lead
     lead.drafts.append(text)
-    lead.errands.append(
-        LeadTurn(
-            "draft" if len(lead.drafts) < DRAFTS else "brainstorm" if any(lead.drafts) else "spec",
-            words=lead_turn.words,
-        )
-    )
+    lead.errands.append(LeadTurn("draft" if len(lead.drafts) < DRAFTS else "brainstorm", words=lead_turn.words))
 
 
 def _after_reader(turn: Turn, lead_turn: LeadTurn, findings: tuple[str, ...], *, is_serious: bool) -> None:

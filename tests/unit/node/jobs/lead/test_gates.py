@@ -271,12 +271,14 @@ def test_back_and_rethink_return_to_earlier_gates():
     assert not world.job.lead.spec
 
 
-def test_if_both_drafts_fail_the_specification_is_approved_first_and_rethink_drafts_again():
+def test_if_both_drafts_fail_the_planners_own_approach_is_approved_first_and_rethink_drafts_again():
     world = designed()
     drafts, world.agents["/draft"] = world.agents["/draft"], in_turn(Reply())
-    assert (gate_kind(world.run()), world.of("brainstorm"), world.of("plan")) == ("spec", [], [])
+    assert (gate_kind(world.run()), world.of("spec"), world.of("plan")) == ("brainstorm", [], [])
+    assert "draft-" not in prompt_of(world.of("brainstorm")[0])
     world.agents["/draft"] = drafts
     assert gate_kind(world.order("rethink").run()) == "brainstorm"
+    assert "draft-" in prompt_of(world.of("brainstorm")[1])
 
 
 def test_design_off_makes_the_goal_one_reviewed_step():
