@@ -64,7 +64,12 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_left(console: Console, left: Any, members: int) -> None:
     console.line(f"left the mesh; {counted(left['told'], 'machine')} notified")
-    if left["told"] < members - 1:
+    if left.get("duplicate"):  # The others know one machine by the old key, so removing it would hit the original.
+        console.note(
+            "the other machine with the old key stays a member, so there is nothing to remove; "
+            "to add this one, get an invite from an admin machine, then run here: hivemesh join -"
+        )
+    elif left["told"] < members - 1:
         console.note(
             "the others list this machine as stale until they can connect to it, or to a member that was "
             "notified; to end it there at once, on an admin machine: hivemesh machine remove MACHINE"

@@ -58,10 +58,7 @@ class MeshMove:
         leaves = self.replica.me.state != "expelled" and any(member.is_in for member in self.replica.members())
         if self.replica.me.node in self.overlay.duplicates.known():
             leaves = False  # The record would end the membership of the other machine with this key too.
-            log.warning(
-                "another machine runs with this machine's key, so the key stays a member; "
-                "`hivemesh machine remove` on an admin machine ends it"
-            )
+            log.warning("another machine runs with this machine's old key, and stays a member")
         body = encode(LeavingBody(now_ms // 1000))
         if leaves:
             keys = tuple(key.key for key in self.keyring.ring()[:FORMER_KEYS_MAX])

@@ -118,10 +118,10 @@ class MemberHandlers:
                 hint="to leave anyway: hivemesh machine leave --yes",
             )
         goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=self.read_clock())
+        is_duplicate = me.node in self.overlay.duplicates.known()
         told = await self.move(goods)
-        return AfterReply(
-            {"left": base32(self.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}, self.reopen
-        )
+        left = {"left": base32(self.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}
+        return AfterReply(left | {"duplicate": is_duplicate}, self.reopen)
 
     # Renewing --------------------------------------------------------------------------------------------------
 
