@@ -103,8 +103,9 @@ def root_words(printed: str) -> list[str]:
 
 
 TYPE_BACK: Keys = [
-    (r"type word \d+: $", lambda printed: root_words(printed)[int(found(r"(\d+): $", printed)) - 1] + ENTER)
-] * 2
+    ("they are then erased: $", ENTER),
+    *[(r"type word \d+: $", lambda printed: root_words(printed)[int(found(r"(\d+): $", printed)) - 1] + ENTER)] * 2,
+]
 
 
 def break_login(laptop: Machine, mini: Machine) -> None:

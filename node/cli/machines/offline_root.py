@@ -5,7 +5,10 @@ from __future__ import annotations
 import argparse
 import secrets
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
+from typing import Any
 
 from mesh.base.errors import NotRunning, OurFault, Refused, Usage
 from node.base.operations.caller import refuse_agents_here
@@ -61,20 +64,43 @@ def _export(arguments: argparse.Namespace, console: Console) -> int:
         key = read_key(path)
         check_root(key, identity)
         words = write_words(key).split()
-        if console.as_json:
-            console.json({"words": words})
+        # With --yes nothing waits for the person, so words that were erased would be lost.
+        if console.on_terminal and not console.yes and console.environ.get("TERM") != "dumb":
+            with _alternate_screen(console):
+                console.show({"words": words}, _print_words)
+                console.flush()
+                # They go before they are asked for, so that the answers come from the paper.
+                with hidden_input("press Enter when you have written them down; they are then erased: "):
+                    sys.stdin.readline(INPUT_CHARS_MAX)
         else:
-            console.line("the root key of this mesh; write it down, it is shown only now:")
-            for at in range(0, len(words), 6):
-                console.line(
-                    "  " + "  ".join(f"{number:2} {word}" for number, word in enumerate(words[at : at + 6], at + 1))
-                )
-        console.flush()
+            console.show({"words": words}, _print_words)
+            console.flush()
+            if console.on_terminal:
+                console.warn("once you have written them down, clear this terminal and its scrollback")
         if not console.yes:
             _type_back(words)
         forget_root(Path(console.home.data_dir), database)
     console.note("the root key is deleted from this machine; these words are the only copy")
     return 0
+
+
+def _print_words(console: Console, found: Any) -> None:
+    console.line("the root key of this mesh; write it down, it is shown only now:")
+    cells = [f"{number:2} {word}" for number, word in enumerate(found["words"], 1)]
+    for at in range(0, len(cells), 6):
+        console.line("  " + "  ".join(cells[at : at + 6]))
+
+
+@contextmanager
+def _alternate_screen(console: Console) -> Iterator[None]:
+    """Show the block's output on the terminal's alternate screen, which has no scrollback, and erase it afterwards."""
+    try:
+        console.line("\x1b[?1049h\x1b[H\x1b[J")
+        yield
+    finally:
+        # Some terminals have no alternate screen, and move a screen that is cleared as a whole to the scrollback.
+        console.line("\x1b[1J\x1b[H\x1b[?1049l")
+        console.flush()
 
 
 def _type_back(words: list[str]) -> None:
