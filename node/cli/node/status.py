@@ -31,7 +31,12 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         found: Any = call(console.home, "status", timeout_s=STATUS_S)
     except NotRunning as error:
         from node.base.home.last_run import read_last_run
+        from node.machines.update.restart import restarting_process
 
+        if (pid := restarting_process(console.home)) is not None:
+            raise NotRunning(
+                f"the node (pid {pid}) is restarting after an update or its rollback", hint="try again in some seconds"
+            ) from None
         if (last := read_last_run(console.home)) is None:
             raise
         raise NotRunning(f"{error.message}; {last}", hint=error.hint) from None

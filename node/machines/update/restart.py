@@ -11,6 +11,7 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import NoReturn
 
+from mesh.base.errors import OurFault
 from node.base.config.file import Value
 from node.base.home.lock import write_note
 from node.base.home.paths import Home, read_note
@@ -92,12 +93,26 @@ def up_options(overrides: Mapping[str, Value]) -> list[str]:
     return words
 
 
+def note_restart(home: Home) -> None:
+    """Record that this process is about to be the node again, with its children; the node deletes the note."""
+    with suppress(OSError, OurFault):
+        write_note(_note(home, "inherited"), json.dumps([os.getpid(), *process_table().children(os.getpid())[:50]]))
+
+
+def restarting_process(home: Home) -> int | None:
+    """Return the process that is about to be the node again, if there is one."""
+    with suppress(ValueError, TypeError):
+        pid, *_ = map(int, json.loads(read_note(_note(home, "inherited"))))
+        # A start that failed leaves its note, and another program may get its process id.
+        return pid if process_table().command(pid)[0][1:3] == ["-E", "-P"] else None
+    return None
+
+
 def become_node(home: Home, words: Sequence[str]) -> NoReturn:
     """Run the installed version in this process."""
     with suppress(OSError):
         os.replace(_note(home, "restart.token"), home.chosen_token_file)
-    with suppress(OSError), open(_note(home, "inherited"), "w") as file:
-        json.dump([os.getpid(), *process_table().children(os.getpid())[:50]], file)
+    note_restart(home)
     os.execv(sys.executable, [sys.executable, "-E", "-P", str(PACKAGES.parent / "__main__.py"), *words])
 
 

@@ -30,7 +30,7 @@ from node.machines.update import swap
 from node.machines.update.attempt import COPIES, TRIAL_LOG, read_attempt, update_path, write_attempt
 from node.machines.update.databases import discard_copies, restore_migrated, save_databases
 from node.machines.update.installation import Installation
-from node.machines.update.restart import become_node
+from node.machines.update.restart import become_node, note_restart
 
 TRIAL_S = 120.0
 """Seconds in which the new version must answer and link to another machine; then it is taken back."""
@@ -83,6 +83,7 @@ def main(lock: int, words: Sequence[str]) -> NoReturn:
             replace_file(installation.work / "swap.py", Path(swap.__file__).read_bytes(), durable=True)
     except (MeshError, OSError) as error:
         failure = f"it could not be tried: {error}"
+    note_restart(home)  # Commands stop waiting as soon as the plan is gone, which is seconds before the node answers.
     if failure:
         _say(f"it is taken back: {failure}")
         take_back(failure)
