@@ -75,7 +75,9 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
 
     # Each machine with a stopped session asks, in any order; laptop can accept only its own item.
     (own,) = until("laptop asks", lambda: [one for one in items(laptop, "limit of $3.00") if one["name"] == "laptop"])
+    until("mini asks", lambda: "mini" in {one["name"] for one in items(laptop, "limit of $3.00")})
     answer(laptop, own, "allow")
+    until("one yes settles both", lambda: {one["name"] for one in items(laptop, "limit of $3.00")} == {"tower"})
     until("mini may go on", lambda: ask(mini, "spend")["limits"][0]["limit_usd"] > 6)
     verdict(second, "none")
     assert " of $6." in mini.run("spend").out
