@@ -90,6 +90,7 @@ def _plan(console: Console, plugins: list[Plugin], inventory: Inventory) -> dict
         "exported": list(map(str, exports_of(home).receipts)),
         "saved": None,
         "told": None,
+        "duplicate": False,
         "kept": list(map(str, inventory.kept)),
         "remove_package": Installation().removal_command(),
     }
@@ -142,7 +143,7 @@ def _carry_out(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     # process is left, has the final state.
     inventory, running = look(), running_tasks(home)
     folder.save(one for one in inventory.work if one.path not in running)
-    told = _leave(console) if inventory.fleet else None
+    left = _leave(console) if inventory.fleet else {}
     _stop(home)
     end_processes(home)
     inventory = look()
@@ -155,11 +156,11 @@ def _carry_out(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     kept = remove_files(home, inventory)
     if not console.as_json:
         console.line("Uninstalled.")
-    return {"saved": str(folder.path) if folder.saved else None, "told": told, "kept": list(map(str, kept))}
+    return {"saved": str(folder.path) if folder.saved else None, "kept": list(map(str, kept)), **left}
 
 
-def _leave(console: Console) -> int:
-    """Leave the fleet, if the node can start; returns the number of machines that were told."""
+def _leave(console: Console) -> dict[str, object]:
+    """Leave the fleet, if the node can start; returns the fields ``told`` and ``duplicate`` of the answer."""
     home = console.home
     console.note(f"Leaving the fleet; this waits up to {LINK_S:.0f} s for another machine.")
     try:
@@ -173,8 +174,8 @@ def _leave(console: Console) -> int:
         if getattr(error, "reason", "") == "agent_caller":
             raise
         console.warn(f"warning: this machine cannot leave its fleet: {shown(error.message)}")
-        return 0
-    return int(left["told"])
+        return {"told": 0}
+    return {"told": left["told"], "duplicate": bool(left.get("duplicate"))}
 
 
 def _has_link(home: Home) -> bool:
@@ -227,7 +228,9 @@ def _print_end(console: Console, answer: dict[str, Any]) -> None:
     if answer["dry_run"]:
         console.line("This was a dry run; nothing was changed.")
         return
-    if answer["told"]:
+    if answer["duplicate"]:
+        console.text("Another machine runs with this one's key, and stays a member.")
+    elif answer["told"]:
         console.line(f"Left the fleet, and told {counted(answer['told'], 'machine')}.")
     elif answer["fleet"]:
         console.text("No other machine could be told. Remove this one there: hivemesh machine remove NAME")

@@ -5,10 +5,13 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+import pytest
+
 from tests.process.nodes import open_network, until
 
 
-def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path):
+@pytest.mark.parametrize("ending", ["leave", "uninstall"])
+def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path, ending: str):
     """cp -a of a home, both running: the witness keeps its first link, it and the copy say what to do."""
     with open_network(tmp_path) as network:
         witness, first = network.mesh("witness", "first")
@@ -34,6 +37,10 @@ def test_a_copied_home_is_noticed_by_both_and_nothing_flaps(tmp_path: Path):
             assert "duplicate identity" in (home / "log" / "node.log").read_text()
         assert first.ask("status")["node"]["boot"] != boot
 
+        if ending == "uninstall":
+            assert "machine remove" not in " ".join(copy.run("self", "uninstall", "--yes").out.split())
+            assert witness.sees(first)
+            return
         said = copy.run("machine", "leave", "--yes")
         assert "machine remove" not in said.err + (copy.home / "log" / "node.log").read_text()
         assert said.err.endswith(" join -\n")
