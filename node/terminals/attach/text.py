@@ -38,6 +38,8 @@ ECHO_S = 3.0
 """Longest further wait for an agent to show that text in its input box."""
 DRAWN_S = 10.0
 """Longest wait for a new agent to show its input box or a dialog, before a message is typed."""
+_OFFER = "Make auto mode your default"
+"""Words of a dialog that Claude Code withdraws when something is typed; Enter would accept it."""
 _BUFFER = "hivemesh-type"
 _LOOK = "look at the terminal before you repeat it"
 _CONTROL = re.compile(rb"[\x00-\x08\x0b\x0c\x0e-\x1f\x7f]")
@@ -92,7 +94,7 @@ async def serve_text(wire: Wire, pane: Pane, keyboard: Keyboard, *, new_agent: b
             check = partial(_refuse_at_start_dialog, pane, keyboard, new_agent=new_agent)
             if new_agent:
                 submit = replace(submit, typed_ms=submit.typed_ms + await _wait_drawn(pane))
-            await check("nothing was typed")
+            await check(is_typed=False)
         await _type(pane, keyboard, text, submit, check=check)
         nursery.cancel_scope.cancel()
 
@@ -106,14 +108,18 @@ async def _wait_drawn(pane: Pane) -> int:
     return steady_ms() - began_ms
 
 
-async def _refuse_at_start_dialog(pane: Pane, keyboard: Keyboard, what: str, *, new_agent: bool) -> None:
+async def _refuse_at_start_dialog(pane: Pane, keyboard: Keyboard, *, new_agent: bool, is_typed: bool) -> None:
     """Refuse at a menu of a new agent, and at any agent's question of trust; no hook tells the guard of these."""
     if keyboard.reads_lines():
         return
     dialog = None
-    with suppress(MeshError):  # The typing reports a fault of tmux.
-        dialog = await read_dialog(pane)
-    if dialog and dialog.choices and (new_agent or TRUST.search(dialog.shown())):
+    with suppress(MeshError), trio.move_on_after(ECHO_S):  # The typing reports a fault of tmux.
+        while (dialog := await read_dialog(pane)) and _OFFER in dialog.text:
+            if not is_typed:
+                return
+            await trio.sleep(ENTER_PAUSE_S)
+    if dialog and dialog.choices and (new_agent or _OFFER in dialog.text or TRUST.search(dialog.shown())):
+        what = "Enter was not typed" if is_typed else "nothing was typed"
         raise Refused(f"{what}: the agent shows a dialog", reason="prompt", hint="answer it first: hivemesh inbox")
 
 
@@ -151,7 +157,7 @@ async def _type(
     submit: Submit,
     *,
     as_paste: bool = False,
-    check: Callable[[str], Awaitable[None]] | None = None,
+    check: Callable[..., Awaitable[None]] | None = None,
 ) -> None:
     enter = submit.enter or text.endswith((b"\n", b"\r"))
     text = _LINE_END.sub(b"\r", text).removesuffix(b"\r")
@@ -168,7 +174,7 @@ async def _type(
         if text:
             await _wait_taken(pane, keyboard, text, as_paste=as_paste)
             if check is not None:  # Codex shows an input box for a moment before its first dialog.
-                await check("Enter was not typed")
+                await check(is_typed=True)
             stamp = stamp._replace(typed_ms=steady_ms())
         reason = (await feed(keyboard, stamp, b"\r", press, 1))[1]
     if reason:

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import shutil
 from collections.abc import Iterator
 from typing import Any
@@ -94,3 +95,15 @@ def test_a_dialog_of_an_agent_that_was_started_in_a_shell_is_denied_by_a_person_
     assert refused["reason"] == "agent_caller"
     assert "Escape was pressed" in mini.node.run("deny", item["id"]).err
     laptop.until(terminal, "Claude Code has ended", lambda: "left 42" in laptop.screen(terminal))
+
+
+def test_a_new_claude_takes_a_message_at_once_and_stays_in_manual_mode(pair: list[Machine]) -> None:
+    """With this setting it offers its auto mode just after its input box, and withdraws the offer at a key."""
+    laptop, top = pair[0], pair[0].shop()
+    laptop.agents._trust_folder("claude", top)
+    settings, manual = laptop.node.user / ".claude/settings.json", {"defaultMode": "default"}
+    settings.write_text(json.dumps(json.loads(settings.read_text()) | {"permissions": manual}))
+    terminal = ask(laptop.node, "terminal.new", agent="claude", cwd=str(top))["terminal"]
+    laptop.node.run("terminal", "type", terminal, "SAY hello first", "--enter")
+    laptop.wait_said(terminal, "hello first")
+    assert json.loads(settings.read_text())["permissions"] == manual
