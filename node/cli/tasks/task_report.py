@@ -7,6 +7,7 @@ from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from node.base.operations.protocol import NOTE
 from node.cli.console import age, counted, size
 from node.cli.table import Column
 from node.cli.tasks.status_line import UNHEARD_S, elapsed
@@ -126,6 +127,7 @@ def details(
     Returns:
         Pairs of a heading, which can be empty, and a line.
     """
+    detail, _, remarks = str(task.get("detail") or "").partition(NOTE)
     lines = [
         ("task", f"{task['task']}, attempt {task['attempt']}"),
         ("what", what(task).strip("\n")),
@@ -138,7 +140,8 @@ def details(
             ("answered", f"{answer_text(one)}" + (f"  ({one['asked']})" if one.get("asked") else ""))
             for one in task.get("answers") or ()
         ),
-        ("reason", ": ".join(str(part) for part in (task.get("reason"), task.get("detail")) if part)),
+        ("reason", ": ".join(str(part) for part in (task.get("reason"), detail.strip()) if part)),
+        ("note", remarks),
         ("exit code", "" if task["exit_code"] is None else str(task["exit_code"])),
         ("took", took(task, now) or ""),
         (

@@ -107,3 +107,8 @@ def test_a_prompt_and_a_message_keep_their_lines() -> None:
     lines = details(task(argv=[], prompt="Fix it.\n\nThen test.\n", message="Fixed.\nTested."), NOW, "mini")
     assert lines[1:4] == [("what", "Fix it."), ("", ""), ("", "Then test.")]
     assert lines[lines.index(("message", "Fixed.")) + 1] == ("", "Tested.")
+
+
+def test_a_remark_is_not_shown_as_the_reason():
+    found = dict(details(task(state="failed", reason="exit", detail="Note: the task has Python 3.11"), NOW, "mini"))
+    assert (found["reason"], found["note"]) == ("exit", "the task has Python 3.11")
