@@ -26,7 +26,12 @@ class ReadyHandlers:
     async def listed(self, call: Call) -> object:
         """List what is ready, the oldest first; a job of a machine that does not answer is left out."""
         tasks = self.node.get(TASKS)
-        results = [_of_task(tasks.json(task)) for task in tasks.listed() if tasks.results.waits(task)]
+        # Only the last attempt of a task can be applied.
+        results = [
+            _of_task(tasks.json(task))
+            for task in tasks.listed()
+            if tasks.results.waits(task) and task.key.attempt == tasks.task(task.text_id).key.attempt
+        ]
         return sorted([*results, *map(_of_job, await self._jobs())], key=lambda row: str(row["since"]))
 
     async def dismiss(self, call: Call) -> object:

@@ -148,7 +148,7 @@ def test_a_diff_is_read_whatever_its_lines_and_names_look_like(page: Page):
     ]
 
 
-def test_the_attempts_of_a_retried_task_have_their_numbers(page: Page, machines: list[Node]):
+def test_a_retried_task_has_one_row_with_its_last_attempt(page: Page, machines: list[Node]):
     laptop, mini = machines
     task = run_task(laptop, mini, "false", "twice")
     wait_task(laptop, task, "failed")
@@ -156,9 +156,9 @@ def test_the_attempts_of_a_retried_task_have_their_numbers(page: Page, machines:
     page.find("a.task", "false twice")
     assert not page.has("main", "attempt")
     laptop.ask("task", "retry", task)
-    page.find("a.task", "attempt 1")
     page.find("a.task", "attempt 2")
     page.find(".detail", "attempt 2")
+    assert not page.has("main", "attempt 1")
 
 
 def test_a_task_names_its_artifacts_and_their_folder(page: Page, machines: list[Node]):

@@ -14,6 +14,7 @@ import pytest
 from tests.features.fleet import open_network
 from tests.process import shapes
 from tests.process.nodes import Network, Node, git, repository, until
+from tests.process.prompts import verb
 from tests.process.shapes import check
 
 
@@ -242,6 +243,14 @@ def test_a_run_is_tried_again_by_its_id(fleet: Fleet, tmp_path: Path) -> None:
     assert [line.split()[:2] for line in table[1:3]] == [[first["task"][:12], word] for word in ("done", "failed")]
     assert ["(attempt 2)" in line for line in table[1:3]] == [True, False]
     assert fleet.mini.fault("retry", first["task"], code=2)["kind"] == "usage"
+
+
+def test_a_retried_task_waits_once_to_be_applied(fleet: Fleet) -> None:
+    laptop = fleet.laptop
+    task = laptop.ask("run", "mini", "--", "touch", "new", cwd=repository(laptop, "retried"))["task"]
+    laptop.ask("retry", task)
+    assert laptop.ask("wait", task)["attempt"] == 2
+    assert [row["id"] for row in verb(laptop, "ready")].count(task) == 1
 
 
 @pytest.mark.parametrize(("history", "commits"), [("none", 1), ("2", 3), ("all", 4)])

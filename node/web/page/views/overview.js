@@ -6,14 +6,14 @@ import { state } from "../state.js";
 import { panel } from "../widgets.js";
 import { map } from "./map.js";
 import { bars, days, spendBy } from "./plot.js";
-import { isListed, taskRow } from "./task_row.js";
+import { isListed, lastAttempts, taskRow } from "./task_row.js";
 
 const DAYS = 14;
 const TASKS_SHOWN = 4;
 
 export function overview() {
   const spend = spendBy("day", DAYS).value;
-  const tasks = state.tasks.filter(isListed);
+  const tasks = lastAttempts(state.tasks).filter(isListed);
   const live = state.peers.filter((peer) => peer.state === "live").length + 1;
   return h("div.pane.overview",
     panel("Machines", h("a", { href: "#/machines" }, `${live} live`), state.topology && map(state.topology, 360)),

@@ -12,7 +12,7 @@ import { listed, request } from "./inbox.js";
 import { outputView } from "./output.js";
 import { recipient, sayBox } from "./say.js";
 import { newTask } from "./start.js";
-import { attemptWord, isListed, stateWord, taskRow } from "./task_row.js";
+import { attemptWord, isListed, lastAttempts, stateWord, taskRow } from "./task_row.js";
 
 const TITLE_CHARS = 120;
 const diffView = lazy("diff", "diffView", (text) => text);
@@ -73,7 +73,7 @@ function taskDetail(id, shown) {
 export function tasksView(id, part) {
   const older = withOlder ? resource("older tasks", () => get(`${path("tasks")}?all=1`), { maxAgeMs: 60_000 }) : {};
   const recent = new Set(state.tasks.map((task) => task.task));
-  const all = [...state.tasks, ...(older.value ?? []).filter((task) => !recent.has(task.task))];
+  const all = lastAttempts([...state.tasks, ...(older.value ?? []).filter((task) => !recent.has(task.task))]);
   const rows = matching("tasks", withOlder || draft("tasks") ? all : all.filter((task) => isListed(task) || task.task === id), (task) => [taskTitle(task), task.name, task.project, task.state, task.task]);
   const none = draft("tasks") ? empty("No task matches", "Try fewer words.") : empty("No tasks yet", "A task is a command or a prompt that runs on one of your machines.");
   return [
@@ -83,7 +83,7 @@ export function tasksView(id, part) {
         button("Older", () => ((withOlder = !withOlder), redraw()), { class: "toggle", "aria-pressed": String(withOlder) }),
         may("work") && h("a.button.primary", { href: "#/tasks/new", "data-key": "n" }, "New task")),
       problem(older.error),
-      rows.length ? paged("tasks", rows, (shown) => h("ul.panel.list", shown.map((task) => taskRow(task, task.task === id, all)))) : none),
+      rows.length ? paged("tasks", rows, (shown) => h("ul.panel.list", shown.map((task) => taskRow(task, task.task === id)))) : none),
     id === "new" ? newTask() : id && taskDetail(id, part),
   ];
 }
