@@ -104,7 +104,7 @@ def _earlier(tasks: Tasks, task: Task) -> list[str]:
         except Usage:
             break
         if task.result and task.result.tip and tasks.results.applied_in(task) is None:
-            found.insert(0, task.text_id[:12])
+            found.insert(0, task.text_id)
     return found
 
 
@@ -118,6 +118,7 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
         raise Usage("--undo works on the work tree, not on a branch", hint="to delete the branch: git branch -D NAME")
     async with results.lock:
         task = await results.load(task.key, cwd)
+        earlier = [] if undo else _earlier(tasks, task)
         if branch is not None:
             commit = await results.branch(task, cwd, branch)
             repository = await results.find(task, cwd)
@@ -125,7 +126,8 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                 await results.cherry_pick_command(task, repository, branch),
                 await results.find_run_later(task, repository),
             )
-            return {"task": task.text_id, "branch": branch, "commit": commit, "command": command, "runs_later": later}
+            made = {"task": task.text_id, "branch": branch, "commit": commit, "command": command}
+            return made | {"runs_later": later, "earlier": earlier}
         job = await results.plan(task, cwd, undo=undo)
         shown = {"task": task.text_id, "top": job.note.top, "tree": job.plan.after, **job.plan.json()}
         await call.event({"kind": "plan", **shown})
@@ -136,15 +138,13 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
         except Refused as refused:
             if undo or refused.reason not in ("conflict", "needs_yes"):
                 raise
-            if earlier := _earlier(tasks, task):
-                first = "; ".join(f"hivemesh apply {one}" for one in earlier)
-                message = (
-                    f"this task continued {len(earlier)} others whose changes are not applied here."
-                    if len(earlier) > 1
-                    else "this task continued another one whose changes are not applied here."
-                )
+            if earlier:
+                names = [one[:12] for one in earlier]
+                first = "; ".join(f"hivemesh apply {name}" for name in names)
+                others = f"{len(names)} others" if len(names) > 1 else "another one"
                 raise Refused(
-                    message,
+                    f"this task continued {others} whose changes are not applied here: {', '.join(names)}. "
+                    "This task holds only its own changes.",
                     reason=refused.reason,
                     hint=f"first: {first}" + "; to apply only this one: add --yes" * (refused.reason == "needs_yes"),
                 ) from None
@@ -166,4 +166,5 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                 raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
             await gate.check(call.agent, job.note.top, paths)
         written = await results.carry_out(job)
-    return shown | written.json() | {"undone": undo}
+    # A work tree that is just as the task began has the earlier changes, however they got there.
+    return shown | written.json() | {"undone": undo, "earlier": earlier if job.plan.merged else []}

@@ -99,6 +99,25 @@ def test_notes_on_a_diff_go_to_the_agent_as_one_message(page: Page, machines: li
     assert models.heard("My note: say 3")
 
 
+@needs("claude")
+def test_a_follow_up_that_is_applied_alone_names_the_earlier_task(page: Page, machines: list[Node]):
+    laptop, folder = machines[0], repository(machines[0], "turns")
+    laptop.run("delegate", "mini", "--agent", "claude", "--allow", "Bash", "DO echo 1 > one", cwd=folder)
+    first = verb(laptop, "tasks")[0]["task"]
+    for prompt in ("DO echo 2 > two", "DO echo 3 > one"):
+        laptop.run("say", first, prompt)
+    clashing, alone = (task["task"] for task in verb(laptop, "tasks")[:2])
+    page.go(f"tasks/{clashing}")
+    page.click(".detail button", "Apply")
+    page.find(".problem", f"first: hivemesh apply {first[:12]}")
+    page.go(f"tasks/{alone}")
+    page.find(".detail h2", "echo 2")
+    page.click(".detail button", "Apply")
+    page.find(".problem", "only its own changes")
+    page.click("button", "Yes, apply it")
+    page.find(".detail .banner a", first[:12])
+
+
 def test_a_refused_task_says_why_and_keeps_what_was_typed(page: Page):
     page.go("tasks/new")
     page.type("textarea", "true")

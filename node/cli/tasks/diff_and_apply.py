@@ -174,6 +174,9 @@ def _print_applied(console: Console, found: Any) -> None:
         _list_files(console, found)
         print_losses(console, found, found["files"][:SHOWN_MAX])
         _summarize(console, found)
+    if earlier := found.get("earlier"):
+        commands = "; ".join(f"hivemesh apply {shown(one)[:12]}" for one in earlier)
+        console.warn(f"that adds only this task's own changes; for those of the tasks that it continued: {commands}")
 
 
 def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> bool:

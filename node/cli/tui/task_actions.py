@@ -37,9 +37,12 @@ def command_words(text: str) -> list[str]:
 
 def applied_text(found: Row) -> str:
     """Say what ``apply`` has done, with all that it deleted, kept or set aside."""
+    earlier = [one[:12] for one in found.get("earlier") or ()]
+    parts = [f"earlier tasks are not applied: {some(earlier)}"] if earlier else []
     if not found["files"]:
-        return f"{found['top']} {'has none of these changes' if found['undone'] else 'already has all these changes'}"
-    parts = [f"{'undone' if found['undone'] else 'applied'}: {counted(len(found['files']), 'file')} in {found['top']}"]
+        has = "has none of these changes" if found["undone"] else "already has all these changes"
+        return "; ".join([*parts, f"{found['top']} {has}"])
+    parts += [f"{'undone' if found['undone'] else 'applied'}: {counted(len(found['files']), 'file')} in {found['top']}"]
     parts += [] if found["undone"] else ["not committed; u undoes it"]
     if copy := found.get("set_aside"):
         parts.append(f"to bring back {some(copy['files'])}: hivemesh undo {copy['id']}")

@@ -116,6 +116,7 @@ def test_one_goes_on_with_what_claude_did(scene: Scene):
     assert (scene.shop / "new.txt").read_text() == "by claude\nmore\n"
     for task in (after, before):
         scene.laptop.run("apply", task["task"], "--undo")
+    assert before["task"][:12] in scene.laptop.run("apply", after["task"], "--branch", "more").err
 
 
 @needs("claude")

@@ -4,12 +4,14 @@ from __future__ import annotations
 
 import dataclasses
 from pathlib import Path
+from typing import Any
 
 import pytest
 
 from mesh.base.errors import Refused, Usage
 from node.base.messages.agents import AgentSpec
 from node.base.operations.call import Call
+from node.cli.tui.task_actions import applied_text
 from node.tasks.result_handlers import apply_change, show_change
 from node.tasks.state.task import Task
 from tests.fakes.trees import git, write
@@ -47,6 +49,30 @@ async def test_a_later_turn_names_the_earlier_ones_in_order(tmp_path: Path):
         for turn in (first, second, third):
             await apply_change(p.asks, Call("apply", {}), turn)
         assert git(p.shop, "status", "--porcelain").split() == ["??", "one", "??", "three", "??", "two"]
+
+
+async def test_a_turn_that_is_applied_alone_names_what_is_missing(tmp_path: Path):
+    async with pair(tmp_path) as p:
+
+        async def apply(turn: Task, **args: object) -> Any:
+            return await apply_change(p.asks, Call("apply", {"yes": True, **args}), turn)
+
+        first = await continued(p, None, "echo 1 > one")
+        write(p.shop, {"one": "1\n"})
+        second = await continued(p, first, "echo 2 > two")
+        write(p.shop, {"two": "2\n"})
+        third = await continued(p, second, "echo 3 > three")
+        assert (await apply(third))["earlier"] == [], "the tree has their changes, though not by apply"
+        await apply(third, undo=True)
+        git(p.shop, "clean", "-qfd")
+        assert (await apply(third, branch="all"))["earlier"] == [first.text_id, second.text_id]
+        found = await apply(third)
+        assert found["earlier"] == [first.text_id, second.text_id]
+        assert f"not applied: {first.text_id[:12]}, {second.text_id[:12]}" in applied_text(found)
+        assert [(await apply(turn))["earlier"] for turn in (second, first)] == [[first.text_id], []]
+        assert git(p.shop, "status", "--porcelain").split() == ["??", "one", "??", "three", "??", "two"]
+        assert [(await apply(turn, undo=True))["earlier"] for turn in (first, third, second)] == [[], [], []]
+        assert git(p.shop, "status", "--porcelain") == ""
 
 
 async def test_a_conflict_comes_with_the_command_that_resolves_it(tmp_path: Path):
