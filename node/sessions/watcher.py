@@ -301,6 +301,17 @@ class Watcher:
             if (log := self._listing.log((agent, session))) is not None:
                 log.close(self._clock().wall_ms)
 
+    def terminal_ended(self, agent: str, session: str) -> None:
+        """Note that the terminal in which an agent was to run a session has ended.
+
+        An agent that resumes a session leaves no trace until its first dialogs are answered, so no check of the
+        processes sees it come or go.
+        """
+        if agent in EVENTS:
+            self._load_missing((agent, session))
+            self._listing.note_gone((agent, session), self._clock().wall_ms)
+            self._due.set()
+
     def decisions(self, limit: int = 100) -> list[PromptDecision]:
         """List the user's answers to permission prompts that the hive has not stored yet, oldest first.
 

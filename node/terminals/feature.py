@@ -91,6 +91,7 @@ def _open_host(node: Node, nursery: Supervisor) -> TerminalHost:
         sessions.is_running,
         nursery,
         before_kill=sessions.watcher.terminal_closes,
+        after_end=sessions.watcher.terminal_ended,
     )
 
 

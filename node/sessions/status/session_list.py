@@ -327,6 +327,12 @@ class Listing:
             if session.log and session.alive:
                 session.log.answer(partial(answered_at, life))
 
+    def note_gone(self, key: Key, now_ms: int) -> None:
+        """End a session whose process was never seen, unless it has ended by age; its transcript may be read later."""
+        session = self._sessions.get(key) or self._add(key, TranscriptState(), now_ms)
+        if session.life.state == "none" and now_ms - session.active_ms < UNKNOWN_MS:
+            session.life = Life("gone", _GONE, gone_ms=now_ms)
+
     def folders(self, key: Key | None = None) -> set[str]:
         """Return the folders whose project and branch are needed, for all sessions or for one."""
         return _folders([self._sessions[key]] if key else self._sessions.values())

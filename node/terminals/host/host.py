@@ -82,6 +82,7 @@ class TerminalHost:
         moved_to: Returns the name of the machine that a session was moved to, or None; set by the part that moves them.
         resume_options: Returns further arguments for an agent that resumes a session; set by the same part.
         before_kill: Gets the session of a terminal whose processes are about to be ended.
+        after_end: Gets agent and session of a terminal that has ended, unless it has a sandbox.
     """
 
     terminals: Terminals
@@ -97,6 +98,7 @@ class TerminalHost:
     moved_to: Callable[[str, str], str | None] = lambda agent, session: None
     resume_options: Callable[[str, str], tuple[str, ...]] = lambda agent, session: ()
     before_kill: Callable[[str], None] = lambda session: None
+    after_end: Callable[[str, str], None] = lambda agent, session: None
     _naming: trio.Lock = field(default_factory=trio.Lock)
     _busy: set[Key] = field(default_factory=set)
 
@@ -358,7 +360,11 @@ class TerminalHost:
 
     async def _advance(self, task: Task, event: WorkerEvent) -> Task:
         """Record an event without the actions of a run, which would delete the terminal's tree."""
-        return (await self.terminals.context.advance_worked(task.key, event)).task
+        now = (await self.terminals.context.advance_worked(task.key, event)).task
+        terminal = self.terminals.get(task.text_id) if now.final and not task.final else None
+        if terminal is not None and terminal.session and not terminal.sandboxed:
+            self.after_end(terminal.agent, terminal.session)
+        return now
 
     async def _follow(self, task: Task, executor: ExecutorHandle, setup: SetupState | None) -> None:
         """Wait for the end of an executor, however long it runs, and record it."""

@@ -24,7 +24,7 @@ from tests.fakes.agents import needs
 from tests.fakes.transcripts import Claude
 from tests.process.moves import Machine, files_of, linked, open_machines
 from tests.process.nodes import git, repository, until
-from tests.process.terminals import ask, needs_tmux, new, open_terminal_network, row_of
+from tests.process.terminals import ask, needs_tmux, new, open_terminal_network, row_of, tmux
 
 pytestmark = needs_tmux
 
@@ -395,3 +395,17 @@ def test_taking_a_session_back_ends_a_move_that_still_runs(fleet: list[Machine],
     assert "taken back" in laptop.node.finish(moving, code=5).err
     until("the target has heard", lambda: mini.state("claude", session) == "away")
     assert (laptop.state("claude", session), mini.running(session)) == ("here", [])
+
+
+@pytest.mark.parametrize("end", ["terminal.rm", "terminal.kill", "exit"])
+def test_a_session_ends_with_a_terminal_whose_agent_never_got_past_its_first_dialog(fleet: list[Machine], end: str):
+    laptop, mini, _ = fleet
+    session = ended_session(laptop, laptop.shop())
+    terminal = move(laptop, session, node="mini")["terminal"]
+    until("it has arrived", lambda: mini.row(session).get("status") == "your_turn")
+    if end == "exit":
+        tmux(mini.node, "send-keys", "-t", f"={terminal}:", "Enter")
+    else:
+        ask(mini.node, end, terminal=terminal)
+    until("it has ended", lambda: mini.row(session)["status"] == "ended", 10)
+    assert not mini.row(session)["health"]
