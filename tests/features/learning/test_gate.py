@@ -114,3 +114,24 @@ def test_forged_events_and_transcripts_only_propose(nodes: list[Node]) -> None:
     for words in (("allow", item["id"]), ("gate", "auto"), ("gate", "starter"), ("gate", "remove", "x")):
         assert "agent's session" in laptop.run(*words, code=5, CLAUDECODE="1").err
     by_hand(session, "make deploy")
+
+
+def test_a_yes_against_the_advice_asks_for_one_more_and_a_failing_linter_for_none(nodes: list[Node]) -> None:
+    laptop, _ = nodes
+    session = Session(laptop, repository(laptop, "mill"))
+    by_hand(session, "make deploy", "deny")
+    until("the no is learned", lambda: [one for one in verb(laptop, "hive.lessons") if one["scope"] == "project:mill"])
+    assert by_hand(session, "make deploy")["advice"]["advice"] == "deny"
+    until(
+        "the wrong advice is counted",
+        lambda: [
+            one
+            for one in verb(laptop, "hive.lessons")
+            if (one["scope"], one["category"]) == ("project:mill", "accuracy")
+        ],
+    )
+    write_yeses(session, "make build", 10)
+    write_yeses(session, "make lint", 11, failed=True)
+    (item,) = until("a line is proposed", lambda: proposals(laptop, "mill"))
+    assert item["command"] == 'allow command="make lint" plain=yes project=mill'
+    laptop.run("deny", item["id"])
