@@ -51,6 +51,7 @@ def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
     prompt = '<user-story>kept</user-story> <pasted_content id="a1">my **own** words</pasted_content id="a1">'
     agent = Agent(machines[1], "/srv/shop", "Report", prompt=prompt)
     agent.step("*a " * 2000 + "[" * 2000, "Edit", "done", file_path="a.py", old_string="one", new_string="two")
+    agent.step("Asking.", "mcp__plugin_hivemesh_hivemesh__submit_task_with_a_long_name", "sent", prompt="x")
     open_session(page, agent.step("> " * 3000 + "deep", "Bash", "3 passed", command="pytest").reply(REPLY).write())
     page.find(".markdown strong code", "code")
     page.find(".markdown .item .item", "site (https://example.com/a)")
