@@ -20,7 +20,7 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
         fleet.nodes = machines
         session = fleet.session(machines[1], repository(machines[1], "mailed"), role="planner")
         session.call("mail.send", to="impl", text="<img src=x onerror=alert(1)> review this")
-        session.call("claim.take", paths=["a.txt"])
+        session.call("claim.take", paths=["a.txt"], why="rewriting it")
         browser.keys("8")
         page.click("a.row", "<img src=x")
         page.find(".detail", "From planner on mini to impl")
@@ -32,6 +32,7 @@ def test_mail_is_read_as_text_and_answered_and_roles_and_claims_are_changed(
         )
         assert not AXE.exists() or page.violations() == []
         page.click(".heading a", "Claims")
+        page.find("tbody tr", "rewriting it")
         page.find("td", "a.txt")
         page.click("td button", "Free")
         page.confirm()

@@ -81,7 +81,7 @@ function roles(found) {
 
 function claims(found) {
   const cells = (row) => [
-    row.paths.join(" "), row.project, sessionLink(row, `${who(row)} on ${row.name}`), `${row.mode}, ${row.state}`, row.expires_at && clock(row.expires_at),
+    [row.paths.join(" "), row.why && h("p.dim", row.why)], row.project, sessionLink(row, `${who(row)} on ${row.name}`), `${row.mode}, ${row.state}`, row.expires_at && clock(row.expires_at),
     row.claim && freeButton(`the claim on ${cut(row.paths.join(" "), 80)}`, path("claims", row.claim, "free"), {}),
   ];
   const rows = matching("mail", found.claims, (row) => [...row.paths, row.project, who(row), row.name, row.mode]);
