@@ -90,6 +90,8 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
     task = world.script.post("/api/tasks", node="mini", argv=["true"])["task"]
     wait_task(world.laptop, task)
     ids = {"session": world.here.id, "task": task, "lesson": verb(world.laptop, "hive.lessons")[0]["lesson"]}
+    ids["message"] = "forgotten"
+    queries = {"/api/search": "?text=rounds", "/api/messages/{message}": "?node=mini"}
     for path, methods in document["paths"].items():
         if (
             "get" in methods
@@ -98,7 +100,7 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
             and "{terminal}" not in path
             and path not in ("/api/tasks/{task}/diff", "/api/tasks/{task}/conversation")
         ):
-            query = "?text=rounds" * (path == "/api/search")
+            query = queries.get(path, "")
             schema = methods["get"]["responses"]["200"]["content"]["application/json"]["schema"]
             validate_reply(
                 world.script.get(path.format(**ids) + query), schema | {"components": document["components"]}
