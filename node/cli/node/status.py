@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import os
+
 from mesh.base.errors import NotRunning
 from node.cli.client import call
 from node.cli.console import age, counted, shown
@@ -26,14 +28,22 @@ def _because(reason: object) -> str:
     return f": {shown(reason)}" if reason else ""
 
 
+def _restarting_process(console: Console) -> int | None:
+    """Look for the note of a restart first, since the code that reads it is slow to load."""
+    if not os.path.exists(os.path.join(console.home.data_dir, "run", "inherited")):
+        return None
+    from node.machines.update.restart import restarting_process
+
+    return restarting_process(console.home)
+
+
 def _status(arguments: argparse.Namespace, console: Console) -> int:
     try:
         found: Any = call(console.home, "status", timeout_s=STATUS_S)
     except NotRunning as error:
         from node.base.home.last_run import read_last_run
-        from node.machines.update.restart import restarting_process
 
-        if (pid := restarting_process(console.home)) is not None:
+        if (pid := _restarting_process(console)) is not None:
             raise NotRunning(
                 f"the node (pid {pid}) is restarting after an update or its rollback", hint="try again in some seconds"
             ) from None
