@@ -15,7 +15,7 @@ from node.base.git.repository import find_repository
 from node.base.operations.call import Call
 from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Question
-from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.history.distiller import Distiller
 from node.jobs.history.history import History
 from node.jobs.history.lessons import JobLessons
@@ -104,7 +104,9 @@ class JobHistory:
             None,
         )
         if store.summary(origin.job).get("state") == "discarded":
-            await JobBranch(self._node.get(TASKS).context, job.id, stored.origin.base).remove()
+            branch = JobBranch(context := self._node.get(TASKS).context, job.id, stored.origin.base)
+            # The discard may not have set the job's work aside yet, or may have failed to.
+            await (branch.remove() if await discarded_copy(context.undo_dir, job.id) else branch.discard())
         if not isinstance(ended, Ended):
             return {}
         with self._jobs().using(job.id) as run:

@@ -33,6 +33,22 @@ def test_a_discarded_job_leaves_no_ref_of_a_failed_attempt(fleet: Fleet) -> None
     until("its refs are gone", lambda: not refs(fleet, top), 20)
 
 
+def test_the_end_of_the_distiller_deletes_no_work_that_the_discard_has_not_set_aside(tmp_path: Path) -> None:
+    """The discard may be slower than the distiller. That state is made by putting the refs back without a copy."""
+    with open_job_fleet(tmp_path, agents=("claude",)) as fleet:
+        fleet.call("config.set", key="hive.distil", value="on")
+        fleet.on(DISTILLER).play("HOLD distilling")
+        top = fleet.repository("unwanted")
+        job = fleet.run('[[task]]\nname = "one"\nprompt = "WRITE only.txt only"\n', cwd=top)["job"]
+        copy = fleet.home.ask("job", "discard", job, "--reason", "not wanted", cwd=top)["set_aside"]
+        until("the distiller runs", lambda: fleet.prompts(DISTILLER))
+        fleet.home.ask("undo", copy["id"], "--yes", cwd=top)
+        shutil.rmtree(fleet.home.home / "undo")
+        fleet.release("distilling")
+        until("its refs are gone", lambda: not [ref for ref in refs(fleet, top) if job in ref])
+        assert f"job discard {job[:12]}" in str(fleet.home.ask("undo", cwd=top))
+
+
 def test_the_check_of_a_step_that_changes_no_file_always_runs(fleet: Fleet) -> None:
     plan = f'[[task]]\nname = "deploy"\nrun = "true"\nverify = \'{fleet.first_time("healthy")}\'\n'
     top = fleet.repository("deployed")
