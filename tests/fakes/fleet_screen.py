@@ -261,6 +261,7 @@ class RecordingClient(NodeClient):
         self.streams: list[tuple[str, asyncio.Queue[Any]]] = []
         self.endless = {"terminal.view", "logs", "move"}
         self.answers: dict[str, Any] = {
+            "answer": {"line": None, "note": None},
             "job.list": {"jobs": []},
             "job.diff": {"diff": ""},
             "ready": lambda _: state.ready,

@@ -11,10 +11,10 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import MeshError
-from node.cli.console import counted
-from node.cli.table import machine
+from node.cli.console import counted, shown
+from node.cli.table import cut, machine
 from node.cli.tui.calls import Host
-from node.cli.tui.dialogs import Confirmation, Field, Form, Menu, MenuItem, Refusal
+from node.cli.tui.dialogs import Alert, Confirmation, Field, Form, Menu, MenuItem
 from node.cli.tui.keys import first_key
 from node.cli.tui.state import Row
 from node.cli.tui.task_actions import TaskActions
@@ -86,7 +86,7 @@ class Actions(TaskActions):
 
     async def _refuse(self, do: str, reason: str) -> None:
         if do in _WITH_TEXT:
-            await self._app.ask(Refusal(reason))
+            await self._app.ask(Alert(reason))
         else:
             self._app.tell(reason, error=True)
 
@@ -218,22 +218,25 @@ class Actions(TaskActions):
             await self._refuse("deny", f"no request of {entry.name} is in the inbox")
             return
         about = ": ".join(part for part in (items[0]["what"], " ".join(items[0]["command"][:400].split())) if part)
-        form = Form(
-            f"Deny {self._named(entry)}",
-            "deny",
-            [Field("reason", "reason", placeholder="optional; the agent reads it")],
-            about,
-        )
-        await self._app.ask(
-            form,
-            lambda values: self._answer(
-                items[0], {"answer": "deny", "reason": values["reason"] or None}, f"denied: {about}"
-            ),
-        )
+        heading = f"Deny {self._named(entry)}"
+
+        def deny(reason: str) -> None:
+            self._answer(items[0], {"answer": "deny", "reason": reason or None}, f"denied: {about}")
+
+        if items[0].get("mode") == "screen":
+            text = f"This presses Escape in its terminal, where {about}"
+            await self._app.ask(Alert(text, heading, "Enter deny · Esc cancel"), lambda _: deny(""))
+        else:
+            fields = [Field("reason", "reason", placeholder="optional; the agent reads it")]
+            await self._app.ask(Form(heading, "deny", fields, about), lambda values: deny(values["reason"]))
 
     def _answer(self, item: Row, args: Mapping[str, object], done: str) -> None:
+        def tell(found: Row, _: int) -> None:
+            # A long command would push the remark off the screen.
+            self._app.tell(f"{cut(shown(done), 76)}; {found['note']}" if found["note"] else done)
+
         self._call(
-            "answer", {"id": item["id"], "digest": item["digest"], **args}, done, {"needs_yes": ("secret", "Send it?")}
+            "answer", {"id": item["id"], "digest": item["digest"], **args}, tell, {"needs_yes": ("secret", "Send it?")}
         )
 
     async def _do_compact(self, entry: Entry) -> None:

@@ -127,23 +127,21 @@ class Confirmation(Dialog):
             self.close(self._answers.get(key))
 
 
-class Refusal(Dialog):
-    """Stands in for a form that cannot be opened, and swallows the text that was typed ahead for it, up to
-    its Enter.
-    """
+class Alert(Dialog):
+    """A text that stands in for a form. It swallows what was typed ahead for the form, up to its Enter."""
 
-    def __init__(self, text: str) -> None:
-        super().__init__("Not now", "Enter or Esc close")
+    def __init__(self, text: str, heading: str = "Not now", keys: str = "Enter or Esc close") -> None:
+        super().__init__(heading, keys)
         self._text = text
 
     def lines(self, columns: int) -> list[Line]:
-        """Show the reason."""
+        """Show the text."""
         return _paragraph(self._text, columns)
 
     def press(self, key: str) -> None:
-        """Close at Enter."""
+        """Confirm at Enter."""
         if key == "enter":
-            self.close(None)
+            self.close(True)
 
 
 @dataclass(slots=True)

@@ -12,7 +12,7 @@ from mesh.base.errors import MeshError
 from node.cli.console import counted
 from node.cli.table import machine
 from node.cli.tui.calls import Calls, Host, some
-from node.cli.tui.dialogs import Confirmation, Field, Form, Refusal
+from node.cli.tui.dialogs import Alert, Confirmation, Field, Form
 from node.cli.tui.state import Row
 from node.cli.tui.tree import Entry
 
@@ -78,7 +78,7 @@ class TaskActions(Calls):
         machines = {name: machine(row) for name, row in self._machines().items() if row["node"] != self._state.me["id"]}
         if not machines:
             await self._app.ask(
-                Refusal("No other machine of yours is live and takes tasks. To add one, press A in the list.")
+                Alert("No other machine of yours is live and takes tasks. To add one, press A in the list.")
             )
             return
         machines |= {ANY: ANY} if len(machines) > 1 else {}

@@ -207,6 +207,26 @@ async def test_text_for_a_form_that_is_refused_never_becomes_commands():
         assert await asked(app, "answer") == {"id": "item-ls", "digest": "digest-ls", "answer": "deny", "reason": "no"}
 
 
+@on_asyncio
+async def test_an_answer_from_the_list_shows_the_remark_of_the_node_also_for_a_long_command():
+    asking = row("a", "needs_you")
+    async with screen(state_of(asking, inbox=(item(asking, "ls " * 200),))) as app:
+        app.client.answers["answer"] = {"line": None, "note": "the reason was not passed on"}
+        await press(app, "N", *"no", "enter")
+        await shows(app, "denied", "the reason was not passed on")
+
+
+@on_asyncio
+async def test_denying_a_dialog_of_a_terminal_asks_for_no_reason():
+    asking = row("a", "needs_you")
+    async with screen(state_of(asking, inbox=(item(asking, "Run it?", kind="question", mode="screen"),))) as app:
+        await press(app, "N")
+        await shows(app, "presses Escape")
+        assert "reason" not in text_of(app)
+        await press(app, "enter")
+        assert (await asked(app, "answer"))["answer"] == "deny"
+
+
 @pytest.mark.parametrize("draft", ["", "drop the table"])
 @on_asyncio
 async def test_compact_types_only_into_an_empty_box(draft: str):
