@@ -1,7 +1,7 @@
 """Delivery of texts to this machine's sessions.
 
 A busy session gets a text from its Stop hook, which continues the turn. An idle Claude Code is woken by the hook that
-waits in its background, and an idle Codex through its app server or, in a sandbox, its input box. The senders keep
+waits in its background, and an idle Codex through its app server or its input box. The senders keep
 their own queues, because ``say`` speaks as the user and mail is quoted data.
 """
 

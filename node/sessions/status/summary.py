@@ -13,7 +13,7 @@ from typing import Annotated, Any, TypedDict
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
-from node.base.agents.transcript import fit, one_line
+from node.base.agents.transcript import Kind, fit, one_line
 from node.sessions.status.health_checks import TEXT_BYTES_MAX, Finding
 from node.sessions.status.status_rules import STATUSES, Status, Subagent
 from node.sessions.transcripts.transcript_state import Quota, Redact, TranscriptState
@@ -192,6 +192,7 @@ class SessionState:
         hooks_only: It was used, and no transcript shows that.
         cwd: Its folder, neither redacted nor cut; empty if unknown.
         idle_at_dialog: It needs a person only for a dialog outside a turn, such as a menu.
+        turn_unfinished: Its transcript ends in a turn that is running or was interrupted.
     """
 
     body: SessionBody
@@ -206,6 +207,7 @@ class SessionState:
     recent_errors: int = 0
     cwd: str = ""
     idle_at_dialog: bool = False
+    turn_unfinished: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,7 +312,16 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
     local = (facts.started_ms, facts.pid, facts.hooks_only, facts.seen.tracker.errors.bit_count(), facts.seen.cwd or "")
-    return SessionState(body, facts.alive, facts.status.source, facts.helpers, facts.bad_lines, cost.unpriced, *local)
+    return SessionState(
+        body,
+        facts.alive,
+        facts.status.source,
+        facts.helpers,
+        facts.bad_lines,
+        cost.unpriced,
+        *local,
+        turn_unfinished=facts.seen.event not in ("", Kind.ENDED.value, Kind.LIMIT.value),
+    )
 
 
 def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:

@@ -10,7 +10,8 @@ from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
-from node.sessions.feature import DELIVERY
+from node.hooks.protocol import CODEX
+from node.sessions.feature import DELIVERY, WATCHER
 from node.terminals.attach.handlers import AttachHandlers, find_tty
 from node.terminals.attach.prompts import PromptWatch
 from node.terminals.attach.send_prompt import send_message
@@ -31,9 +32,14 @@ def _open(node: Node, nursery: Supervisor) -> AttachHandlers:
 
 
 async def _wake_codex(node: Node, outside: Callable[[str, str], Awaitable[bool]], session: str, text: str) -> bool:
-    """Wake a sandboxed Codex through its terminal: a server started on its home would obey what the sandbox wrote."""
+    """Wake Codex through its terminal where its queue is of no use.
+
+    A server started on a sandbox's home would obey what the sandbox wrote. After an interruption, such as a denied
+    prompt, Codex does not read its queue.
+    """
+    was_interrupted = any(one.body.session == session and one.turn_unfinished for one in node.get(WATCHER).listed())
     for one in node.get(TERMINALS).local():
-        if one.alive and one.sandboxed and one.session == session:
+        if one.alive and one.session == session and (one.sandboxed or (one.agent == CODEX and was_interrupted)):
             await send_message(node.get(KEY_GUARD), await node.get(HOST).server.pane(one.id), text)
             return True
     return await outside(session, text)

@@ -81,6 +81,20 @@ def test_codex_is_answered_from_its_start_to_its_question_and_its_prompt(pair: l
     assert (top / "made").exists()
 
 
+def test_codex_takes_a_message_after_its_prompt_was_denied(pair: list[Machine]) -> None:
+    """Escape interrupts the turn, after which Codex does not read its queue."""
+    laptop, mini = pair
+    laptop.node.run("config", "set", "sessions.answer_from", "mini")
+    laptop.agents._trust_folder("codex", top := laptop.shop())
+    terminal = ask(laptop.node, "terminal.new", agent="codex", cwd=str(top), prompt="ESCALATE touch no")["terminal"]
+    prompt = dialog_with(pair, terminal, "$ touch no")
+    mini.node.run("deny", prompt["id"])
+    until("the turn is over", lambda: row_of(mini.node, terminal).get("status") == "your_turn")
+    assert mini.node.ask("say", terminal, "SAY another way")["state"] == "delivered"
+    laptop.wait_said(terminal, "another way")
+    assert not (top / "no").exists()
+
+
 def test_a_dialog_of_an_agent_that_was_started_in_a_shell_is_denied_by_a_person_and_not_by_an_agent(
     pair: list[Machine],
 ) -> None:

@@ -1,4 +1,4 @@
-"""Delivery of arrived mail into this machine's sessions; nothing is ever typed into a terminal.
+"""Delivery of arrived mail into this machine's sessions; a sender's text is never typed into a terminal.
 
 Observed with Claude Code 2.1.357 and Codex 0.177.3:
 
