@@ -72,10 +72,12 @@ def _print_preview(console: Console, found: Any, arguments: argparse.Namespace) 
     for one in found["people"]:
         _print_lessons(console, f"To {_person(one)}", one["lessons"])
     if not found["people"]:
-        console.line("To other people: nothing")
+        console.line("To other people: nothing from this machine")
     if arguments.person is None:
         _print_exceptions(console, found)
     console.flush()
+    if others := ", ".join(one["name"] for one in found.get("other_machines", ())):
+        console.warn(shown(f"each machine sends the lessons that it learned; also run this command on {others}"))
     if found["suspended"]:
         console.warn(
             "warning: shares are suspended after a restore; link this machine to another of yours, or share again"

@@ -82,6 +82,11 @@ class LessonShareHandlers:
             ],
             "choices": [self._entry_json(entry) for entry in self._entries()],
             "suspended": bool(self.shares.warnings()),
+            "other_machines": [
+                {"node": base32(one.node), "name": one.name}
+                for one in self.shares.replica.members()
+                if one.is_in and one.is_reader
+            ],
         }
 
     async def _routes(self) -> list[Route]:

@@ -89,3 +89,16 @@ def test_the_preview_is_what_arrives_and_a_file_brings_only_suggestions(network:
     ) == (0, [], [])
     op(desk, "hive.forget", lesson=wide)
     assert b"canary-wide" not in desk.bytes_at_rest()
+
+
+def test_the_preview_names_the_own_machines_whose_lessons_it_leaves_out(network: Network) -> None:
+    laptop, desk = two_people(network)
+    assert laptop.run("lesson", "share", "list").err == ""
+    network.pair(laptop, mini := network.node("mini").up())
+    lesson = teach(laptop, "first")
+    op(laptop, "hive.share", project=PROJECT, person="ben")
+    wait_for(desk, lesson)
+    listed = mini.run("lesson", "share", "list")
+    assert "To other people: nothing from this machine" in listed.out
+    assert listed.err.split()[-3:] == ["command", "on", "laptop"]
+    assert [one["name"] for one in op(laptop, "hive.preview")["other_machines"]] == ["mini"]
