@@ -37,7 +37,9 @@ export const link = (...parts) => `#/${parts.map((part) => encodeURIComponent(pa
 
 export const sessionId = (row) => row.session ?? row.terminal;
 export const sessionLink = (row, ...more) => link("sessions", row.node, sessionId(row), ...more);
-export const sessionTitle = (row) => row.title || row.terminal_name || `${row.agent ?? "Session"} ${sessionId(row).slice(0, 8)}`;
+// A terminal that nobody has named is called like its agent.
+const givenName = (row) => row.terminal_name?.replace(/-\d+$/, "") !== row.agent && row.terminal_name;
+export const sessionTitle = (row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name || `${row.agent ?? "Session"} ${sessionId(row).slice(0, 8)}`;
 
 export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
 

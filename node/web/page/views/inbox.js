@@ -2,7 +2,7 @@
 
 import { path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, counted, cut, duration, link, sessionLink, taskTitle } from "../format.js";
+import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
 import { away, drafts, may, now, redraw, state, waitingCount } from "../state.js";
 import { action, badge, button, diffLines, dot, draft, empty, field, heading, meta, paged, problem, refusal, unheard } from "../widgets.js";
@@ -158,7 +158,7 @@ function source(item) {
   if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`);
   const row = item.session && state.sessions.find((one) => one.node === item.node && one.session === item.session);
   const name = item.session && `Session ${item.session.slice(0, 8)}`;
-  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, row?.title && ` “${row.title}”`);
+  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, row?.title && ` “${sessionTitle(row)}”`);
 }
 
 /** One request. All of its text stands above its buttons, and none of it is folded or scrolls by itself. */

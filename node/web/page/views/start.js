@@ -55,6 +55,7 @@ function startForm({ noun, right, route, body, ready, linkOf }, ...fields) {
       const started = await openAfter(post(path(route), { ...body, ...answers }), linkOf);
       drafts.delete("install");
       drafts.delete(`new ${noun}`);
+      drafts.delete(`${noun} name`);
       return started;
     }, { body, answers });
   const { error, sent } = starting;
@@ -97,7 +98,7 @@ export function newSession() {
     agent !== "shell" && labelled("First prompt", field("textarea", "new session", { rows: 4, placeholder: "optional", "data-key": "i" })),
     labelled("Machine", select("host", [["", "This machine"], ...others.map((one) => [one.name, one.name])])),
     placeFields("Folder", "The home folder", body.node && `${body.node} gets a copy of the repository, with what is not committed, and uses its sandbox if it has one.`),
-    labelled("Name", field("input", "session name", { placeholder: "optional" })),
+    labelled("Name", field("input", "session name", { name: "name", placeholder: "optional" })),
     waits && h("p.banner.amber", { role: "status" }, `Waiting for approval on ${body.node}. Allow it in the inbox there, or on a third machine of yours.`));
 }
 
