@@ -166,7 +166,7 @@ def _quota_warnings(console: Console, lines: Sequence[str]) -> list[str]:
     status: Any = call(console.home, "hold.status", {"here": True})
     return [
         f"no quota of {agent} is known here, so under the quota limit its calls ask and its tasks wait. "
-        "An API key has no quota; see hivemesh fleet holds"
+        "An API key has no quota, so remove the limit if you use one: see hivemesh spend limit --help"
         for agent in status.get("without_quota", ())
         if limited & {None, agent}
     ]
