@@ -154,6 +154,8 @@ class ActionRunner:
                 if run.stop or action.id not in run.outbox:
                     self.nursery.start_soon(withdraw)  # Not possible while its answer is being applied.
                 raise
+            if option == "changes" and not words:
+                return 'it still waits; say what should be different, as in "changes: TEXT"'
             return f"to follow the job: hivemesh job show {run.id[:12]}"
 
         job, text = run.job, action.text

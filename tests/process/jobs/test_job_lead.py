@@ -67,6 +67,8 @@ def test_a_gate_outlives_a_crash_and_takes_changes_and_an_edit_from_another_mach
     home.up()
     assert at_gate(fleet, job, "plan")["gate"] == first
     until("the link is back", lambda: mini.sees(home), 180)
+    (item,) = at_gate(fleet, job, "plan")["inbox"]
+    assert "it still waits" in home.ask("inbox", "answer", item, "changes")["note"]
     mini.run("job", "changes", job, "c in place of x")
     (item,) = at_gate(fleet, job, "plan", 2)["inbox"]
     shown = until(

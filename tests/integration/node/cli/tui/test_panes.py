@@ -288,3 +288,20 @@ async def test_skills_name_the_machine_that_did_not_answer(tmp_path):
         async with hosting(SkillsPane(NodeClient(home))) as host:
             await host.sees("the channel ended")
             assert "no answer from mini" in host.picture
+
+
+@in_asyncio
+async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
+    plan = ITEM | {"kind": "gate", "mode": "decision", "form": "text", "options": ["approve", "changes", "reject"]}
+
+    async def inbox(call):
+        await call.event({"kind": "inbox", "inbox": [plan]})
+        await trio.sleep_forever()
+
+    home = find_home(str(tmp_path), {})
+    with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
+        async with hosting(InboxPane(NodeClient(home))) as host:
+            await host.sees("[2] changes")
+            await host.press("2", *"less", "enter", late_s=60)
+            await host.told("answered")
+        assert [args["answer"] for verb, args in daemon.asked if verb == "answer"] == ["changes: less"]
