@@ -7,7 +7,7 @@ from tests.browser.page import Page
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import verb
-from tests.process.terminals import needs_tmux, power_off
+from tests.process.terminals import ask, needs_tmux, power_off
 
 pytestmark = needs_browser
 IS_ON_TOP = (
@@ -67,6 +67,23 @@ def test_a_new_terminal_says_why_it_waits_takes_the_keys_and_has_a_scrollback(pa
         page.find(".cursor:focus")
     finally:
         power_off(mini)
+
+
+@needs_tmux
+def test_a_dialog_before_the_first_session_names_its_terminal(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    (claude := laptop.user / "claude").write_text(
+        "#!/bin/sh\nprintf '\\033[2J\\033[H Trust it?\n\n \u276f 1. Yes\n   2. No\n\n Enter to confirm\n'\nread line\n"
+    )
+    claude.chmod(0o755)
+    try:
+        terminal = ask(laptop, "terminal.new", agent="shell", name="ledger", cwd=str(laptop.user))["terminal"]
+        laptop.run("terminal", "type", terminal, "./claude", "--enter")
+        page.find(".request .source", "ledger")
+        page.click(".request .source a", "Terminal")
+        page.find(".detail", "ledger")
+    finally:
+        power_off(laptop)
 
 
 def test_an_open_spend_view_is_at_most_five_seconds_old(page: Page, machines: list[Node]):

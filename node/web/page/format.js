@@ -37,8 +37,8 @@ export const link = (...parts) => `#/${parts.map((part) => encodeURIComponent(pa
 
 export const sessionId = (row) => row.session ?? row.terminal;
 export const sessionLink = (row, ...more) => link("sessions", row.node, sessionId(row), ...more);
-// A terminal that nobody has named is called like its agent.
-const givenName = (row) => row.terminal_name?.replace(/-\d+$/, "") !== row.agent && row.terminal_name;
+// A terminal that nobody has named is called like its program.
+const givenName = (row) => !/^(shell|claude|codex)(-\d+)?$/.test(row.terminal_name) && row.terminal_name;
 export const sessionTitle = (row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name || `${row.agent ?? "Session"} ${sessionId(row).slice(0, 8)}`;
 
 export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);

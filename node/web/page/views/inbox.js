@@ -156,9 +156,11 @@ function outcome({ result, busy, error }) {
 function source(item) {
   const task = item.task && state.tasks.find((one) => one.task === item.task);
   if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`);
-  const row = item.session && state.sessions.find((one) => one.node === item.node && one.session === item.session);
-  const name = item.session && `Session ${item.session.slice(0, 8)}`;
-  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, row?.title && ` “${sessionTitle(row)}”`);
+  // A dialog at an agent's start has no session yet; its item has the terminal's id as its task.
+  const [label, key, id] = item.session ? ["Session", "session", item.session] : ["Terminal", "terminal", item.task];
+  const row = id && state.sessions.find((one) => one.node === item.node && one[key] === id);
+  const name = id && `${label} ${id.slice(0, 8)}`;
+  return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, (row?.title || row?.terminal_name) && ` “${sessionTitle(row)}”`);
 }
 
 /** One request. All of its text stands above its buttons, and none of it is folded or scrolls by itself. */
