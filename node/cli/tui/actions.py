@@ -224,7 +224,7 @@ class Actions(TaskActions):
             self._answer(items[0], {"answer": "deny", "reason": reason or None}, f"denied: {about}")
 
         if items[0].get("mode") == "screen":
-            text = f"This presses Escape in its terminal, where {about}"
+            text = f"A denial closes the agent's dialog and passes on no words.\n\n{items[0]['command'][:400]}"
             await self._app.ask(Alert(text, heading, "Enter deny · Esc cancel"), lambda _: deny(""))
         else:
             fields = [Field("reason", "reason", placeholder="optional; the agent reads it")]

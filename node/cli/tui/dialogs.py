@@ -136,7 +136,7 @@ class Alert(Dialog):
 
     def lines(self, columns: int) -> list[Line]:
         """Show the text."""
-        return _paragraph(self._text, columns)
+        return [((part, ""),) for part in folded(self._text, columns)]
 
     def press(self, key: str) -> None:
         """Confirm at Enter."""

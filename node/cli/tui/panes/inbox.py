@@ -327,7 +327,10 @@ class InboxPane(ListPane):
             if item["kind"] == "proposal" and choice == [EDIT]:
                 self.ask_text("new text:", partial(self._add_answer, item, []), item["command"].partition("\n")[0])
             elif item["kind"] == "gate" and choice == ["changes"]:
-                self.ask_text("what should be different:", lambda text: self._add_answer(item, [], f"changes: {text}"))
+                self.ask_text(
+                    "what should be different:",
+                    lambda text: self._add_answer(item, [], text.strip() and f"changes: {text}"),
+                )
             else:
                 self._add_answer(item, self._answers, choice[0])
         else:

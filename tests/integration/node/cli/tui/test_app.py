@@ -221,7 +221,7 @@ async def test_denying_a_dialog_of_a_terminal_asks_for_no_reason():
     asking = row("a", "needs_you")
     async with screen(state_of(asking, inbox=(item(asking, "Run it?", kind="question", mode="screen"),))) as app:
         await press(app, "N")
-        await shows(app, "presses Escape")
+        await shows(app, "passes on no words", "Run it?")
         assert "reason" not in text_of(app)
         await press(app, "enter")
         assert (await asked(app, "answer"))["answer"] == "deny"

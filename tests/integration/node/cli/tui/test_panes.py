@@ -302,6 +302,6 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
     with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
         async with hosting(InboxPane(NodeClient(home))) as host:
             await host.sees("[2] changes")
-            await host.press("2", *"less", "enter", late_s=60)
+            await host.press("2", "enter", "2", *"less", "enter", late_s=60)
             await host.told("answered")
         assert [args["answer"] for verb, args in daemon.asked if verb == "answer"] == ["changes: less"]
