@@ -5,6 +5,7 @@ from __future__ import annotations
 import sys
 from pathlib import Path
 
+from node.base.home.paths import CONTROL_ADDRESS_BYTES_MAX
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import Network, Node, until
 from tests.process.troubles import open_clinic, patient, pid_of, rows_of_node, soon_gone, soon_named, start
@@ -43,7 +44,9 @@ def test_a_firewall_and_a_network_without_multicast(tmp_path: Path):
 
 
 def test_a_node_without_the_default_http_port_runs_and_doctor_says_who_has_it(tmp_path: Path):
-    with open_lab("mini") as lab, open_clinic(tmp_path) as network:
+    # The length of a home's path decides where its socket is, so both paths of this home must be long.
+    (folder := tmp_path / ("x" * CONTROL_ADDRESS_BYTES_MAX)).mkdir()
+    with open_lab("mini") as lab, open_clinic(folder) as network:
         mini = on_host(network, lab, "mini")
         # Only the platform's own folders have a default port; links lead from them to the home of the test.
         for place in (".config", ".local/share"):
