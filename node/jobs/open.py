@@ -121,7 +121,7 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
         cancel_task,
     )
     jobs: Jobs = Jobs(ports, nursery)
-    fleet = FleetJobs(node, jobs, Handover(jobs, Path(node.home.data_dir, "jobs")))
+    fleet = FleetJobs(node, jobs, Handover(jobs, Path(node.home.resolved().data_dir, "jobs")))
     pull_requests = PullRequests(node, fleet, nursery)
     handlers, idle = JobHandlers(node, fleet, pull_requests), IdleWork(node, jobs)
     fleet.local_handlers = handlers.local_handlers() | pull_requests.handlers() | result_handlers(node, fleet)

@@ -41,6 +41,11 @@ class Home:
         self.log_dir = log_dir
         self.one_folder = one_folder
 
+    def resolved(self) -> Home:
+        """Return the home with a symbolic link at ``data_dir`` resolved: ``open_folder`` follows none."""
+        data_dir = os.path.realpath(self.data_dir) if os.path.islink(self.data_dir) else self.data_dir
+        return Home(self.config_dir, data_dir, self.log_dir, one_folder=self.one_folder)
+
     def _data(self, *names: str) -> Path:
         from pathlib import Path
 

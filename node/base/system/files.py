@@ -26,6 +26,16 @@ def opened_folder(folder: Path) -> Iterator[int]:
 
 
 @contextmanager
+def opened_user_folder(folder: str | Path) -> Iterator[int]:
+    """Open a directory that the user chose. Unlike a task's, it may be a symbolic link or a mount point."""
+    at = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        yield at
+    finally:
+        os.close(at)
+
+
+@contextmanager
 def inner_place(at: int, path: bytes, *, make: bool = False) -> Iterator[tuple[int, bytes]]:
     """Open the parent directory of a path for a ``with`` block.
 

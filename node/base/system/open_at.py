@@ -40,6 +40,16 @@ def open_folder(path: str | os.PathLike[str], inode: int = 0) -> int:
         os.close(above)
 
 
+def open_parent(path: str | os.PathLike[str]) -> int:
+    """Open the directory above a path as :func:`open_folder` does, except that it may be a mount point."""
+    outer, name = os.path.split(os.path.dirname(path))
+    above = os.open(outer, _FOLDER)
+    try:
+        return os.open(name, _FOLDER, dir_fd=above)
+    finally:
+        os.close(above)
+
+
 def open_inner(at: int, name: str, inode: int = 0) -> int:
     """Open a directory in an open one, on the same file system.
 

@@ -17,7 +17,7 @@ from pathlib import Path
 
 import trio
 
-from node.base.system.open_at import open_folder, open_inner
+from node.base.system.open_at import open_inner, open_parent
 from node.base.system.processes import LINUX
 
 REMOVAL_S_MAX = 600.0
@@ -62,7 +62,7 @@ async def _remove(folder: Path, inode: int, names: tuple[str, ...] | None) -> No
 
 
 def _remove_now(folder: Path, inode: int, names: tuple[str, ...] | None) -> None:
-    above = open_folder(folder.parent)
+    above = open_parent(folder)
     try:
         at = _open(above, folder.name, inode)
         try:

@@ -21,7 +21,7 @@ from node.base.config.settings import load_settings, parse_setting, remove_from_
 from node.base.config.shared_rules import FILE, read_shared, travelling_text, why_local
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import inner_place, opened_user_folder
 from node.cli.agents.everywhere import (
     Machines,
     ask_machines,
@@ -446,7 +446,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     if created := not os.path.lexists(path):
         try:
             with (
-                opened_folder(Path(found["top"])) as top,
+                opened_user_folder(found["top"]) as top,
                 inner_place(top, os.fsencode(RULES_FILE), make=True) as (folder, name),
             ):
                 handle = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o666, dir_fd=folder)

@@ -11,7 +11,7 @@ from mesh.base.errors import MeshError, Usage
 from node.base.config.lost_settings import remember_settings
 from node.base.config.settings import load_settings
 from node.base.home.lock import make_home
-from node.base.system.files import opened_folder
+from node.base.system.files import opened_user_folder
 from node.cli.console import Console, shown
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.rules_file import compile_settings, write_rules_file
@@ -30,7 +30,7 @@ def open_change(console: Console, by: str = "person") -> Iterator[dict[str, obje
     """
     home = console.home
     make_home(home)
-    with opened_folder(Path(home.config_dir).resolve()) as folder:
+    with opened_user_folder(home.config_dir) as folder:
         with suppress(OSError):  # NFS locks no folder.
             fcntl.flock(folder, fcntl.LOCK_EX)
         is_checked = by == "agent" and Path(home.gate_dir).exists()

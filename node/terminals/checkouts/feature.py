@@ -19,7 +19,7 @@ from node.terminals.checkouts.worktrees import Worktrees
 
 def checkouts_folder(node: Node) -> Path:
     """Return the folder with the private repositories and the list of work trees."""
-    return Path(node.home.data_dir, "checkouts")
+    return Path(node.home.resolved().data_dir, "checkouts")
 
 
 def worktrees_root(node: Node) -> Path:

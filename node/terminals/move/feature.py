@@ -37,7 +37,7 @@ def _open(node: Node, nursery: Supervisor) -> MoveHandlers:
         agent_folders=agent_folders,
         checkouts=partial(worktrees_root, node),
         checkout_git=Git(terminals.context.environment, time_limit_s=CHECKOUT_S, trusted_home=False, user_files=True),
-        scratch=Path(node.home.data_dir, "moves"),
+        scratch=Path(node.home.resolved().data_dir, "moves"),
         has_message=node.get(SAY).delivery.pending,
     )
     handlers = MoveHandlers(node, moves := Moves(context))

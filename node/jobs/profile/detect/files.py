@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from node.base.storage.checksummed import digest
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import inner_place, opened_user_folder
 
 FILE_BYTES_MAX = 256 << 10
 """Bytes that are read of a CI file or a manifest; the rest is ignored."""
@@ -91,7 +91,7 @@ def _read(top: int, path: str) -> bytes | None:
 
 def read_files(top: Path, projects: Iterable[str] = ()) -> Files:
     """Read a work tree, and the projects in some of its folders; a file that cannot be read counts as absent."""
-    with suppress(OSError), opened_folder(top.resolve()) as at:
+    with suppress(OSError), opened_user_folder(top) as at:
         below = []
         for folder in dict.fromkeys(filter(None, projects)):
             with suppress(OSError):

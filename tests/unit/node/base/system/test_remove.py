@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import logging
 import os
+import tempfile
 from pathlib import Path
 
 import pytest
+import trio
 
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder, remove_parts
@@ -85,3 +87,11 @@ async def test_another_folder_under_the_name_is_left_alone_and_said(tmp_path: Pa
         await remove_folder(task, inode)
     assert (task / "tree").is_dir()
     assert str(task) in caplog.text
+
+
+@pytest.mark.skipif(not os.path.ismount("/dev/shm"), reason="needs a writable mount point")
+async def test_a_folder_directly_below_a_mount_point_goes():
+    """A home can be a volume of its own."""
+    with tempfile.TemporaryDirectory(dir="/dev/shm") as folder:
+        await remove_folder(Path(folder))
+        assert not await trio.Path(folder).exists()

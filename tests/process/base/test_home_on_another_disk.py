@@ -1,0 +1,53 @@
+"""Machines whose data is on another disk: behind a symbolic link, or at a mount point."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from tests.lan.lab import missing
+from tests.process.nodes import git, open_network, repository, until
+from tests.process.terminals import needs_tmux, open_terminal_network
+
+
+@pytest.mark.parametrize("sandbox", ["off", "auto"])
+def test_a_result_is_applied_and_undone_and_its_tree_is_deleted(tmp_path: Path, sandbox: str) -> None:
+    with open_network(tmp_path) as network:
+        laptop, mini = nodes = network.node("laptop"), network.node("mini")
+        for node in nodes:
+            (real := tmp_path / f"{node.name}-disk").mkdir(0o700)
+            (real / "config.toml").write_text(f'name = "{node.name}"\n[tasks]\nsandbox = "{sandbox}"\n')
+            node.home.symlink_to(real)
+            node.up("--runs", "mine")
+        network.pair(laptop, mini)
+        top = repository(laptop)
+        laptop.run("run", "mini", "--", "touch", "new", cwd=top)
+        task = laptop.ask("tasks")[0]["task"]
+        for options in ((), ("--undo",), ()):
+            laptop.run("apply", task, *options, cwd=top)
+            assert (top / "new").exists() == (not options)
+        for node in nodes:
+            assert "could not be deleted" not in (node.home / "log/node.log").read_text()
+        until("the tree is deleted", lambda: not list(mini.home.glob("tasks/*/tree")))
+
+
+@needs_tmux
+def test_a_terminal_gets_a_work_tree(tmp_path: Path) -> None:
+    with open_terminal_network(tmp_path) as network:
+        laptop = network.node("laptop")
+        (real := tmp_path / "disk").mkdir(0o700)
+        laptop.home.symlink_to(real)
+        top = repository(laptop.up())
+        laptop.run("terminal", "new", "--worktree", "fix", cwd=top)
+        assert "[fix]" in git(laptop, top, "worktree", "list")
+
+
+@pytest.mark.skipif(bool(missing()), reason="needs root, to mount")
+def test_a_setting_is_changed_in_a_home_that_is_a_mount_point(tmp_path: Path) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop")
+        laptop.home.mkdir()
+        script = 'mount -t tmpfs -o mode=700 none "$0" && "$@" && cat "$0/config.toml"'
+        laptop.prefix = ("unshare", "--mount", "sh", "-c", script, str(laptop.home))
+        assert 'runs = "off"' in laptop.run("config", "set", "runs", "off").out
