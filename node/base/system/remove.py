@@ -11,12 +11,14 @@ import logging
 import os
 import secrets
 import stat
-from collections.abc import Iterable
+from collections.abc import Callable, Iterable
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import trio
 
+from node.base.system.files import opened_user_folder
 from node.base.system.open_at import open_inner, open_parent
 from node.base.system.processes import LINUX
 
@@ -35,7 +37,7 @@ async def remove_folder(folder: Path, inode: int = 0) -> None:
 
     If cancelled, the rest is deleted at the next start.
     """
-    await _remove(folder, inode, None)
+    await _remove(folder, partial(_remove_now, folder, inode, None))
 
 
 async def remove_parts(folder: Path, names: Iterable[str], inode: int = 0) -> None:
@@ -48,17 +50,27 @@ async def remove_parts(folder: Path, names: Iterable[str], inode: int = 0) -> No
 
     If cancelled, the rest is deleted at the next start.
     """
-    await _remove(folder, inode, tuple(names))
+    await _remove(folder, partial(_remove_now, folder, inode, tuple(names)))
 
 
-async def _remove(folder: Path, inode: int, names: tuple[str, ...] | None) -> None:
+async def remove_entry(path: Path) -> None:
+    """Delete a file or directory in a directory that the user chose, which may be a symbolic link or a mount point."""
+
+    def remove() -> None:
+        with opened_user_folder(path.parent) as at:
+            remove_name(at, path.name)
+
+    await _remove(path, remove)
+
+
+async def _remove(path: Path, remove: Callable[[], None]) -> None:
     with trio.move_on_after(REMOVAL_S_MAX):
         try:
-            await trio.to_thread.run_sync(_remove_now, folder, inode, names)
+            await trio.to_thread.run_sync(remove)
         except FileNotFoundError:
             return
         except OSError as error:
-            _log.warning("%s could not be deleted: %s", folder, error.strerror)
+            _log.warning("%s could not be deleted: %s", path, error.strerror)
 
 
 def _remove_now(folder: Path, inode: int, names: tuple[str, ...] | None) -> None:

@@ -13,7 +13,7 @@ import trio
 from node.base.home.paths import Home, read_note
 from node.base.system.process_table import ProcessTable, process_table
 from node.base.system.processes import DARWIN, send_signal
-from node.base.system.remove import remove_parts
+from node.base.system.remove import remove_entry
 from node.learning.sync.export import Exports
 from node.machines.uninstall.inventory import Inventory
 from node.machines.uninstall.repositories import remove_traces
@@ -68,7 +68,7 @@ def remove_files(home: Home, inventory: Inventory) -> list[Path]:
     for traces in inventory.repositories:
         remove_traces(traces)
     for folder in inventory.folders:
-        trio.run(remove_parts, folder.parent.resolve(), [folder.name])
+        trio.run(remove_entry, folder)
     clusters = ClusterTable(Path(home.data_dir, "clusters")).named.values()
     parents = [*inventory.parents, *_remove_sockets(home), *(Path(one.folder) for one in clusters)]
     kept = [*inventory.kept, *inventory.folders, *exports.receipts, *purge_home(home, is_saved=True)]

@@ -21,7 +21,7 @@ from node.base.home.paths import Home
 from node.base.home.preflight import stopping_file
 from node.base.system.disk import TEMPORARY_PATTERN
 from node.base.system.processes import start_time
-from node.base.system.remove import remove_folder, remove_parts
+from node.base.system.remove import remove_entry, remove_folder
 from node.hooks.undo import store as undo_store
 from node.limits.checkpoints.store import NAME_PATTERN
 from node.machines.upkeep.relocate import old_link
@@ -202,7 +202,7 @@ def purge_home(home: Home, rescued: Callable[[Path], None] = lambda _: None, *, 
             trio.run(remove_folder, folder)
         # Those that mark the folder as a home go last, so that a purge that failed can be repeated.
         for path in sorted(own_paths(home), key=lambda path: path.name in ("gate", "rules.json", "mesh.db")):
-            trio.run(remove_parts, path.parent.resolve(), [path.name])
+            trio.run(remove_entry, path)
             if os.path.lexists(path):
                 raise OurFault(f"{path} cannot be deleted", hint="check its permissions, then repeat this command")
     folders = (Path(home.log_dir), Path(home.config_dir), Path(home.data_dir))

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import subprocess
 from pathlib import Path
 
 import pytest
@@ -44,10 +45,17 @@ def test_a_terminal_gets_a_work_tree(tmp_path: Path) -> None:
 
 
 @pytest.mark.skipif(bool(missing()), reason="needs root, to mount")
-def test_a_setting_is_changed_in_a_home_that_is_a_mount_point(tmp_path: Path) -> None:
+def test_a_home_that_is_a_mount_point_is_configured_and_uninstalled(tmp_path: Path) -> None:
     with open_network(tmp_path) as network:
         laptop = network.node("laptop")
         laptop.home.mkdir()
-        script = 'mount -t tmpfs -o mode=700 none "$0" && "$@" && cat "$0/config.toml"'
-        laptop.prefix = ("unshare", "--mount", "sh", "-c", script, str(laptop.home))
-        assert 'runs = "off"' in laptop.run("config", "set", "runs", "off").out
+        subprocess.run(["mount", "-t", "tmpfs", "-o", "mode=700", "none", laptop.home], check=True)
+        try:
+            laptop.up().run("down")
+            laptop.run("config", "set", "runs", "off")
+            assert 'runs = "off"' in (laptop.home / "config.toml").read_text()
+            (own := laptop.home / "notes.txt").touch()
+            laptop.run("self", "uninstall", "--yes")
+            assert list(laptop.home.iterdir()) == [own]
+        finally:
+            subprocess.run(["umount", "--lazy", laptop.home], check=True)
