@@ -40,7 +40,7 @@ def scene(tmp_path_factory):
         laptop, mini = network.node("laptop"), network.node("mini")
         with open_agents(mini) as agents:
             mini.settings = """rules = ['deny command="touch forbidden"']\n[terminals]\nallow = "mine"\n"""
-            mini.settings = f'runs = "mine"\n{mini.settings}[sessions]\n'
+            mini.settings = f'runs = "mine"\n{mini.settings}[sessions]\ncodex_wait_s = 120\n'
             mini.settings += "".join(f'{one}_dir = ["~/.{one}", "~/.{one}-work"]\n' for one in BOTH)
             mini.environ |= {
                 **agents.environ,
@@ -102,7 +102,9 @@ def test_an_agent_asks_is_answered_and_resumes_after_a_reboot(scene, agent):
     reaches(laptop, mini, terminal, "needs_you")
     allow_the_prompt(laptop, session)
     if agent == "claude":  # After its first approval it offers auto mode, in a dialog without a hook.
-        [offer] = until("it is listed", lambda: [one for one in ask(mini, "inbox") if "auto mode" in one["command"]])
+        [offer] = until(
+            "it is listed", lambda: [one for one in ask(mini, "inbox") if "Make auto mode" in one["command"]]
+        )
         mini.run("deny", offer["id"])
     reaches(laptop, mini, terminal, "your_turn", last_words="first turn")
     assert (folder / "made").exists()
