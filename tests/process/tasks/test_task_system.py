@@ -780,7 +780,8 @@ async def test_a_worker_whose_ledger_was_restored_answers_lost(tmp_path: Path):
                 assert over.state == "lost"
                 assert (tmp_path / "n").read_text() == "x\n"
         for pid in marked(task):
-            os.kill(pid, signal.SIGKILL)
+            with suppress(ProcessLookupError):  # Killing one ends the others.
+                os.kill(pid, signal.SIGKILL)
 
 
 async def test_a_full_disk_refuses_says_so_and_recovers(tmp_path: Path):
