@@ -6,6 +6,7 @@ import os
 import secrets
 from contextlib import AbstractAsyncContextManager
 from functools import partial
+from pathlib import Path
 
 from mesh.base.clock import read_clock
 from mesh.base.names import NodeId, base32
@@ -79,6 +80,7 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         add_line=node.live.add_line,
         folder=node.home.resolved().tasks_dir,
         repositories=node.home.resolved().repos_dir,
+        data_link=node.home.data_dir if Path(node.home.data_dir).is_symlink() else "",
         environment=os.environ,
         user=user_name(),
         clock=read_clock,

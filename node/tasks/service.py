@@ -481,6 +481,7 @@ async def open_tasks(
     inbox: Inbox,
     folder: Path,
     repositories: Path,
+    data_link: str = "",
     environment: Mapping[str, str],
     user: str,
     clock: Callable[[], Now],
@@ -509,6 +510,7 @@ async def open_tasks(
         inbox: Gets the approval requests of tasks and the prompts of their agents, as its last two sources.
         folder: Directory ``tasks``; created if it is missing.
         repositories: Directory ``repos`` on the same disk.
+        data_link: The symbolic link that leads to the parent of both, if the data folder is one.
         environment: Environment of the node; tasks only get a few variables of it.
         user: Name of the account that runs the node.
         clock: Reads the wall clock and the steady clock.
@@ -559,6 +561,7 @@ async def open_tasks(
         add_line=add_line,
         sleep_inhibitor=SleepInhibitor(holder_of(environment, sys.platform) if holder is None else holder, environment),
         mirrors=Mirrors(repositories),
+        data_link=data_link,
         shell=UserShell(dict(environment)),
         clusters=ClusterTable(folder.with_name("clusters")),
         brakes=brakes,

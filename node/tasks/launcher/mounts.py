@@ -10,7 +10,7 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Collection, Iterable, Iterator
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from glob import glob
 
 from node.base.config.sandbox_paths import is_below
@@ -192,6 +192,15 @@ def links_to(path: str) -> list[Bind]:
         else:
             here = step
     return links
+
+
+def repeat_below(binds: Iterable[Bind], folder: str, other: str) -> tuple[Bind, ...]:
+    """Repeat the mounts below one folder of the sandbox below another, with the same rights."""
+    return tuple(
+        replace(bind, inside=other + bind.target.removeprefix(folder))
+        for bind in binds
+        if is_below(bind.target, folder)
+    )
 
 
 def without_needless_links(binds: Iterable[Bind], system: Iterable[str]) -> list[Bind]:

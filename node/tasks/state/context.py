@@ -122,6 +122,7 @@ class TaskContext:
         mirrors: Repositories that cache received trees.
         shell: The shell of this machine's user, with its toolchains.
         explain_absence: Returns why there is no link to a machine, and the mend.
+        data_link: The data folder's usual path if that is a symbolic link, which ``folder`` has resolved; else empty.
         clusters: The clusters for which this machine is the gateway.
         env_values: Environment values of tasks that have not started.
         brakes: Reasons for which tasks wait.
@@ -155,6 +156,7 @@ class TaskContext:
     mirrors: Mirrors
     shell: UserShell
     explain_absence: Callable[[NodeId], Check | None] = field(default=lambda _: None)
+    data_link: str = ""
     clusters: ClusterTable = field(default_factory=ClusterTable)
     env_values: EnvValues = field(default_factory=EnvValues)
     brakes: StartConditions = field(default_factory=StartConditions)

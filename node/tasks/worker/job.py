@@ -21,8 +21,8 @@ from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
 from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, SandboxLaunch
 from node.tasks.executor.limits import count_threads
-from node.tasks.launcher.bwrap import NETWORK_ON, SandboxSpec, build_launch, read_binds, task_binds
-from node.tasks.launcher.mounts import Bind
+from node.tasks.launcher.bwrap import NETWORK_ON, SandboxSpec, build_launch, read_binds, roots_of, task_binds
+from node.tasks.launcher.mounts import Bind, repeat_below
 from node.tasks.launcher.temporary import temporary_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
@@ -394,15 +394,15 @@ def build_sandbox_launch(
         from node.tasks.launcher import seatbelt
 
         build, packages = seatbelt.build_launch, seatbelt.PACKAGES
-    if _only_reads(task):
-        return build(
-            found,
-            dataclasses.replace(
-                sandbox_spec, binds=(*read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
-            ),
-        )
+    shown = () if _only_reads(task) else shown_binds(context)
     # A task's repository reads earlier objects from the mirror.
-    binds = (*shown_binds(context), *read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
+    binds = (*shown, *read_binds([str(mirror.objects)] if mirror else []), *sandbox_spec.binds)
+    # A repository from 0.2.0, or from before the data folder was moved, names its paths through the link.
+    link = context.data_link
+    if link and context.has_mounts and not any(is_below(link, root) for root in roots_of(binds)):
+        binds += repeat_below(binds, str(context.folder.parent), link)
+    if _only_reads(task):
+        return build(found, dataclasses.replace(sandbox_spec, binds=binds))
     path = ":".join((*first, visible_path(context, sandbox_spec.env["PATH"], binds, packages)))
     return build(found, dataclasses.replace(sandbox_spec, binds=binds, env={**sandbox_spec.env, "PATH": path}))
 
