@@ -39,7 +39,7 @@ function controls(job, step) {
   const text = draft(name).trim();
   const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
   const press = (one) => {
-    const target = one.do === "accept" ? `merge this job into ${job.base.branch ?? "HEAD"}` : step ? `step ${step.step}` : "this job";
+    const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
     send(one.do, one.do === "accept" ? {} : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
   };
