@@ -108,6 +108,8 @@ class Machine:
 
     async def run(self) -> None:
         """Be a running node until stopped, crashed or cancelled."""
+        if self.boots and not self.over.is_set():
+            return  # Started twice in one instant; a real node finds its home locked.
         HOST.set(self)
         self.over = trio.Event()
         self.disk.down = False

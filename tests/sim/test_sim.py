@@ -59,8 +59,9 @@ def test_every_invariant_holds_in_short_worlds(first: int, seeds: int) -> None:
 FOUND = {
     94: "what an expelled machine had written into the control lane was kept by some and refused by others",
     147: "a link that formed while the expulsion of its peer arrived stood for ten seconds",
+    1373: "the simulator started two nodes on one disk when a fault ended together with all others",
 }
-"""Seeds that showed a fault of the product, and which."""
+"""Seeds that showed a fault, and which."""
 
 
 @pytest.mark.parametrize("seed", FOUND)
