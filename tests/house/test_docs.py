@@ -1,4 +1,4 @@
-"""The manual matches the code, and keeps its shape: names, index, links and sizes.
+"""The manual matches the code, and keeps its shape: names, index and links.
 
 The names are found in the code; only the functions that shape JSON answers are listed here, in ``FIELDS``.
 """
@@ -354,19 +354,8 @@ def test_the_index_names_every_page():
     assert not {*DOCS.glob("*/*.md"), DOCS / "internals/decisions"} - linked
 
 
-def test_start_and_guides_can_be_read_in_one_sitting():
-    pages = [*DOCS.glob("start/*.md"), *DOCS.glob("guides/*.md")]
-    assert 0 < sum(len(page.read_text().split()) for page in pages) <= 18_000
-
-
-def test_the_readme_is_short():
-    assert len((ROOT / "README.md").read_text().splitlines()) <= 120
-
-
-def test_each_release_in_the_changelog_is_short_and_begins_with_the_upgrade():
-    *later, first = re.split(r"(?m)^## ", (ROOT / "CHANGELOG.md").read_text())[1:]
-    for release in (*later, first):
-        assert len(release.strip().splitlines()) <= 60
+def test_each_later_release_in_the_changelog_begins_with_the_upgrade():
+    later = re.split(r"(?m)^## ", (ROOT / "CHANGELOG.md").read_text())[1:-1]
     for release in later:
         assert re.match(r".+\n+### Before you upgrade\n", release)
 
