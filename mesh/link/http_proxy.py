@@ -1,4 +1,4 @@
-"""Tunnels through the proxy that ``HTTPS_PROXY`` names, by HTTP's CONNECT (RFC 9110, section 9.3.6).
+"""Tunnels through the proxy that the environment names, by HTTP's CONNECT (RFC 9110, section 9.3.6).
 
 The variable may hold a password, and the proxy may repeat it. So no error quotes either of them.
 """
@@ -26,6 +26,7 @@ SET_PROXY = (
     "for a service: hivemesh self service install"
 )
 
+_SCHEME = re.compile(r"\Ahttp://", re.IGNORECASE)
 _HOST = re.compile(r"[\w.:-]+", re.ASCII)
 _STATUS = re.compile(rb"HTTP/1\.[01] ([0-9]{3})\b")
 
@@ -36,10 +37,11 @@ class Blocked(Unreachable):
 
 @dataclass(frozen=True, slots=True)
 class Proxy:
-    """The values of ``HTTPS_PROXY`` and ``NO_PROXY``."""
+    """A proxy's URL, the value of ``NO_PROXY``, and the name of the variable that gave the URL."""
 
     url: str = field(repr=False)
     exceptions: str = ""
+    variable: str = "HTTPS_PROXY"
 
     def serves(self, target: Address) -> bool:
         """Return whether the proxy may be asked for an address. A private one would mean something else there."""
@@ -57,10 +59,10 @@ class Proxy:
         """
         # urlsplit would take a part of a password with an unescaped slash for the port.
         with suppress(ValueError):
-            url = urlsplit("//" + self.url.removeprefix("http://").rpartition("@")[2])
-            if url.hostname and (self.url.startswith("http://") or "://" not in self.url):
+            url = urlsplit("//" + _SCHEME.sub("", self.url).rpartition("@")[2])
+            if url.hostname and (_SCHEME.match(self.url) or "://" not in self.url):
                 return Address(url.hostname, url.port or 80)
-        raise Blocked("HTTPS_PROXY does not name an http:// proxy", hint=SET_PROXY)
+        raise Blocked(f"{self.variable} does not name an http:// proxy", hint=SET_PROXY)
 
     async def tunnel(self, stream: trio.abc.Stream, target: Address) -> None:
         """Turn a connection to the proxy into one to the target.
@@ -68,7 +70,7 @@ class Proxy:
         Raises:
             Blocked: The proxy did not connect.
         """
-        login = self.url.removeprefix("http://").rpartition("@")[0].encode(errors="surrogateescape")
+        login = _SCHEME.sub("", self.url).rpartition("@")[0].encode(errors="surrogateescape")
         request = f"CONNECT {target.endpoint} HTTP/1.1\r\nHost: {target.endpoint}\r\n".encode()
         if login:
             basic = unquote_to_bytes(login if b":" in login else login + b":")
@@ -102,10 +104,17 @@ PROXY: ContextVar[Proxy | None] = ContextVar("proxy", default=None)
 """The proxy for all links and joins of a node, which sets it when it opens."""
 
 
-def read_proxy(environ: Mapping[str, str]) -> Proxy | None:
-    """Read the variables; as in curl, those in lower case come first."""
-    url, exceptions = (environ.get(name) or environ.get(name.upper(), "") for name in ("https_proxy", "no_proxy"))
-    return Proxy(url.strip(), exceptions) if url.strip() else None
+def read_proxy(*environs: Mapping[str, str], scheme: str = "https") -> Proxy | None:
+    """Read the proxy for URLs of a scheme from the first environment that names one.
+
+    As in curl, the scheme's own variable comes before ``ALL_PROXY``, and lower case before upper case.
+    """
+    for name in (f"{scheme}_proxy", "all_proxy"):
+        for environ in environs:
+            for variable in (name, name.upper()):
+                if url := environ.get(variable, "").strip():
+                    return Proxy(url, environ.get("no_proxy") or environ.get("NO_PROXY", ""), variable)
+    return None
 
 
 def _matches(entry: str, target: Address) -> bool:

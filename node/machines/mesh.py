@@ -211,7 +211,7 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
         PortTaken, Refused, Damaged, OurFault: A port, a key or a database cannot be used.
     """
     settings, started = live.current, read_clock()
-    PROXY.set(read_proxy(os.environ) or read_proxy(load_proxy(home)))
+    PROXY.set(read_proxy(os.environ, load_proxy(home)))
     identity, database = _identity(home, settings)
     with closes(database), _open_stores(home, database) as (databases, grants):
         mark = RestoreMarkFile(home.mark_file, base32(identity.node_id), stamped_databases(home))

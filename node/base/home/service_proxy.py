@@ -12,7 +12,7 @@ from node.base.home.lock import make_home, write_note
 from node.base.home.paths import Home
 from node.base.system.user_service import read_file, remove_file
 
-_VARIABLES = ("https_proxy", "HTTPS_PROXY", "no_proxy", "NO_PROXY")
+_VARIABLES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY")
 
 
 def _file(home: Home) -> Path:
@@ -29,7 +29,7 @@ def store_proxy(home: Home, environ: Mapping[str, str]) -> bool:
     """Replace the stored variables by those of an environment; returns whether they have changed."""
     before = load_proxy(home)
     found = {name: environ[name].replace("\n", " ") for name in _VARIABLES if environ.get(name)}
-    if "https_proxy" in map(str.lower, found):
+    if any(name.lower() != "no_proxy" for name in found):
         make_home(home)
         write_note(str(_file(home)), "".join(f"{name}={value}\n" for name, value in found.items()))
     else:

@@ -88,6 +88,8 @@ _VARIABLES = (
     "WSL_DISTRO_NAME",
     "https_proxy",
     "HTTPS_PROXY",
+    "all_proxy",
+    "ALL_PROXY",
     "PYTHONPATH",
 )
 

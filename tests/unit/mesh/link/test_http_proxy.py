@@ -50,3 +50,22 @@ async def test_only_the_status_of_an_answer_is_repeated(answer: bytes, said: str
     with pytest.raises(Unreachable) as raised:
         await Proxy("http://ana:12/sesame@proxy:1/").tunnel(ours, Address("a.org", 443))
     assert raised.value.message == f"the proxy proxy:1 {said}"
+
+
+@pytest.mark.parametrize(
+    ("environs", "port"),
+    [
+        ([{"ALL_PROXY": "HTTP://ana:sesame@proxy:1/"}], 1),
+        ([{"all_proxy": "proxy:1", "HTTPS_PROXY": "proxy:2", "http_proxy": "proxy:3"}], 2),
+        ([{"https_proxy": " ", "all_proxy": "proxy", "ALL_PROXY": "proxy:2"}], 80),
+        ([{"ALL_PROXY": "socks5://proxy:1"}, {"HTTPS_PROXY": "proxy:2"}], 2),
+        ([{"HTTPS_PROXY": "proxy:1"}, {"https_proxy": "proxy:2"}], 1),
+    ],
+)
+def test_the_most_specific_variable_names_the_proxy(environs: list[dict[str, str]], port: int):
+    assert read_proxy(*environs).address == Address("proxy", port)
+
+
+def test_the_variable_with_an_unusable_proxy_is_named():
+    with pytest.raises(Blocked, match="all_proxy does not name"):
+        _ = read_proxy({"all_proxy": "socks5://proxy:1"}).address
