@@ -282,6 +282,12 @@ class Console:
         """Return True if a question can be asked: stdin and stderr are terminals, and ``--json`` is not given."""
         return sys.stdin.isatty() and sys.stderr.isatty() and not self.as_json
 
+    def is_typed(self) -> bool:
+        """Return True if a person typed this command, and False if a script runs it, which no new question may stop."""
+        from node.cli.typed import is_typed
+
+        return is_typed()
+
     def ask(self, question: str, *, default: bool = False) -> bool:
         """Ask a yes-or-no question; ``--yes`` answers it without asking.
 
