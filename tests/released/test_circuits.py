@@ -8,10 +8,10 @@ import pytest
 
 from tests.lan.internet import open_internet
 from tests.process.nodes import until
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import V0_1_0, V0_2_0, Installation
 
 
-@pytest.mark.parametrize(("wheel", "old"), [(RELEASED[0], "laptop"), (RELEASED[-1], "vps")], ids=["end", "relay"])
+@pytest.mark.parametrize(("wheel", "old"), [(V0_1_0, "laptop"), (V0_2_0, "vps")], ids=["end", "relay"])
 def test_with_a_released_machine_a_circuit_stays_and_carries_bulk(tmp_path: Path, wheel: Path, old: str) -> None:
     with open_internet(tmp_path) as net:
         sites = {"vps": None, "mini": net.site("home"), "laptop": net.site("cafe", "10.5.0")}

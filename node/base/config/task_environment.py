@@ -85,7 +85,10 @@ _NEVER_SENT: dict[str, tuple[str, tuple[str, ...]]] = {
         ),
     ),
     "it controls git or its transport": ("GIT_ SSH_", ("LESSOPEN", "LESSCLOSE")),
-    "it configures an agent": ("CLAUDE ANTHROPIC_ CODEX_ OPENAI_ GEMINI_ OPENCODE", ("AI_AGENT",)),
+    "it configures an agent": (
+        "CLAUDE ANTHROPIC_ CODEX_ OPENAI_ GEMINI_ OPENCODE",
+        ("AI_AGENT", "COPILOT_CLI", "PI_CODING_AGENT", "CURSOR_AGENT", "QWEN_CODE"),
+    ),
 }
 """Reasons why variables are never sent to a task, each with beginnings of names and whole names."""
 

@@ -34,7 +34,19 @@ RUN_IT_YOURSELF = "run it yourself, in a terminal that no agent started"
 TASK_MARK = "HIVEMESH_TASK"
 SESSION_MARK = "CODEX_THREAD_ID"
 AGENT_MARKS = frozenset(
-    {"CLAUDECODE", "AI_AGENT", "CODEX_SANDBOX", "CODEX_THREAD_ID", "GEMINI_CLI", "OPENCODE", "HIVEMESH_NOTICE"}
+    {
+        "CLAUDECODE",
+        "AI_AGENT",
+        "CODEX_SANDBOX",
+        "CODEX_THREAD_ID",
+        "GEMINI_CLI",
+        "OPENCODE",
+        "COPILOT_CLI",
+        "PI_CODING_AGENT",
+        "CURSOR_AGENT",
+        "QWEN_CODE",
+        "HIVEMESH_NOTICE",
+    }
 )
 """Environment variables that agents, and nothing else, set for the commands they start, and the node for a rule's
 command.

@@ -293,6 +293,23 @@ def test_real_processes_below_an_agent_are_recognised(before, after, count):
     assert done.stdout.strip() == count
 
 
+@pytest.mark.parametrize(
+    ("variable", "is_agent"),
+    [
+        (b"COPILOT_CLI=1", True),
+        (b"PI_CODING_AGENT=true", True),
+        (b"CURSOR_AGENT=1", True),
+        (b"QWEN_CODE=1", True),
+        (b"PI_CODING_AGENT_DIR=/home/ana/pi", False),
+        (b"COPILOT_MODEL=any", False),
+        (b"CURSOR_TRACE_ID=1", False),
+    ],
+)
+def test_an_agents_own_variable_marks_it_and_one_in_a_persons_shell_does_not(tmp_path, variable, is_agent):
+    proc = make_proc(tmp_path, (1, 0, b""), (os.getpid(), 1, variable + b"\0"))
+    assert bool(agents_behind_me(proc)) == is_agent
+
+
 def test_without_a_node_a_home_belongs_to_whoever_changes_it_first(tmp_path):
     agents, persons, older = (find_home(str(tmp_path / name), {}) for name in "abc")
     agent = make_proc(tmp_path / "agent", (1, 0, b""), (os.getpid(), 1, b"CLAUDECODE=1\0"))
