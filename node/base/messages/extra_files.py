@@ -1,0 +1,66 @@
+"""The part of a task's offer that describes the files of ``--with``, and their limits."""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Size
+
+EXTRA_PATHS_MAX = 32
+"""``--with`` options of one task; more are a usage error."""
+EXTRA_PATH_BYTES_MAX = 256
+"""Bytes of one such path, counted from the top of the tree; a longer one is a usage error."""
+EXTRA_BYTES_MAX = 1 << 30
+"""Size of the files of ``--with`` together; more is refused before any is read."""
+EXTRA_FILES_MAX = 100_000
+"""Number of those files; more are refused."""
+EXTRA_FILES = "extra_files"
+"""Word in :attr:`WantPack.understood` of a worker that takes them."""
+INSIDE, BESIDE = "tree", "beside"
+"""Top folders of their commit, for the files in the tree and for those in the folder above it."""
+EMPTY_MARK = ".hivemesh-empty"
+"""File in that commit that stands for an empty folder, which git cannot store."""
+MACHINE_BOUND = (".venv", "node_modules", "__pycache__", ".pixi", ".tox", ".nox")
+"""Folders that work only where they were made. They are sent only if ``--with`` names them itself."""
+
+
+@dataclass(frozen=True, slots=True)
+class ExtraFiles:
+    """Files that go with a task in addition to those that git lists.
+
+    Attributes:
+        paths: The named files and folders, relative to the top of the tree; those beside it begin with ``../``.
+        source: Stands for the requester's work tree; tasks with the same one share received objects.
+        commit: Commit without parents that holds the files; empty if the tree has them all.
+        is_plain_folder: The tree itself comes from a folder without git.
+    """
+
+    paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
+    source: Annotated[bytes, Size(16, 16)]
+    commit: Annotated[str, Size(0, 40)] = ""
+    is_plain_folder: bool = False
+
+    @property
+    def names(self) -> list[str]:
+        """The paths as text."""
+        return [os.fsdecode(path) for path in self.paths]
+
+    @property
+    def siblings(self) -> list[str]:
+        """Names of the files and folders that lie beside the tree."""
+        return sorted({name.split("/")[1] for name in self.names if name.startswith("../")})
+
+
+def stored_path(name: str) -> str:
+    """Convert a path relative to the top of the tree into its path in the commit."""
+    if name.startswith("../"):
+        return BESIDE + name.removeprefix("..")
+    return INSIDE if name == "." else f"{INSIDE}/{name}"
+
+
+def shown_path(stored: str) -> str:
+    """Convert a path in the commit into one relative to the top of the tree."""
+    top, _, rest = stored.partition("/")
+    return f"../{rest}" if top == BESIDE else rest

@@ -1,0 +1,133 @@
+"""Lists the files that a path of ``--with`` stands for, with their sizes and without reading them."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection, Iterable
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import Refused
+from mesh.base.printable import escaped_exactly
+from node.base.git.command import Git, GitFailed
+from node.base.git.repository import find_repository
+from node.base.git.tree_check import is_git_name
+from node.base.git.untracked import UntrackedFile
+from node.base.messages.extra_files import EXTRA_BYTES_MAX, EXTRA_FILES_MAX, MACHINE_BOUND
+
+
+@dataclass(slots=True)
+class Listing:
+    """Files to send, by their paths relative to the top of a work tree.
+
+    Attributes:
+        top: That top, without links.
+        in_tree: Files to leave out, because the tree has them.
+        files: States of the files, links and empty folders.
+        skipped: Dependency folders, repositories' own folders, sockets and devices, which are not sent.
+        untracked: Those files of sibling repositories that git neither tracks nor ignores.
+    """
+
+    top: Path
+    in_tree: Collection[str] = ()
+    files: dict[str, os.stat_result] = field(default_factory=dict)
+    skipped: list[str] = field(default_factory=list)
+    untracked: list[UntrackedFile] = field(default_factory=list)
+    size_bytes: int = 0
+
+    async def add(self, git: Git, name: str) -> None:
+        """Add a file or folder; of another repository, only what git does not ignore. Only a link at ``name`` itself
+        is followed.
+
+        Raises:
+            Refused: A limit is exceeded (``limit``), or git cannot use that repository.
+            OSError, GitFailed: A folder cannot be read.
+        """
+        if name.startswith("../") and await _is_under_git(git, self.top / name):
+            await self._add_repository(git, name)
+        else:
+            await trio.to_thread.run_sync(self._walk, name)
+
+    async def _add_repository(self, git: Git, name: str) -> None:
+        listed = await git.run(["ls-files", "-z", "-t", "-c", "-o", "--exclude-standard"], cwd=self.top / name)
+        tags = {f"{name}/{entry[2:].rstrip('/')}": entry[0] for entry in os.fsdecode(listed).split("\0")[:-1]}
+        if not tags:
+            self._record(name, os.stat(self.top / name))
+        for folder in await trio.to_thread.run_sync(self.add_files, tags):
+            if os.path.lexists(self.top / folder / ".git"):
+                await self._add_repository(git, folder)
+        for path, tag in tags.items():
+            if tag == "?" and path in self.files:
+                self.untracked.append(UntrackedFile(path, self.files[path].st_size))
+
+    def add_files(self, paths: Iterable[str]) -> list[str]:
+        """Add the existing files among some paths, and return the folders among them; call it in a thread."""
+        folders = []
+        for path in paths:
+            try:
+                found = os.lstat(f"{self.top}/{path}")
+            except (FileNotFoundError, NotADirectoryError):
+                continue
+            if stat.S_ISDIR(found.st_mode):
+                folders.append(path)
+            else:
+                self._record(path, found)
+        return folders
+
+    def _walk(self, name: str) -> None:
+        waiting = [(name, os.stat(self.top / name))]
+        while waiting:
+            path, found = waiting.pop()
+            if not stat.S_ISDIR(found.st_mode) or not (names := os.listdir(f"{self.top}/{path}")):
+                self._record(path, found)
+                continue
+            for one in names:
+                trio.from_thread.check_cancelled()
+                inner = f"{path}/{one}".removeprefix("./")
+                if one in MACHINE_BOUND or is_git_name(os.fsencode(one)):
+                    self.skipped.append(inner)
+                elif stat.S_ISDIR((state := os.lstat(f"{self.top}/{inner}")).st_mode):
+                    waiting.append((inner, state))
+                else:
+                    self._record(inner, state)
+
+    def _record(self, path: str, found: os.stat_result) -> None:
+        if path in self.in_tree or path in self.files:
+            return
+        if stat.S_IFMT(found.st_mode) not in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
+            self.skipped.append(path)
+            return
+        self.files[path] = found
+        if stat.S_ISREG(found.st_mode):
+            self.size_bytes += found.st_size
+        if self.size_bytes > EXTRA_BYTES_MAX:
+            raise _too_much(f"{EXTRA_BYTES_MAX >> 30} GiB", path)
+        if len(self.files) > EXTRA_FILES_MAX:
+            raise _too_much(f"{EXTRA_FILES_MAX:,} files", path)
+
+
+def _too_much(limit: str, path: str) -> Refused:
+    return Refused(
+        f"--with sends at most {limit}, and with {escaped_exactly(path)} it is more",
+        reason="limit",
+        hint="keep the data on that machine, and use its path there with run --as-me",
+    )
+
+
+async def _is_under_git(git: Git, folder: Path) -> bool:
+    """Check whether a path is a folder of a repository that does not ignore it."""
+    real = Path(await trio.Path(folder).resolve())
+    if not await trio.Path(real).is_dir() or (repository := await find_repository(git, real)) is None:
+        return False
+    if repository.top == real:
+        return True
+    try:
+        await git.run(["check-ignore", "-q", f"./{real.name}"], cwd=real.parent)
+    except GitFailed as failed:
+        if failed.code != 1:
+            raise
+        return True
+    return False
