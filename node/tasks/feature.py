@@ -36,6 +36,9 @@ SUBMITTING = {
     "ask_setup": "--ask-setup",
 }
 """Arguments with which a submitted task gains rights, and which only a person may pass."""
+WIDENING = {"as_me": "--as-me", "with": "--with", "reach": "--reach", "gpu": "--gpu"}
+"""The same for those that give a task more of this machine or of its worker."""
+RUNNING = SUBMITTING | WIDENING
 STARTING_AGENT = {**SUBMITTING, "login": "--login", "options": "-- OPTION"}
 """The same for the commands that start an agent."""
 
@@ -109,11 +112,12 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
     "tasks",
     _open_commands,
     operations=(
-        Operation("run", "run", agents="allowed", person_only=SUBMITTING, shows_presence=True),
-        Operation("run_with_input", "run_with_input", agents="allowed", person_only=SUBMITTING, shows_presence=True),
-        Operation("run_with_tty", "run_with_tty", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation("run", "run", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation("run_with_input", "run_with_input", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation("run_with_tty", "run_with_tty", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation("run.revision", "revision", agents="unchecked"),
         Operation("input", "input", agents="allowed"),
-        Operation("delegate", "delegate", agents="allowed", person_only=STARTING_AGENT, shows_presence=True),
+        Operation("delegate", "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True),
         Operation("say", "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),
         Operation("retry", "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
         Operation("cancel", "cancel", agents="allowed", shows_presence=True),

@@ -14,9 +14,11 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
+from mesh.records.presence import REVISION
 from mesh.replica.replica import Replica
 from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
+from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
 from node.base.messages.inbox import QUESTION
 from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
@@ -26,10 +28,12 @@ from node.base.peers.machine_names import find_other, title
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.requester.auto_setup import AutoSetupChoice
+from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions
 from node.tasks.requester.notifier import Notifier
 from node.tasks.requester.placement import REQUIREMENTS_MAX
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request, last_agent
@@ -86,6 +90,10 @@ class TaskHandlers:
         """Run a command on a pseudo-terminal; otherwise like ``run_with_input``."""
         argv = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
         return await self._begin(call, argv, None, takes_input=True, tty=tty_of(call))
+
+    async def revision(self, call: Call) -> object:
+        """Return this node's revision, for a command with options that an older node would ignore."""
+        return REVISION
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
@@ -174,6 +182,9 @@ class TaskHandlers:
             auto_setup=auto_setup_choice(call),
             workspace=_workspace(call),
             history=checked_history(call.optional_text("history")),
+            access=_access(call),
+            with_paths=tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+            keep_dirty=call.flag("keep_dirty"),
         )
         begun = await self.tasks.start(wanted)
         if begun.untracked:
@@ -473,6 +484,11 @@ def busy(tasks: Tasks) -> Callable[[], int]:
     return lambda: sum(not task.final for task in tasks.listed()) + tasks.context.store.count_jobs()
 
 
+def _access(call: Call) -> Access:
+    ports = checked_ports(call.texts("reach", count_max=ARGV_MAX))
+    return Access(call.flag("as_me"), call.flag("isolated"), call.flag("gpu"), ports)
+
+
 def _workspace(call: Call) -> str:
     return next((option for option in ("fresh", "warm") if call.flag(option)), "")
 
@@ -481,4 +497,11 @@ def auto_setup_choice(call: Call) -> AutoSetupChoice:
     """Read the arguments of a call that concern automatic setup; an agent is never asked."""
     answer = True if call.flag("may_install") else False if call.flag("must_not_install") else None
     may_ask = call.flag("may_ask") and call.agent is None
-    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer)
+    paths = call.texts("always_with", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
+    options = CloneOptions(
+        keep_dirty=True,
+        as_me=call.flag("always_as_me"),
+        paths=tuple(map(os.fsencode, paths)),
+        ports=checked_ports(call.texts("always_reach", count_max=ARGV_MAX)),
+    )
+    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer, options)

@@ -91,6 +91,8 @@ def decide(
         denied := _check_cluster(me, requester, spec) or _check_choice(settings, me, requester, spec, by_agent)
     ) is not None:
         return denied
+    if (denied := _check_access(settings, me, requester, spec, by_agent)) is not None:
+        return denied
     if (
         (spec.step is not None or spec.cluster)
         and requester.node == me.node
@@ -101,7 +103,10 @@ def decide(
     if spec.terminal is not None:
         return _decide_terminal(settings, me, requester, spec.terminal, sandbox=sandbox, by_agent=by_agent)
     if spec.step is None:
-        return _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
+        verdict = _decide_run(settings, me, requester, spec, sandbox=sandbox, by_agent=by_agent)
+        if isinstance(verdict, Allow) and spec.access.shell_option and settings.terminals != "mine":
+            return Ask(verdict.caps)
+        return verdict
     if not requester.mine:
         return Deny("other_person", f"{me.name} runs the steps of jobs only for the machines of its owner")
     if spec.step.is_unproved and not sandbox:
@@ -135,6 +140,28 @@ def _check_choice(settings: RunSettings, me: Member, requester: Member, spec: Ta
             "not_named",
             f"{requester.name} may not give options to an agent on {me.name}; to let it, type there: "
             f"{naming_command(requester)}",
+        )
+    return None
+
+
+def _check_access(settings: RunSettings, me: Member, requester: Member, spec: TaskSpec, by_agent: bool) -> Deny | None:
+    """Keep this machine's home, ports and GPU to those who may open a shell here."""
+    access = spec.access
+    if not (access.shell_option or access.optional_ports):
+        return None
+    option = access.shell_option or "--reach"
+    if not requester.mine:
+        return Deny("other_person", f"{me.name} takes {option} only from the machines of its owner")
+    if by_agent:
+        return Deny("agent_caller", f"{me.name} takes {option} only from a person, not from an agent")
+    if spec.step or spec.terminal or spec.cluster:
+        return Deny("kind", f"{option} is not available in a cluster, a job or a terminal")
+    if access.as_me and spec.agent is not None:
+        return Deny("kind", "--as-me is not available to an agent")
+    if access.shell_option and settings.terminals not in ("ask", "mine"):
+        return Deny(
+            "policy",
+            f"{option} needs the right to open a shell on {me.name}; there: hivemesh machine trust --terminals mine",
         )
     return None
 
@@ -181,6 +208,8 @@ def _decide_run(
         verdict = Allow(line.caps) if line.decision == "allow" else Ask(line.caps)
     if isinstance(verdict, Deny):
         return verdict
+    if spec.access.isolated:
+        verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
     if not requester.mine:
         # Another user's task cannot reach this machine's ports and its local network, unless the line sets
         # network=host.
@@ -231,6 +260,11 @@ def _denied(answer: Answer, requester: Member | None, *, agent: bool = False) ->
 
 
 def _check_task(settings: RunSettings, me: Member, spec: TaskSpec, caps: TaskCaps, sandbox: bool) -> Deny | None:
+    if (settings.sandbox == "require" or caps.sandbox) and spec.access.as_me:
+        source = "its policy" if caps.sandbox else "its setting tasks.sandbox"
+        return Deny("sandbox", f"{me.name} runs nothing as you, since {source} requires a sandbox; use --isolated")
+    if spec.access.ports and sandbox and caps.network_of(settings.network) == "off":
+        return Deny("network", f"--reach needs a network, which tasks.network or the policy of {me.name} turns off")
     if (settings.sandbox == "require" or caps.sandbox) and not sandbox:
         return Deny("sandbox", f"{me.name} runs this task only in a sandbox and has none; there: hivemesh doctor")
     if spec.kind not in (KIND_RUN, KIND_AGENT, *INPUT_KINDS):
@@ -241,5 +275,5 @@ def _check_task(settings: RunSettings, me: Member, spec: TaskSpec, caps: TaskCap
             "network",
             f"{me.name} runs this task without network, and {spec.agent.agent} needs it to reach its model; {hint}",
         )
-    why = denied_variable(me.name, spec.env, settings.env)
+    why = denied_variable(me.name, spec.env, settings.env, as_me=spec.access.as_me)
     return Deny("env", why) if why else None

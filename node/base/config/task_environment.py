@@ -46,6 +46,17 @@ def _absolute_only(path: str) -> str:
     return ":".join(kept) or PATH_FALLBACK
 
 
+_HARMLESS = (
+    "NODE_AUTH_TOKEN",  # The login of npm, which node itself does not read.
+    "NODE_ENV",
+    "PYTHONDONTWRITEBYTECODE",
+    "PYTHONFAULTHANDLER",
+    "PYTHONHASHSEED",
+    "PYTHONUNBUFFERED",
+    "PYTHONUTF8",
+)
+"""Exceptions to the following table: they name no code to load."""
+_FOR_AGENTS = "it configures an agent"
 _NEVER_SENT: dict[str, tuple[str, tuple[str, ...]]] = {
     "every task gets its own value": (
         "HIVEMESH_",
@@ -85,7 +96,7 @@ _NEVER_SENT: dict[str, tuple[str, tuple[str, ...]]] = {
         ),
     ),
     "it controls git or its transport": ("GIT_ SSH_", ("LESSOPEN", "LESSCLOSE")),
-    "it configures an agent": (
+    _FOR_AGENTS: (
         "CLAUDE ANTHROPIC_ CODEX_ OPENAI_ GEMINI_ OPENCODE",
         ("AI_AGENT", "COPILOT_CLI", "PI_CODING_AGENT", "CURSOR_AGENT", "QWEN_CODE"),
     ),
@@ -93,39 +104,39 @@ _NEVER_SENT: dict[str, tuple[str, tuple[str, ...]]] = {
 """Reasons why variables are never sent to a task, each with beginnings of names and whole names."""
 
 
-def why_never_sent(name: str) -> str:
+def why_never_sent(name: str, *, as_me: bool = False) -> str:
     """Explain why a variable can never be sent to a task, whatever the settings are; empty if it can.
 
     Args:
         name: Name of the variable; case is ignored, since some programs read either.
+        as_me: The task is a person's own command, which may need the key for a model.
     """
     if not re.fullmatch(r"[A-Za-z_][A-Za-z0-9_]{0,63}", name):
         return "it is not a valid variable name"
     upper = name.upper()
-    if name == "NODE_AUTH_TOKEN":  # The login of npm, which node itself does not read.
+    if name in _HARMLESS:
         return ""
     if upper.endswith("_PROXY"):
         return "the worker controls access to the network"
-    return next(
-        (
-            why
-            for why, (heads, names) in _NEVER_SENT.items()
-            if upper in names or upper.startswith(tuple(heads.split()))
-        ),
-        "",
-    )
+    for why, (heads, names) in _NEVER_SENT.items():
+        if upper in names or upper.startswith(tuple(heads.split())):
+            return "" if as_me and why == _FOR_AGENTS else why
+    return ""
 
 
-def denied_variable(worker: str, names: Sequence[str], allowed: Sequence[str]) -> str:
+def denied_variable(worker: str, names: Sequence[str], allowed: Sequence[str], *, as_me: bool = False) -> str:
     """Explain which variable a worker does not accept from a requester, and why; empty if it accepts all.
 
     Args:
         worker: Name of the worker.
         names: Variables that the requester wants to send.
         allowed: Setting ``tasks.env`` of the worker.
+        as_me: The task has the rights of a shell, so that setting does not apply.
     """
     for name in names:
-        why = why_never_sent(name) or ("" if name in allowed else f"there: hivemesh config add tasks.env {name}")
+        why = why_never_sent(name, as_me=as_me)
+        if not (why or as_me or name in allowed):
+            why = f"there: hivemesh config add tasks.env {name}"
         if why:
             return f"{worker} does not accept the variable {name} from other machines; {why}"
     return ""

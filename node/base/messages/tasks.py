@@ -5,10 +5,14 @@ The first message on a channel determines its purpose, so the tag of that messag
 
 from __future__ import annotations
 
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass, field
+from itertools import takewhile
 from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
+from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.inbox import ItemAdvice, SessionRequest
@@ -156,6 +160,7 @@ class TaskSpec:
         lessons: For the agent of a worker that may not read lessons; else empty.
         workspace: The workspace to use and keep; None for a new checkout that is deleted afterwards.
         boundary: Commits in the history of ``tree`` whose parents are not sent.
+        access: Its access to the worker.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -179,6 +184,7 @@ class TaskSpec:
     lessons: Annotated[str, Size(0, LESSONS_BYTES_MAX)] = field(default="", metadata=LATER)
     workspace: WorkspaceSpec | None = field(default=None, metadata=LATER)
     boundary: Boundary = field(default=(), metadata=LATER)
+    access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -310,6 +316,8 @@ class TaskReport:
         answers: The latest answers to requests of the task, oldest first.
         is_warm: The finished task ran in the workspace of an earlier one.
         notes: Lines about the work tree that was made for a terminal.
+        limit_s: The task's time limit if the worker has shortened it; else 0.
+        is_sandboxed: The task runs in a sandbox.
     """
 
     task: Id
@@ -328,6 +336,8 @@ class TaskReport:
     answers: AnswerRecords = field(default=(), metadata=LATER)
     is_warm: bool = field(default=False, metadata=LATER)
     notes: Text = field(default="", metadata=LATER)
+    limit_s: Annotated[int, Range(0, TIMEOUT_S_MAX)] = field(default=0, metadata=LATER)
+    is_sandboxed: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -423,6 +433,7 @@ class AskCapacity:
         step: Terms of a task that belongs to a job, or None.
         cluster: Name of the machine's cluster that would run it, or empty.
         login: Name of the agent's login, or empty.
+        access: The task's access to the machine.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -434,6 +445,7 @@ class AskCapacity:
     step: StepSpec | None = field(default=None, metadata=LATER)
     cluster: Word = field(default="", metadata=LATER)
     login: LoginName = field(default="", metadata=LATER)
+    access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -458,7 +470,7 @@ class Capacity:
         has_setup: It has a setup cache for the repository.
         platform: System and processor, such as ``linux-x86_64``; told only for a step, and only by a version that takes
             steps.
-        has_sandbox: The step would run in a sandbox.
+        has_sandbox: The task would run in a sandbox.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
         has_auto_setup: A step can have automatic setup.
@@ -495,6 +507,7 @@ class Lend:
     task: Id
     attempt: Attempt
     names: Annotated[tuple[VariableName, ...], Count(VARIABLES_MAX)]
+    as_me: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -604,6 +617,18 @@ SETUP_PATH = ".hivemesh/setup"
 def has_setup(spec: TaskSpec) -> bool:
     """Return whether a task has a setup script or automatic setup, which count alike for policy, paths and cache."""
     return bool(spec.setup) or spec.auto_setup is not None
+
+
+def leading_assignments(argv: Sequence[bytes]) -> list[bytes]:
+    """List the words ``NAME=value`` at the start of a command."""
+    return list(takewhile(re.compile(rb"[A-Za-z_]\w*=").match, argv))
+
+
+def program_words(argv: Sequence[bytes]) -> tuple[bytes, ...]:
+    """Return a command from its program on, without a leading ``env NAME=value``."""
+    if argv and argv[0] == b"env":
+        return tuple(argv[1 + len(leading_assignments(argv[1:])) :] or argv)
+    return tuple(argv)
 
 
 def login_in(spec: TaskSpec) -> str:

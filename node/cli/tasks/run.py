@@ -31,12 +31,33 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
     parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
     parser.add_argument("-it", "-ti", action="store_true", dest="tty", help=argparse.SUPPRESS)
+    parser.add_argument(
+        "--as-me", action="store_true", help="run as ssh would: with your home, variables and services, and no sandbox"
+    )
     add_options(parser)
     parser.set_defaults(act=_run)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options that ``run`` and ``delegate`` share."""
+    parser.add_argument(
+        "--isolated", action="store_true", help="run only in a sandbox, and without this clone's usual files and ports"
+    )
+    parser.add_argument(
+        "--reach",
+        metavar="PORT",
+        action="append",
+        default=[],
+        help="open this local port of MACHINE to the sandbox; repeatable",
+    )
+    parser.add_argument("--gpu", action="store_true", help="show the GPU of MACHINE in the sandbox")
+    parser.add_argument(
+        "--with",
+        metavar="PATH",
+        action="append",
+        default=[],
+        help="also send these ignored files, this sibling repository, or this folder without git; repeatable",
+    )
     parser.add_argument("--timeout", metavar="2h", help="end the task after this time")
     parser.add_argument(
         "--where",
@@ -55,6 +76,9 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         help="send HEAD, without uncommitted changes",
     )
     tree.add_argument("--no-tree", action="store_true", help="send no files; the task runs in an empty directory")
+    tree.add_argument(
+        "--keep-dirty", action="store_true", help="let git there show your branch, index and uncommitted changes"
+    )
     parser.add_argument(
         "--history", metavar="N", help="commits to send: none, a number or all; default: all, or none if too large"
     )
@@ -160,12 +184,13 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
     options = {"ref": arguments.ref, "artifacts": arguments.artifact, "where": arguments.where}
     options |= {"warm": arguments.warm, "fresh": arguments.fresh}
     args |= {name: value for name, value in options.items() if value}
+    args |= _access_arguments(arguments, console)
     if arguments.env:
         values = {name: value_here(name, console) for name in arguments.env}
         if sum(map(len, values.values())) > UNCHECKED_CHARS_MAX:
             from node.tasks.requester.validate import check_variables
 
-            check_variables({name: os.fsencode(value) for name, value in values.items()})
+            check_variables({name: os.fsencode(value) for name, value in values.items()}, as_me=True)
         args["env"] = [f"{name}={value}" for name, value in values.items()]
     if arguments.timeout:
         from mesh.base.quantities import parse_duration_s
@@ -173,6 +198,18 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
         parse_duration_s(arguments.timeout)
         args["timeout"] = arguments.timeout
     return with_questions(lambda: begin(console, operation, args), args, arguments, console)
+
+
+def _access_arguments(arguments: argparse.Namespace, console: Console) -> dict[str, object]:
+    """Return the given options that say what a task gets of both machines."""
+    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty")
+    given = {name: value for name in names if (value := getattr(arguments, name, None))}
+    if "as_me" in given and "isolated" in given:
+        raise Usage("--as-me and --isolated are opposites", hint="leave out one of them")
+    if given:
+        # A node from before an update would ignore them. It lacks this operation, and then asks for a restart.
+        call(console.home, "run.revision", {})
+    return given
 
 
 def value_here(name: str, console: Console) -> str:

@@ -19,7 +19,7 @@ from mesh.base.names import TaskId
 from node.base.agents.catalog import KEEPS_BUDGET
 from node.base.config.policy_rules import duration_text
 from node.base.messages.agents import AgentSpec
-from node.base.operations.caller import CallingAgent, ProcessKey
+from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent, ProcessKey
 from node.tasks.agent.conversations import earlier_usage
 from node.tasks.agent.monitor import MICRO_A_CENT, AgentMonitor, reserved_cents, submitted_cents
 from node.tasks.state.agent_spec import limit_budget
@@ -67,6 +67,8 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
+    if option := task.spec.access.shell_option:
+        raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
     parent, caller = _own_task(context, agent), caller_id(context, agent)
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
         depth = parent.agent_depth + 1 if parent else 1
@@ -87,7 +89,8 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
                 hint="wait for one, or cancel one: hivemesh task list",
             )
         timeout_s = min(task.spec.timeout_s, TIMEOUT_S, _time_left_s(context, parent) if parent else TIMEOUT_S)
-        spec = dataclasses.replace(task.spec, timeout_s=timeout_s)
+        access = dataclasses.replace(task.spec.access, optional_ports=())
+        spec = dataclasses.replace(task.spec, timeout_s=timeout_s, access=access)
         if spec.agent is not None:
             shares = await _budget_left_cents(context, parent), session_share_cents(context, agent)
             spec = dataclasses.replace(

@@ -1,28 +1,23 @@
-"""Decides whether a task gets automatic setup: by its option, or by the answer that a person gave once for the clone.
-
-The answer is kept for the clone and not for the repository, because a fork has the same root commits and another
-author.
-"""
+"""Decides whether a task gets automatic setup: by its option, or by the answer that a person gave for the clone."""
 
 from __future__ import annotations
 
 import os
 import posixpath
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 
 import trio
 
-from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.printable import escaped_exactly
 from node.base.git.command import GitFailed
-from node.base.git.repository import Repository
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
+from node.tasks.requester.clone_answer import CloneOptions, stored_answer
 from node.tasks.state.context import TaskContext
 
 MANIFEST_BYTES_MAX = 64 << 20
@@ -38,12 +33,14 @@ class AutoSetupChoice:
         may_ask: A person at a terminal can answer.
         asks_again: The stored answer is forgotten first.
         answer: That person's answer, which is stored; None without one.
+        options: The options that a yes includes.
     """
 
     is_forced: bool = False
     may_ask: bool = False
     asks_again: bool = False
     answer: bool | None = None
+    options: CloneOptions = field(default_factory=CloneOptions)
 
 
 def too_old(worker: str) -> str:
@@ -71,12 +68,7 @@ async def decide_auto_setup(
         Refused: A person must be asked first (``auto_setup``), or the option is given for a worker that is too old
             (``version``).
     """
-    answers = {answer: _answer_id(snapshot.repository, answer) for answer in (True, False)}
-    if choice.asks_again or choice.answer is not None:
-        await context.store.replace_agreed_setups(
-            list(answers.values()), [] if choice.answer is None else [answers[choice.answer]]
-        )
-    stored = stored_answer(context, snapshot.repository)
+    stored = stored_answer(context.store, snapshot.repository)
     member = context.directory.member(worker)
     if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
         update = f"hivemesh machine update {member.name}" if member.mine else "update hivemesh there"
@@ -95,26 +87,11 @@ async def decide_auto_setup(
         what = f"can first run {listed}, with" if listed else "can install its dependencies, if any, with"
         raise Refused(
             f"tasks of this clone {'can use' if snapshot.setup else what} that machine's own toolchains and package "
-            "mirror, and keep their build output there for the next run",
+            "mirror, and keep their build output there for the next run. Uncommitted changes stay uncommitted there",
             reason=AUTO_SETUP,
             hint="add --auto-setup or --no-setup",
         )
     return None, ()
-
-
-def stored_answer(context: TaskContext, repository: Repository) -> bool | None:
-    """Return a person's answer for a clone, which covers automatic setup and kept workspaces; None without one."""
-    return next((one for one in (True, False) if context.store.has_agreed_setup(_answer_id(repository, one))), None)
-
-
-def _answer_id(repository: Repository, answer: bool) -> bytes:
-    """Name an answer for a clone and all its work trees; another repository that is later put at the same path has
-    another name.
-    """
-    place = os.fsencode(os.path.realpath(repository.objects))
-    return (b"clone yes " if answer else b"clone no ") + digest(
-        place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone"
-    )
 
 
 async def find_installs(

@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base.config.policy_rules import NO_CAPS
 from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
@@ -33,7 +34,7 @@ def check_variables_given(env: Mapping[str, bytes], spec: TaskSpec) -> None:
     Raises:
         Usage, Refused: Other variables were given than the task uses.
     """
-    check_variables(env)
+    check_variables(env, as_me=spec.access.as_me)
     if set(env) != set(spec.env):
         raise Refused(
             "the task uses environment variables whose values are not stored",
@@ -179,6 +180,7 @@ def _new_attempt(context: TaskContext, task: Task, key: Key) -> Task:
         result=None,
         agent=None,
         answers=(),
+        caps=NO_CAPS,
         inode=inode_of(folder),
         hops=(Hop(STATES.index("queued"), now_ms),),
     )

@@ -42,7 +42,7 @@ async def send_env(context: TaskContext, task: Task, send_offer: Callable[[Task]
     if task.worker == context.me:
         await _pass_here(context, task, values, send_offer)
         return
-    request = Lend(task.key.task, task.key.attempt, task.spec.env)
+    request = Lend(task.key.task, task.key.attempt, task.spec.env, task.spec.access.as_me)
     async with open_channel(context.channels, task.worker, PURPOSE_LEND, TASK_MESSAGES.encode(request)) as channel:
         refusal = await _answer(channel)
         if refusal is None:

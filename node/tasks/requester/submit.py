@@ -15,9 +15,10 @@ import trio
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.base.git.history import History
-from node.base.git.repository import find_repository
+from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import UntrackedFile
+from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.tasks import (
@@ -38,10 +39,18 @@ from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task, limits_note
-from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup, stored_answer
+from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
+from node.tasks.requester.clone_answer import applicable_options, store_answer, stored_answer, stored_options
 from node.tasks.requester.send_pack import copy_all_objects
-from node.tasks.requester.tracker import TaskTracker, too_old_for_choice
-from node.tasks.requester.validate import check_variables, checked_command, checked_patterns, checked_seconds
+from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.validate import (
+    check_variables,
+    checked_command,
+    checked_patterns,
+    checked_seconds,
+    with_assignments,
+)
+from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import OfferSending
@@ -81,6 +90,9 @@ class RunRequest:
         auto_setup: The request's part in the decision on automatic setup.
         workspace: ``warm``, ``fresh``, or empty to follow the answer stored for the clone.
         history: How much history goes with the tree.
+        access: The task's access to the worker.
+        with_paths: Further files and folders to send, absolute or from ``cwd``.
+        keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
     """
 
     node: NodeId
@@ -104,6 +116,9 @@ class RunRequest:
     auto_setup: AutoSetupChoice = field(default_factory=AutoSetupChoice)
     workspace: str = ""
     history: History = "auto"
+    access: Access = DEFAULT_ACCESS
+    with_paths: tuple[str, ...] = ()
+    keep_dirty: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -156,15 +171,21 @@ class TaskSubmitter:
         """
         context = self._context
         command = () if run_request.agent else checked_command(run_request.argv)
-        check_variables(run_request.env)
         artifacts = checked_patterns(run_request.artifacts)
         timeout_s = checked_seconds(run_request.timeout_s, context.settings.timeout_s)
         self.check_can_submit(run_request.node, run_request.cluster)
+        repository = None
+        if run_request.tree and run_request.cwd is not None:
+            repository = await find_repository(context.own_git, run_request.cwd)
+        run_request, answer_notes = await self._with_answer(run_request, repository)
+        as_me = run_request.access.as_me
+        check_variables(run_request.env, as_me=as_me)
+        command = with_assignments(command, as_me=as_me)
         key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
         folder = context.folder_of(key)
         make_folder(folder)
         try:
-            snapshot = await self._snapshot(run_request, folder)
+            snapshot = await self._snapshot(run_request, repository, folder)
             auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
             if snapshot and run_request.detach and not self._is_linked(run_request.node):
                 await copy_all_objects(context.isolated_git, folder / "sent", snapshot.commit)
@@ -173,13 +194,14 @@ class TaskSubmitter:
                 artifacts=artifacts,
                 cluster=run_request.cluster,
                 auto_setup=auto_setup,
+                access=run_request.access,
             )
             if run_request.takes_input:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             if run_request.terminal is not None:
                 spec = await self._for_terminal(spec, run_request)
             spec = context.with_fleet_use(_for_agent(spec, run_request.agent), run_request.node)
-            if (too_old := too_old_for_choice(context, run_request.node, spec)) is not None:
+            if (too_old := too_old_for_options(context, run_request.node, spec)) is not None:
                 raise Refused(too_old.detail, reason=too_old.reason)
             if self.lessons is not None and context.needs_briefing(run_request.node):
                 spec = dataclasses.replace(
@@ -189,7 +211,7 @@ class TaskSubmitter:
                 context,
                 self._new_task(key, run_request, spec, snapshot),
                 run_request.workspace,
-                is_agreed=bool(snapshot and stored_answer(context, snapshot.repository)),
+                is_agreed=bool(snapshot and (as_me or stored_answer(context.store, snapshot.repository))),
             )
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
@@ -200,7 +222,7 @@ class TaskSubmitter:
             raise
         context.env_values.put(key, run_request.env)
         await self._tracker.track(key)
-        notes = (*snapshot.notes, *setup_notes, *workspace_notes) if snapshot else ()
+        notes = (*snapshot.notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if task.agent_depth:
@@ -239,6 +261,35 @@ class TaskSubmitter:
                 reason="disk_full",
                 hint="free some disk space",
             )
+
+    async def _with_answer(
+        self, request: RunRequest, repository: Repository | None
+    ) -> tuple[RunRequest, tuple[str, ...]]:
+        """Store a new answer for the clone, and add the stored options to a request; also returns notes."""
+        context, choice = self._context, request.auto_setup
+        if repository is None:
+            return request, ()
+        if choice.asks_again or choice.answer is not None:
+            await store_answer(context.store, repository, choice.answer, choice.options)
+        if request.terminal is not None:
+            return request, ()
+        options, notes = applicable_options(
+            stored_options(context.store, repository),
+            context.directory.member(request.node) or context.directory.me,
+            by_agent=request.calling_agent is not None,
+            is_command=request.agent is None and not request.access.as_me,
+            ref=request.ref,
+            cluster=request.cluster,
+            isolated=request.access.isolated,
+        )
+        as_me = request.access.as_me or options.as_me
+        request = dataclasses.replace(
+            request,
+            access=dataclasses.replace(request.access, as_me=as_me, optional_ports=() if as_me else options.ports),
+            with_paths=(*request.with_paths, *options.existing_paths(repository.top)),
+            keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
+        )
+        return request, notes
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
         if (
@@ -289,10 +340,9 @@ class TaskSubmitter:
             )
         await store.agree_setup(setup)
 
-    async def _snapshot(self, run_request: RunRequest, folder: Path) -> Snapshot | None:
+    async def _snapshot(self, run_request: RunRequest, repository: Repository | None, folder: Path) -> Snapshot | None:
         if not run_request.tree or run_request.cwd is None:
             return None
-        repository = await find_repository(self._context.own_git, run_request.cwd)
         if repository is None:
             if run_request.agent is not None:
                 # An agent would work in an empty directory, and cost money, for changes that cannot come back.

@@ -26,7 +26,6 @@ from mesh.base.ports import Channel
 from mesh.base.printable import truncate
 from mesh.records.kinds import LEAVING
 from node.base.git.tree_refs import stored_tree_refs
-from node.base.messages.agents import LOGIN_REVISION
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.steps import StepFileChunk, WantStepFiles
 from node.base.messages.tasks import (
@@ -40,9 +39,7 @@ from node.base.messages.tasks import (
     Output,
     OutputGap,
     TaskReport,
-    TaskSpec,
     TaskUnknown,
-    choice_in,
 )
 from node.base.messages.transfer import BOUNDARY, ResultChunk, ResultTaken, WantPack
 from node.base.messages.workspace import WORKSPACE
@@ -59,6 +56,7 @@ from node.tasks.requester.import_result import import_result
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.requester.send_env import send_env
 from node.tasks.requester.send_pack import PackSender
+from node.tasks.requester.worker_version import needed_revisions, revision_of, too_old_for_options
 from node.tasks.state.context import MEMBERSHIP_KINDS, TaskContext
 from node.tasks.state.events import (
     Action,
@@ -398,9 +396,9 @@ class TaskTracker:
             await self._watch(task)
         elif not await self._wait_for_brakes(task):
             self._check_link(task)
-            if choice_in(task.spec) and _revision(self._context, task.worker) is None:
+            if needed_revisions(task.spec) and revision_of(self._context, task.worker) is None:
                 raise Unreachable("that machine has not told its version yet")
-            if (refusal := too_old_for_choice(self._context, task.worker, task.spec)) is not None:
+            if (refusal := too_old_for_options(self._context, task.worker, task.spec)) is not None:
                 await self._context.advance_requested(task.key, refusal)
             else:
                 await send_env(self._context, task, self._send_offer)
@@ -600,24 +598,6 @@ class TaskTracker:
             raise PeerFault("the other machine reported the end of the task before it had sent the whole result")
         await download.sync()
         return await import_result(self._context, task, report.detail)
-
-
-def _revision(context: TaskContext, node: NodeId) -> int | None:
-    member = context.directory.member(node)
-    return LOGIN_REVISION if node == context.me else member.revision if member else None
-
-
-def too_old_for_choice(context: TaskContext, worker: NodeId, spec: TaskSpec) -> OfferRefused | None:
-    """Return the refusal for a login or options that a worker would ignore. Its revision decides, since a task without
-    a tree starts before any reply.
-    """
-    if (
-        not (choice := choice_in(spec))
-        or (revision := _revision(context, worker)) is None
-        or revision >= LOGIN_REVISION
-    ):
-        return None
-    return OfferRefused("version", f"that machine runs a version that would ignore {choice}; update hivemesh there")
 
 
 def _not_understood(task: Task, first_reply: WantPack) -> OfferRefused | None:

@@ -7,7 +7,15 @@ from collections.abc import Mapping, Sequence
 
 from mesh.base.errors import Usage
 from node.base.config.task_environment import why_never_sent
-from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, TIMEOUT_S_MAX, VALUES_BYTES_MAX, VARIABLES_MAX
+from node.base.messages.access import REACHED_PORTS_MAX
+from node.base.messages.tasks import (
+    ARGUMENTS_MAX,
+    ARGV_BYTES_MAX,
+    TIMEOUT_S_MAX,
+    VALUES_BYTES_MAX,
+    VARIABLES_MAX,
+    leading_assignments,
+)
 from node.base.messages.transfer import ARTIFACT_BYTES_MAX, ARTIFACTS_MAX
 
 
@@ -36,17 +44,51 @@ def checked_command(argv: Sequence[str]) -> tuple[bytes, ...]:
     return command
 
 
-def check_variables(values: Mapping[str, bytes]) -> None:
+def with_assignments(command: tuple[bytes, ...], *, as_me: bool) -> tuple[bytes, ...]:
+    """Let a leading ``NAME=value`` work as in a shell, on workers of every version, by putting ``env`` before it.
+
+    Raises:
+        Usage: No program follows, or the name is one that ``--env`` refuses for safety.
+    """
+    names = [word.partition(b"=")[0].decode() for word in leading_assignments(command)]
+    # A single word is a command line in quotes, which has its own hint.
+    if not names or len(command) == 1:
+        return command
+    if len(names) == len(command):
+        raise Usage("no command follows the variables", hint="hivemesh run MACHINE -- NAME=value CMD")
+    for name in names:
+        if name not in ("LANG", "TERM", "TZ") and (why := why_never_sent(name, as_me=as_me)):
+            raise Usage(
+                f"{name[:64]} cannot be set for a task: {why}",
+                hint="to set it for the program alone, put the word env first, after the --",
+            )
+    return checked_command(["env", *map(os.fsdecode, command)])
+
+
+def checked_ports(texts: Sequence[str]) -> tuple[int, ...]:
+    """Read the values of ``--reach``, each a port or several with commas; raises Usage."""
+    parts = [part.strip() for text in texts for part in text.split(",")]
+    for part in parts:
+        if not (part.isdecimal() and len(part) <= 5 and 1 <= int(part) <= 65_535):
+            raise Usage(f"--reach takes a port of the worker's loopback, not {part[:40]!r}", hint="--reach 5432")
+    ports = tuple(sorted(set(map(int, parts))))
+    if len(ports) > REACHED_PORTS_MAX:
+        raise Usage(f"a task can reach at most {REACHED_PORTS_MAX} ports", hint="run --as-me reaches all")
+    return ports
+
+
+def check_variables(values: Mapping[str, bytes], *, as_me: bool = False) -> None:
     """Check the environment variables that are sent with a task.
 
     Args:
         values: Values by name.
+        as_me: The task runs with ``--as-me``.
 
     Raises:
         Usage: A variable is never sent, or there is too much data. No message contains a value.
     """
     for name in values:
-        if why := why_never_sent(name):
+        if why := why_never_sent(name, as_me=as_me):
             raise Usage(f"{name[:64]} is never sent to another machine: {why}")
     if len(values) > VARIABLES_MAX:
         raise Usage(f"too many environment variables: at most {VARIABLES_MAX}")

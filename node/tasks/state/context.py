@@ -206,6 +206,20 @@ class TaskContext:
         probe.found = cluster.sandbox if cluster else Sandbox(reason="there is no such cluster")
         return replace(self, probe=probe, read_settings=lambda: replace(self.settings, tools=False, check_env=()))
 
+    def for_task(self, spec: TaskSpec) -> TaskContext:
+        """Return the context in which a task runs: that of its cluster, and with ``--as-me`` one without a sandbox."""
+        if not spec.access.as_me:
+            return self.in_cluster(spec.cluster)
+        probe = SandboxProbe(self.probe.look)
+        probe.found = Sandbox(reason="the task has --as-me")
+        return replace(self, probe=probe)
+
+    def limit_s(self, task: Task) -> int:
+        """Return the time for which this machine lets a task run."""
+        if task.spec.access.as_me:
+            return task.caps.limit_s(task.spec.timeout_s)
+        return task.caps.limit_s(task.spec.timeout_s, self.settings.timeout_s)
+
     def needs_briefing(self, worker: NodeId) -> bool:
         """Tell whether a worker gets lessons and the fleet's use only with a task."""
         member = self.directory.member(worker)

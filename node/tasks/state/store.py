@@ -224,6 +224,12 @@ def is_agreed_setup(connection: Connection, setup: bytes) -> bool:
     return connection.execute("SELECT 1 FROM agreed_setup WHERE id = ?", (setup,)).fetchone() is not None
 
 
+def agreed_setups(connection: Connection, start: bytes) -> list[bytes]:
+    """List the user's answers about setups that begin with some bytes."""
+    rows = connection.execute("SELECT id FROM agreed_setup WHERE id >= ? AND id < ?", (start, start + b"\xff"))
+    return [id_ for (id_,) in rows]
+
+
 def forget_tasks(connection: Connection, keys: list[Key]) -> None:
     """Delete tasks with their transitions."""
     connection.executemany(
@@ -543,6 +549,10 @@ class TaskStore:
     def has_agreed_setup(self, setup: bytes) -> bool:
         """Return whether the user agreed to exactly this content of a setup script."""
         return self._database.read(lambda connection: is_agreed_setup(connection, setup))
+
+    def agreed_setups(self, start: bytes) -> list[bytes]:
+        """List the user's answers about setups that begin with some bytes."""
+        return self._database.read(lambda connection: agreed_setups(connection, start))
 
     async def forget(self, keys: list[Key]) -> None:
         """Delete tasks that have ended."""

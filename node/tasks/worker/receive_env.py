@@ -70,7 +70,8 @@ class EnvReceiver:
         denied = check_requester(context.settings, context.directory.me, context.directory.member(key.requester))
         if denied is not None:
             return Lent(denied.reason, truncate(denied.detail, 400))
-        if why := denied_variable(context.directory.me.name, wanted.names, context.settings.env):
+        as_me = wanted.as_me and context.is_mine(key.requester)
+        if why := denied_variable(context.directory.me.name, wanted.names, context.settings.env, as_me=as_me):
             return Lent("env", truncate(why, 400))
         if len(set(wanted.names)) != len(wanted.names):
             raise PeerFault("a variable is named twice")

@@ -1,0 +1,115 @@
+"""Stores the answer that a person gives once for a clone, and works out which parts of it apply to a task.
+
+The answer is kept for the clone and not for the repository, because a fork has the same root commits and another
+author.
+"""
+
+from __future__ import annotations
+
+import os
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated
+
+from mesh.base.codec import Count, Size, decode_untrusted, encode
+from mesh.base.crypto import digest
+from mesh.base.ports import Member
+from node.base.git.repository import Repository
+from node.base.messages.access import ACCESS_REVISION, Ports
+from node.tasks.state.store import TaskStore
+
+ANSWER_PATHS_MAX = 32
+"""Paths in an answer, which is more than the question offers."""
+ANSWER_PATHS_BYTES_MAX = 16 << 10
+"""Bytes of these paths together; more are a usage error."""
+
+
+@dataclass(frozen=True, slots=True)
+class CloneOptions:
+    """Options that a yes gives to a clone's tasks beside automatic setup and workspaces; a yes of 0.3.0 has none.
+
+    Attributes:
+        paths: For ``--with``, from the top of the work tree.
+        ports: For ``--reach``.
+    """
+
+    keep_dirty: bool = False
+    as_me: bool = False
+    paths: Annotated[tuple[Annotated[bytes, Size(0, ANSWER_PATHS_BYTES_MAX)], ...], Count(ANSWER_PATHS_MAX)] = ()
+    ports: Ports = ()
+
+    def existing_paths(self, top: Path) -> list[str]:
+        """List the paths that a work tree has now, as absolute ones."""
+        paths = (os.path.normpath(top / os.fsdecode(path)) for path in self.paths)
+        return list(filter(os.path.exists, paths))
+
+    def flags(self) -> list[str]:
+        """Name the options as they would be typed."""
+        given = {"--as-me": self.as_me, "--keep-dirty": self.keep_dirty, "--with": self.paths, "--reach": self.ports}
+        return [flag for flag, value in given.items() if value]
+
+
+def stored_answer(store: TaskStore, repository: Repository) -> bool | None:
+    """Return a person's yes or no for a clone; None without an answer."""
+    if store.has_agreed_setup(_id(b"yes", repository)):
+        return True
+    return False if store.has_agreed_setup(_id(b"no", repository)) else None
+
+
+def stored_options(store: TaskStore, repository: Repository) -> CloneOptions:
+    """Return the options of a clone's answer."""
+    start = _id(b"options", repository)
+    found = store.agreed_setups(start)
+    if not found or not stored_answer(store, repository):
+        return CloneOptions()
+    return decode_untrusted(CloneOptions, found[0].removeprefix(start), bytes_max=2 * ANSWER_PATHS_BYTES_MAX)
+
+
+async def store_answer(store: TaskStore, repository: Repository, answer: bool | None, options: CloneOptions) -> None:
+    """Replace a clone's answer, or with None forget it. The options have a row of their own, which 0.3.0 ignores."""
+    yes, no, start = (_id(word, repository) for word in (b"yes", b"no", b"options"))
+    new = {True: [yes, start + encode(options)], False: [no], None: []}[answer]
+    await store.replace_agreed_setups([yes, no, *store.agreed_setups(start)], new)
+
+
+async def is_first_tip(store: TaskStore, repository: Repository) -> bool:
+    """Return True once for each clone, for a tip that must not follow every failure."""
+    if store.has_agreed_setup(id_ := _id(b"tip", repository)):
+        return False
+    await store.agree_setup(id_)
+    return True
+
+
+def _id(word: bytes, repository: Repository) -> bytes:
+    """Name a row of a clone and all its work trees; another repository at the same path has another name."""
+    place = os.fsencode(os.path.realpath(repository.objects))
+    return b"clone %s " % word + digest(place + b"\0" + (repository.repository_id or b""), person=b"hivemesh-clone")
+
+
+def applicable_options(
+    stored: CloneOptions, worker: Member, *, by_agent: bool, is_command: bool, ref: str, cluster: str, isolated: bool
+) -> tuple[CloneOptions, tuple[str, ...]]:
+    """Choose the stored options that a task gets, and return them with a note about the others."""
+    wanted = replace(stored, as_me=stored.as_me and is_command and not isolated)
+    if wanted.as_me:
+        wanted = replace(wanted, ports=())
+    if ref:
+        wanted = replace(wanted, keep_dirty=False)
+    given = CloneOptions(keep_dirty=wanted.keep_dirty)
+    if worker.revision is not None and worker.revision < ACCESS_REVISION:
+        given, why = CloneOptions(), f"{worker.name} runs an older version"
+    elif by_agent:
+        why = "an agent started it"
+    elif not worker.mine:
+        why = f"{worker.name} is another person's"
+    elif cluster:
+        why = f"{cluster} is a cluster"
+    elif ref:
+        why = "it gets a commit and not the work tree"
+    elif isolated:
+        why = "--isolated is given"
+    else:
+        return wanted, ()
+    if left_out := [flag for flag in wanted.flags() if flag not in given.flags()]:
+        return given, (f"the task runs without this clone's usual {', '.join(left_out)}, because {why}",)
+    return given, ()
