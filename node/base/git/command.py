@@ -6,6 +6,7 @@ Where git unpacks objects from another machine, it does not.
 
 from __future__ import annotations
 
+import copy
 import os
 import re
 import signal
@@ -76,6 +77,7 @@ class Git:
         refs: Cache of ``tree_refs``: for each work tree, a hash of its commit and refs, and the refs to send.
         history_bytes: Cache of ``history``: for each work tree, a commit and the estimated size of its history.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
+        private_repositories: The repository of each folder from :meth:`for_folder`.
     """
 
     def __init__(
@@ -91,6 +93,13 @@ class Git:
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home
+        self.private_repositories: dict[Path, Path] = {}
+
+    def for_folder(self, top: Path, git_dir: Path) -> Git:
+        """Return a git whose commands in a folder without ``.git`` use a repository elsewhere."""
+        git = copy.copy(self)
+        git.private_repositories = {top: git_dir}
+        return git
 
     async def check_version(self) -> None:
         """Refuse a missing git, or one that is too old.
@@ -188,6 +197,8 @@ class Git:
         If cancelled: git and its children are killed.
         """
         limit_s = time_limit_s or self._time_limit_s
+        if cwd in self.private_repositories:
+            env = {"GIT_DIR": str(self.private_repositories[cwd]), "GIT_WORK_TREE": str(cwd), **(env or {})}
         with tempfile.TemporaryFile() as errors:
             with trio.move_on_after(limit_s) as limit:
                 command = [*wrap, "git", "--no-pager", *args]

@@ -38,6 +38,9 @@ PACKS_MAX = 50
 """Packs that one mirror can hold; with more, they are combined into one."""
 SMALL_PACK_BYTES = 64 << 10
 """After a pack up to this size, the mirror's history is not listed again; at worst, its objects are sent once more."""
+PRUNE_D = 30
+"""Days after which old versions of files are deleted from the private repository of a folder without git."""
+_EXTRA, _PLAIN = ".with.git", ".plain.git"
 _DAMAGED = "damaged"
 _HISTORY = "history"
 """File with the last listing of the mirror's commits."""
@@ -186,6 +189,20 @@ class Mirrors:
         """Return an owner's mirror of the repository with an id, which may not exist yet."""
         return Mirror(self.folder / base32(owner) / f"{base32(name)}.git")
 
+    def for_extra_files(self, owner: OwnerId, sender: bytes, source: bytes) -> Mirror:
+        """Return the mirror for the files of ``--with`` from one work tree. No task's repository reads it.
+
+        Args:
+            owner: Owner of the requesting machine.
+            sender: That machine; empty for the mirror from which this one sends.
+            source: Stands for the work tree.
+        """
+        return Mirror(self.named(owner, content_id(sender + source, size=16)).folder.with_suffix(_EXTRA))
+
+    def for_plain_folder(self, owner: OwnerId, source: bytes) -> Path:
+        """Return the place for the private repository of a folder without git."""
+        return self.named(owner, source).folder.with_suffix(_PLAIN)
+
     @asynccontextmanager
     async def holding(
         self, mirror: Mirror, in_use: Callable[[], InUse], *, sha256: bool
@@ -250,7 +267,9 @@ class Mirrors:
         return [folder for folder in found if folder.suffix in ((ending,) if ending else (".git", ".env", ".ws"))]
 
     def drop(self, folder: Path, in_use: InUse) -> None:
-        """Delete a folder, unless it is in use."""
+        """Delete a folder, unless it is in use or has results for a folder without git."""
+        if folder.name.endswith(_PLAIN) and any(folder.glob("refs/hivemesh/*")):
+            return
         if folder not in in_use and folder not in self._held and folder not in self._packing:
             set_aside(folder)
 
@@ -264,6 +283,9 @@ class Mirrors:
         If cancelled: the mirrors are complete.
         """
         for folder in self.folders(".git"):
+            if folder.name.endswith(_PLAIN) and folder not in self._held and folder not in in_use():
+                with suppress(GitFailed, Refused):
+                    await git.run(["prune", f"--expire={PRUNE_D}.days.ago"], cwd=folder, env={"GIT_DIR": str(folder)})
             if folder in self._held or not Mirror(folder).marks.is_dir():
                 continue
             needed = in_use().get(folder, frozenset())

@@ -80,7 +80,7 @@ async def find_repository(git: Git, cwd: Path) -> Repository | None:
     Raises:
         Refused: The repository belongs to another user, is bare, broken, or has its work tree elsewhere.
     """
-    if not _may_be_inside(cwd):
+    if cwd not in git.private_repositories and not _may_be_inside(cwd):
         return None
     await git.check_version()
     try:

@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 from binascii import hexlify, unhexlify
-from collections.abc import AsyncIterator, Iterable, Mapping
+from collections.abc import AsyncIterator, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -305,6 +305,20 @@ def _read_trees_untrusted(content: bytes, id_bytes: int) -> dict[bytes, list[Tre
         at = start + int(found[2]) + 1
         trees[bytes.fromhex(found[1].decode())] = parse_tree_untrusted(content[start : at - 1], id_bytes=id_bytes)
     return trees
+
+
+async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -> dict[str, str]:
+    """Return mode and id, separated by a space, of each file of a checked commit at or below some paths.
+
+    Raises:
+        GitFailed: The repository cannot be read.
+    """
+    if not below:
+        return {}
+    env = {"GIT_DIR": str(repo), "GIT_LITERAL_PATHSPECS": "1"}
+    listed = await git.run(["ls-tree", "-r", "-z", commit, "--", *below], cwd=repo, env=env)
+    entries = (entry.partition("\t") for entry in os.fsdecode(listed).split("\0")[:-1])
+    return {path: head.replace(" blob ", " ") for head, _, path in entries}
 
 
 async def check_out(git: Git, folder: Path, commit: str) -> None:

@@ -3,10 +3,13 @@
 from __future__ import annotations
 
 import os
+import re
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Annotated
 
 from mesh.base.codec import Count, Size
+from mesh.base.printable import escaped_exactly
 
 EXTRA_PATHS_MAX = 32
 """``--with`` options of one task; more are a usage error."""
@@ -16,8 +19,8 @@ EXTRA_BYTES_MAX = 1 << 30
 """Size of the files of ``--with`` together; more is refused before any is read."""
 EXTRA_FILES_MAX = 100_000
 """Number of those files; more are refused."""
-EXTRA_FILES = "extra_files"
-"""Word in :attr:`WantPack.understood` of a worker that takes them."""
+NAMED_MAX = 3
+"""Files that a note names; further ones are only counted."""
 INSIDE, BESIDE = "tree", "beside"
 """Top folders of their commit, for the files in the tree and for those in the folder above it."""
 EMPTY_MARK = ".hivemesh-empty"
@@ -51,6 +54,19 @@ class ExtraFiles:
     def siblings(self) -> list[str]:
         """Names of the files and folders that lie beside the tree."""
         return sorted({name.split("/")[1] for name in self.names if name.startswith("../")})
+
+    @property
+    def is_valid(self) -> bool:
+        """True if the commit is an id, and every path is a plain one in or beside the tree."""
+        parts = {part for name in self.names for part in stored_path(name).split("/")}
+        is_plain = {"", ".", ".."}.isdisjoint(parts) and "\0" not in "".join(parts)
+        return is_plain and re.fullmatch(r"([0-9a-f]{40})?", self.commit) is not None
+
+
+def some_paths(paths: Sequence[str]) -> str:
+    """Name the first of some paths for a note, and count the others."""
+    named = ", ".join(map(escaped_exactly, paths[:NAMED_MAX]))
+    return f"{named} and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else named
 
 
 def stored_path(name: str) -> str:

@@ -57,7 +57,7 @@ class Listing:
         if not tags:
             self._record(name, os.stat(self.top / name))
         for folder in await trio.to_thread.run_sync(self.add_files, tags):
-            if os.path.lexists(self.top / folder / ".git"):
+            if await trio.Path(self.top, folder, ".git").exists():
                 await self._add_repository(git, folder)
         for path, tag in tags.items():
             if tag == "?" and path in self.files:

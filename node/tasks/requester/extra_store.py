@@ -1,0 +1,133 @@
+"""Stores the files of ``--with`` as a commit in a mirror of the requester, byte for byte.
+
+The states of the files are remembered with the commit, so that the next task reads only those that changed.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import stat
+import tempfile
+import time
+from collections.abc import Collection, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import trio
+
+from mesh.base.crypto import content_id
+from mesh.base.errors import Refused
+from mesh.base.printable import escaped_exactly
+from node.base.git.bare import make_bare
+from node.base.git.command import Git
+from node.base.git.mirror import Mirror
+from node.base.git.plain_folder import FIXED_DATES
+from node.base.messages.extra_files import EMPTY_MARK, stored_path
+from node.tasks.requester.extra_listing import Listing
+
+SETTLED_NS = 2_000_000_000
+"""Age below which a file is read again by the next task: on some disks, a further change would not alter its time."""
+_READ_BYTES = 1 << 20
+_CONFIG = {"fastimport.unpackLimit": "0", "pack.compression": "1", "core.bigFileThreshold": "16m"}
+
+
+async def store_files(git: Git, mirror: Mirror, listing: Listing, names: Collection[str], scratch: Path) -> str:
+    """Store some files, and return their commit.
+
+    Args:
+        git: Git without any user's configuration.
+        mirror: A held mirror.
+        listing: The files, listed just now.
+        names: The paths that the user named.
+        scratch: Folder for temporary files, on the mirror's disk.
+
+    Raises:
+        Refused: A file changed meanwhile.
+        OSError, GitFailed: A file cannot be read, or the disk failed.
+    """
+    record = mirror.folder / f"states-{content_id(ascii(sorted(names)).encode(), size=16).hex()}"
+    commit, count, known = await trio.to_thread.run_sync(_load, mirror, record)
+    states = {path: _state(path, found) for path, found in listing.files.items()}
+    ids = {path: known[state] for path, state in states.items() if state in known}
+    if len(ids) == len(states) == count:
+        os.utime(mirror.marks / commit)
+        return commit
+    with tempfile.TemporaryDirectory(prefix="with-", dir=scratch) as folder:
+        repo, settled_ns = Path(folder, "repo"), time.time_ns() - SETTLED_NS
+        make_bare(repo, sha256=False, alternates=[mirror.objects])
+        ids |= await _import_files(git, repo, listing, [path for path in states if path not in ids])
+        commit = await _commit(git, repo, listing, ids)
+        mirror.store_pack(repo, commit)
+        known = {states[path]: ids[path] for path, found in listing.files.items() if found.st_ctime_ns < settled_ns}
+        (repo / "states").write_text(json.dumps([commit, len(ids), known]))
+        (repo / "states").rename(record)
+    return commit
+
+
+def _state(path: str, found: os.stat_result) -> str:
+    return f"{found.st_mode} {found.st_size} {found.st_ino} {found.st_mtime_ns} {found.st_ctime_ns} {path}"
+
+
+def _load(mirror: Mirror, record: Path) -> tuple[str, int, dict[str, str]]:
+    """Return the last commit, its number of files and their ids by state, if the mirror still has it."""
+    with suppress(OSError, ValueError, TypeError):
+        commit, count, known = json.loads(record.read_bytes())
+        if mirror.has_tree(commit):
+            return commit, count, dict(known)
+    return "", -1, {}
+
+
+async def _import_files(git: Git, repo: Path, listing: Listing, paths: Sequence[str]) -> dict[str, str]:
+    """Write files into one pack, which is later sent without being compressed again; returns their ids."""
+    args = ["fast-import", "--quiet", "--depth=0", "--export-marks=marks"]
+    async with git.open(args, cwd=repo, env={"GIT_DIR": str(repo)}, config=_CONFIG) as process:
+        assert process.stdin is not None
+        with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
+            await trio.to_thread.run_sync(_feed, process.stdin, listing, paths)
+    marks = (line.split() for line in (repo / "marks").read_text().splitlines())
+    return {paths[int(mark[1:]) - 1]: object_id for mark, object_id in marks}
+
+
+def _feed(stream: trio.abc.SendStream, listing: Listing, paths: Sequence[str]) -> None:
+    waiting = bytearray()
+    for number, path in enumerate(paths, 1):
+        found, place = listing.files[path], os.fsencode(f"{listing.top}/{path}")
+        if not stat.S_ISREG(found.st_mode):
+            content = os.readlink(place) if stat.S_ISLNK(found.st_mode) else b""
+            waiting += b"blob\nmark :%d\ndata %d\n%s" % (number, len(content), content)
+            continue
+        with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
+            left_bytes = found.st_size
+            waiting += b"blob\nmark :%d\ndata %d\n" % (number, left_bytes)
+            while piece := file.read(min(left_bytes, _READ_BYTES)):
+                left_bytes -= len(piece)
+                waiting += piece
+                if len(waiting) >= _READ_BYTES:
+                    trio.from_thread.run(stream.send_all, bytes(waiting))
+                    waiting.clear()
+            if left_bytes or os.fstat(file.fileno()).st_mtime_ns != found.st_mtime_ns:
+                hint = "stop the program that writes it, then run the command again"
+                raise Refused(f"{escaped_exactly(path)} changed while it was read", reason="moved", hint=hint)
+    trio.from_thread.run(stream.send_all, bytes(waiting))
+
+
+async def _commit(git: Git, repo: Path, listing: Listing, ids: dict[str, str]) -> str:
+    async def run(*args: str, feed: str = "") -> str:
+        env = {"GIT_DIR": str(repo), **FIXED_DATES}
+        return (await git.run(list(args), cwd=repo, env=env, feed=os.fsencode(feed))).decode().strip()
+
+    entries = (_entry(path, listing.files[path].st_mode, ids[path]) for path in sorted(ids))
+    await run("update-index", "-z", "--index-info", feed="".join(entries))
+    commit = await run("commit-tree", await run("write-tree"), "-m", "the files of --with")
+    # A mirror takes only packs.
+    await run("pack-objects", "-q", "--revs", "--incremental", "--non-empty", "objects/pack/pack", feed=f"{commit}\n")
+    return commit
+
+
+def _entry(path: str, mode: int, object_id: str) -> str:
+    if stat.S_ISDIR(mode):
+        return f"100644 {object_id}\t{stored_path(path)}/{EMPTY_MARK}\0"
+    if stat.S_ISLNK(mode):
+        return f"120000 {object_id}\t{stored_path(path)}\0"
+    return f"{'100755' if mode & stat.S_IXUSR else '100644'} {object_id}\t{stored_path(path)}\0"
