@@ -25,6 +25,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirrors
 from node.base.journal.journal import Journal
+from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.inbox import PERMISSION, QUESTION
 from node.base.messages.tasks import KIND_AGENT, KIND_INPUT, KIND_RUN, AnswerRecord, TaskSpec
 from node.base.operations.call import Call
@@ -56,7 +57,7 @@ from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.import_result import list_files
-from node.tasks.requester.placement import Choice, Placement, read_requirements
+from node.tasks.requester.placement import Choice, Placement, Requirement, read_requirements
 from node.tasks.requester.resume import FollowUp, continue_conversation
 from node.tasks.requester.retry import retry_task
 from node.tasks.requester.send_input import InputSender
@@ -150,6 +151,7 @@ class Tasks:
         takes_input: bool = False,
         by_agent: bool = False,
         login: str = "",
+        access: Access = DEFAULT_ACCESS,
     ) -> Choice:
         """Choose one of the user's machines for a command or an agent; see
         :meth:`node.tasks.requester.placement.Placement.pick`.
@@ -160,8 +162,12 @@ class Tasks:
         """
         seconds = checked_seconds(timeout_s, self._context.settings.timeout_s)
         requirements = read_requirements([*where, f"agent={agent}"] if agent else where)
+        if access.gpu and Requirement("gpu") not in requirements:
+            requirements += (Requirement("gpu"),)
         kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
-        return await self._placement.pick(kind, agent, cwd, seconds, requirements, by_agent=by_agent, login=login)
+        return await self._placement.pick(
+            kind, agent, cwd, seconds, requirements, by_agent=by_agent, login=login, access=access
+        )
 
     async def retry(
         self, key: Key, env: Mapping[str, bytes] | None = None, calling_agent: CallingAgent | None = None

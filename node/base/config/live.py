@@ -201,6 +201,7 @@ class LiveSettings:
             network=now.tasks_network,
             network_allow=now.tasks_network_allow,
             closed_ports=tuple(endpoint.port for endpoint in now.listen if endpoint.port),
+            web_ports=(now.phone_port, now.api_listen.port) if now.api_listen else (now.phone_port,),
             sandbox_read=now.tasks_sandbox_read,
             kept_bytes_max=now.tasks_kept_bytes_max,
             keep=now.tasks_keep,

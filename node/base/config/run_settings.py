@@ -32,6 +32,7 @@ class RunSettings:
         network: Network in a sandbox: ``on`` (a proxy to public addresses), ``off``, or ``host``.
         network_allow: Non-public hosts that the proxy may connect to.
         closed_ports: Ports of this node, to which the proxy never connects.
+        web_ports: Ports of its dashboard, which ``--reach`` does not open either.
         sandbox_read: Further files and folders that sandboxed tasks can read.
         kept_bytes_max: Size of all mirrors, setup caches and workspaces together.
         keep: Folders in the tree, or in the home after ``~/``, that are cached after a setup script.
@@ -70,6 +71,7 @@ class RunSettings:
     network: str = "on"
     network_allow: tuple[str, ...] = ()
     closed_ports: tuple[int, ...] = ()
+    web_ports: tuple[int, ...] = ()
     sandbox_read: tuple[str, ...] = ()
     kept_bytes_max: int = 20 << 30
     keep: tuple[str, ...] = (".venv", "node_modules", "target")

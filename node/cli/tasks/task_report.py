@@ -161,7 +161,8 @@ def details(
         ("ref", str((task.get("result") or {}).get("ref") or "")),
         ("applied in", str(task.get("applied_in") or "")),
         ("artifacts", str(task.get("artifacts_in") or "")),
-        ("timeout", elapsed(task["timeout_s"]) if task.get("timeout_s") else ""),
+        ("timeout", elapsed(task.get("limit_s") or task["timeout_s"]) if task.get("timeout_s") else ""),
+        ("access", _access(task)),
     ]
     split = (
         ("" if at else head, line)
@@ -170,6 +171,11 @@ def details(
         for at, line in enumerate(text.split("\n") if head in ("what", "message") else [text])
     )
     return [*split, *_transitions(task["transitions"])]
+
+
+def _access(task: Mapping[str, Any]) -> str:
+    flags = [flag for name, flag in (("as_me", "--as-me"), ("gpu", "--gpu")) if task.get(name)]
+    return " ".join([*flags, *(f"--reach {port}" for port in task.get("reach") or ())])
 
 
 def answer_text(answer: Mapping[str, object]) -> str:

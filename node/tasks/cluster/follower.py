@@ -268,7 +268,7 @@ class Follower:
         return None
 
     async def _submit(self, ticket: Ticket) -> Ending | None:
-        limit_s = self._task.caps.limit_s(self._task.spec.timeout_s, self._context.settings.timeout_s)
+        limit_s = self._context.limit_s(self._task)
         try:
             await self._gateway.submit(
                 self._folder,

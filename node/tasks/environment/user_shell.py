@@ -117,6 +117,11 @@ class UserShell:
         ]
         return {**found, "PATH": ":".join(dict.fromkeys((*added, *of_shell, *of_node)))}
 
+    def forget_variables(self) -> None:
+        """Have the shell read its start files again when it is next asked."""
+        with self._lock:
+            self._answers = {key: answer for key, answer in self._answers.items() if _PRINT_VARIABLES not in key}
+
     def answers(self) -> bool:
         """Check whether the shell got through its start files."""
         return bool(self._listed())

@@ -85,6 +85,8 @@ def _forward(listener: socket.socket, port: int) -> None:
 
     def serve(peer: socket.socket) -> None:
         with suppress(OSError), peer, socket.create_connection(("localhost", port), CONNECT_S_MAX) as there:
+            for side in (peer, there):  # A database's small messages must not wait for an acknowledgement.
+                side.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             _join(peer, there)
         slots.release()
 

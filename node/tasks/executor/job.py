@@ -96,6 +96,7 @@ class JobSpec:
         in_pane: The executor's standard output is a terminal, which the command and ``before`` get in place of pipes.
         tty_size: Columns and rows of a terminal that the executor makes for the command, or None; ``takes_input`` is
             then false.
+        notice: Lines with which its standard error begins.
     """
 
     argv: tuple[bytes, ...]
@@ -118,6 +119,7 @@ class JobSpec:
     masked: tuple[bytes, ...] = ()
     in_pane: bool = False
     tty_size: tuple[int, int] | None = None
+    notice: bytes = b""
 
 
 def packed(value: object) -> Any:

@@ -118,6 +118,8 @@ class Executor:
         started_ms = time.time_ns() // 1_000_000
         due_s = now_s() + self._job.timeout_s
         tty = PANE_FD if self._job.in_pane else -1
+        if self._job.notice:
+            self._write(STDERR, self._job.notice)
         if self._job.before is not None:
             tree = self._process_tree(self._job.before)
             error = tree.start(tty=tty)

@@ -35,6 +35,7 @@ _DIRECT = "localhost,127.0.0.1,::1"
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store")
 SYSTEM_FILES = (
     "/etc/alternatives",
+    "/etc/chromium.d",
     "/etc/crypto-policies",
     "/etc/fonts",
     "/etc/group",
@@ -55,6 +56,7 @@ SYSTEM_FILES = (
     "/etc/ssl/openssl.cnf",
     "/etc/timezone",
     "/etc/xdg/pip",
+    "/sys/devices/system/cpu",
 )
 NETWORK_FILES = ("/etc/resolv.conf",)
 _SHARED = (("tmp", "/tmp"), ("tmp", "/var/tmp"), ("run", "/run"), ("shm", "/dev/shm"))
@@ -221,6 +223,8 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     binds = without_needless_links((*linked_binds(), *spec.binds), (*SYSTEM_FOLDERS, *SYSTEM_FILES))
     for bind in sorted(binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
         kind = ("" if bind.writable else "ro-") + "bind" + ("-try" if bind.optional else "")
+        if bind.is_device:
+            kind = "dev-bind-try"
         words += ["--symlink", bind.link, bind.target] if bind.link else [f"--{kind}", bind.source, bind.target]
     words += ["--remount-ro", "/dev", "--remount-ro", "/", "--chdir", spec.cwd]
     for name, value in env.items():

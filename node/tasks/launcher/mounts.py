@@ -93,6 +93,7 @@ class Bind:
         writable: False mounts it read-only.
         optional: Skip it if it does not exist; otherwise the task does not start.
         link: The source is a symbolic link with this content, which is made again instead of followed.
+        is_device: The task can use the devices at or below the source.
     """
 
     source: str
@@ -100,6 +101,7 @@ class Bind:
     writable: bool = False
     optional: bool = False
     link: str = ""
+    is_device: bool = False
 
     @property
     def target(self) -> str:

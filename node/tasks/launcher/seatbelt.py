@@ -166,7 +166,8 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     env = {name: value for name, value in spec.env.items() if not name.startswith("DYLD_")}
     env |= {"TMPPREFIX": f"{env['TMPDIR']}/zsh"} if "TMPDIR" in env else {}
     if egress := spec.egress if spec.network == NETWORK_ON else None:
-        profile += f'(allow network-outbound (remote ip "localhost:{egress.port}"))\n'
+        for port in (egress.port, *egress.forwarded):
+            profile += f'(allow network-outbound (remote ip "localhost:{port}"))\n'
         env = {"SSL_CERT_FILE": _CERTIFICATES, **env, **proxy_variables(egress.port)}
     return SandboxLaunch(sandbox.program, tuple(map(os.fsencode, [*words, "-p", profile, "--"])), b"", (), env, egress)
 

@@ -148,7 +148,7 @@ def _time_left_s(context: TaskContext, parent: Task) -> int:
     """Return the running time that an agent's own task has left; at least a second."""
     if parent.spec.terminal is not None and not parent.agent_depth:
         return TIMEOUT_S
-    limit_s = parent.caps.limit_s(parent.spec.timeout_s, context.settings.timeout_s)
+    limit_s = context.limit_s(parent)
     return max(1, limit_s - (context.now_ms() - (parent.started_ms or context.now_ms())) // 1000)
 
 

@@ -16,6 +16,7 @@ from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Member
 from node.base.agents.catalog import AGENTS
 from node.base.git.repository import find_repository
+from node.base.messages.access import ACCESS_REVISION, DEFAULT_ACCESS, Access
 from node.base.messages.agents import LOGIN_REVISION, AgentSpec
 from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskSpec
 from node.base.peers.asking import open_channel
@@ -74,11 +75,13 @@ class Choice:
     Attributes:
         why: One line with the reason.
         others: The other machines, each with its state or the reason why it does not fit.
+        has_sandbox: The machine runs tasks in a sandbox.
     """
 
     node: NodeId
     why: str
     others: tuple[str, ...]
+    has_sandbox: bool = False
 
 
 def read_requirements(texts: Sequence[str]) -> tuple[Requirement, ...]:
@@ -133,7 +136,8 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
-    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)))
+    has_sandbox = picked.capacity is not None and picked.capacity.has_sandbox
+    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)), has_sandbox)
 
 
 def needs_link(member: Member) -> bool:
@@ -253,6 +257,7 @@ class Placement:
         *,
         by_agent: bool = False,
         login: str = "",
+        access: Access = DEFAULT_ACCESS,
     ) -> Choice:
         """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
         one.
@@ -266,6 +271,7 @@ class Placement:
             requirements: Properties that the machine must have.
             by_agent: An agent submits the task.
             login: Name of a login that the machine must have, or empty.
+            access: The access that it must give.
 
         Returns:
             The choice.
@@ -276,7 +282,7 @@ class Placement:
         context = self._context
         repository = await find_repository(context.own_git, cwd) if cwd is not None else None
         known = (repository.repository_id, repository.project) if repository else (None, "")
-        request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login)
+        request = AskCapacity(kind, known[0], timeout_s, known[1], agent, by_agent, login=login, access=access)
         mine = [member for member in context.directory.members() if member.mine and member.is_in]
         mine.sort(key=lambda member: (not member.linked, member.name))
         far = [member for member in mine if needs_link(member)]
@@ -296,6 +302,8 @@ class Placement:
         why_not = self._why_not_asked(member)
         if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
             why_not = "too old for --login"
+        if not why_not and request.access != DEFAULT_ACCESS and (member.revision or 0) < ACCESS_REVISION:
+            why_not = f"too old for {request.access.shell_option or '--isolated'}"
         capacity = None
         if not why_not:
             why_not = "did not answer in time"

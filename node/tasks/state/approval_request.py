@@ -172,6 +172,13 @@ def _env_names(task: Task) -> str:
 
 def _limits(task: Task, sandbox: str) -> str:
     sandbox_text = "WITHOUT A SANDBOX" if sandbox == "none" else f"in a sandbox ({sandbox})"
+    access = task.spec.access
+    if access.as_me:
+        sandbox_text = "AS YOU, WITHOUT A SANDBOX"
+    if ports := sorted({*access.ports, *access.optional_ports}):
+        sandbox_text += f", with the local port {', '.join(map(str, ports))}"
+    if access.gpu:
+        sandbox_text += ", with the GPU"
     if task.spec.terminal is not None and not task.agent_depth:
         return f", with no time limit, {sandbox_text}"
     return f", for up to {duration_text(task.caps.limit_s(task.spec.timeout_s))}, {sandbox_text}"

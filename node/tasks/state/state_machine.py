@@ -17,6 +17,7 @@ from dataclasses import dataclass
 from signal import Signals
 
 from mesh.base.printable import truncate
+from node.base.config.policy_rules import TaskCaps
 from node.base.messages.tasks import RECORD_BYTES_MAX, RECORDS_MAX, STATES, AnswerRecord, Hop
 from node.tasks.policy import Allow, Deny
 from node.tasks.state.events import (
@@ -137,6 +138,8 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         result=imported.result,
         answers=report.answers,
         is_warm=report.is_warm,
+        # The replies to a cancel and to a repeated offer have neither.
+        caps=TaskCaps(report.is_sandboxed or task.caps.sandbox, timeout_s=report.limit_s or task.caps.timeout_s),
     )
     if task.spec.terminal is not None and report.started_ms is not None and not task.cancel_asked:
         # The request is fulfilled. A terminal lives on its own machine, so no channel or lease is kept for it.

@@ -97,7 +97,7 @@ class Task:
         request: Worker: id of the approval request. Else empty.
         inode: Inode of the task's directory at its creation; 0 if there was none.
         hops: State transitions, oldest first.
-        caps: Worker: limits from the policy.
+        caps: Worker: limits from the policy. Requester: the sandbox and the shortened time that the worker reported.
         agent: Report about an agent's work once the task has ended; else None.
         result_bytes: Size of the result on the worker.
         fetched_ms: Worker: time at which the requester had stored the whole result; 0 until then.
@@ -292,6 +292,10 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "transitions": [{"state": STATES[hop.state], "at": rfc3339(hop.at_ms)} for hop in task.hops],
         "project": task.spec.project or None,
         "timeout_s": task.spec.timeout_s,
+        "limit_s": None if task.spec.terminal else task.caps.limit_s(task.spec.timeout_s),
+        "as_me": task.spec.access.as_me,
+        "gpu": task.spec.access.gpu,
+        "reach": sorted({*task.spec.access.ports, *task.spec.access.optional_ports}),
         "env": list(task.spec.env),
         "auto_setup": [{"tool": one.tool, "folder": one.folder, "command": one.command} for one in auto_setup.installs]
         if (auto_setup := task.spec.auto_setup)

@@ -50,6 +50,9 @@ class Approvals:
         if not self._allows(replace(settings, runs="mine", terminals="mine"), task):
             return ""
         right, words = ("terminals", "open terminals") if task.spec.terminal else ("runs", "run tasks")
+        if (option := task.spec.access.shell_option) and settings.terminals != "mine":
+            right = "terminals" if settings.runs == "mine" else "runs mine --terminals"
+            words = f"open terminals and use {option}"
         return f"to let all your machines {words} without asking, there: hivemesh machine trust --{right} mine"
 
     def _allows(self, settings: RunSettings, task: Task) -> bool:
@@ -73,7 +76,7 @@ class Approvals:
         sandbox = (
             "none"
             if task.spec.terminal and not task.caps.sandbox
-            else context.in_cluster(task.spec.cluster).sandbox_of(task.caps)
+            else context.for_task(task.spec).sandbox_of(task.caps)
         )
         return waiting_body(
             task,
@@ -108,9 +111,9 @@ class Approvals:
             return Refused(
                 "only the worker's own owner can change its policy; answer without --always", reason="other_person"
             )
-        if answer.always and task.spec.terminal is not None:
+        if answer.always and (what := "a terminal" if task.spec.terminal else task.spec.access.shell_option):
             command = f"hivemesh config set terminals.allow {'mine' if answer.decision == ALLOW else 'off'}"
-            return Refused(f"--always does not apply to a terminal; on {me.name}, type: {command}", reason="always")
+            return Refused(f"--always does not apply to {what}; on {me.name}, type: {command}", reason="always")
         return None
 
     def _answered_before(self, request: bytes) -> Refused | None:

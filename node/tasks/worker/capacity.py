@@ -4,7 +4,6 @@ from __future__ import annotations
 
 import os
 import sys
-from collections.abc import Sequence
 from dataclasses import replace
 
 from mesh.base.ports import Incoming, Member
@@ -15,21 +14,12 @@ from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Capacity, TaskS
 from node.base.peers.serving import request_of
 from node.base.system.load import available_bytes, idle_processors, processors
 from node.tasks.agent.setup import agents_of, lack_of
+from node.tasks.launcher.gpu import has_gpu
 from node.tasks.policy import Allow, Deny, decide
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
 from node.tasks.step.approval import with_approval
 from node.tasks.worker.queue import busy_slots
-
-_GPUS = ("/dev/nvidiactl", "/dev/kfd")
-
-
-def has_gpu(devices: Sequence[str] = _GPUS, machine: str = "") -> bool:
-    """Check whether this machine has a GPU for computing: its driver's device, or any Mac with an Apple chip."""
-    return (
-        any(os.path.exists(device) for device in devices)
-        or (machine or f"{sys.platform} {os.uname().machine}") == "darwin arm64"
-    )
 
 
 class CapacityServer:
@@ -67,6 +57,7 @@ class CapacityServer:
             agent=agent,
             step=asked.step,
             cluster=asked.cluster,
+            access=asked.access,
         )
         cluster = context.clusters.named.get(asked.cluster)
         if asked.cluster and cluster is None:
@@ -106,12 +97,12 @@ class CapacityServer:
         )
         if not requester.mine:
             return capacity
+        capacity = replace(capacity, has_sandbox=context.sandbox != "none")
         if asked.step is not None:
             platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
             capacity = replace(
                 capacity,
                 platform=platform,
-                has_sandbox=context.sandbox != "none",
                 brake=wait.reason if wait else "",
                 network=context.settings.network,
                 has_auto_setup=context.has_mounts or context.sandbox == "none",

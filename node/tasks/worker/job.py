@@ -28,6 +28,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
+from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
@@ -55,12 +56,20 @@ _SETUP_MAY_HAVE_FAILED = (
 )
 
 
+_ISOLATED = (
+    "You work in a sandbox on another machine. It lacks your user's home folder, local services and git-ignored "
+    "files such as .env, unless they gave them to this task. If something fails for that reason, ask for it or say "
+    "so; do not change tests or code to get around it."
+)
+
+
 def build_job_spec(
     context: TaskContext,
     task: Task,
     setup: SetupState | None = None,
     lessons: str = "",
     prepare: Prepare = prepare_agent,
+    granted: Granted = NOTHING_GRANTED,
 ) -> JobSpec:
     """Build everything that a task's executor needs.
 
@@ -70,6 +79,7 @@ def build_job_spec(
         setup: State of its setup script; None if it has none.
         lessons: Text that goes below an agent's prompt.
         prepare: Provides the command.
+        granted: The variables, ports and devices of its access.
 
     Returns:
         The job.
@@ -80,15 +90,19 @@ def build_job_spec(
     folder, settings = context.folder_of(task.key), context.settings
     cwd = start_folder(folder / "tree", task.spec.folder)
     temporary = str(folder / "tmp") if task.spec.cluster else temporary_folder(folder)
+    if context.has_mounts:
+        temporary = "/tmp"  # The same folder. Programs make sockets in it, whose paths must be short.
     env = task_environment(
         context.environment, task=task.text_id, home=str(folder / "home"), temporary=temporary, user=context.user
     )
-    memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
     project = load_environment(folder)
     after = build_collect_step(context, task, env, str(cwd)) if has_result(task.spec) else None
     variables = {**_own_variables(context, task), **take_sent_variables(context, task)}
     tree, home = (Path(_stable_tree(task)), INSIDE_HOME) if context.has_mounts else (folder / "tree", env["HOME"])
     first = project_path(task, folder, str(tree), home, project)
+    if task.spec.access.as_me:
+        shared = {name: value for name, value in env.items() if name != "TMPDIR"}
+        env = {**shared, "HOME": context.shell.home, **granted.login, "HIVEMESH_TASK": task.text_id}
     tooled = _with_tools(context, task, project, env, home)
     agent_setup = prepare(context, task, tooled, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
@@ -101,7 +115,7 @@ def build_job_spec(
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
     binds, network = (
-        (*task_binds(str(folder)), *project.binds, *agent_setup.binds),
+        (*task_binds(str(folder)), *project.binds, *granted.binds, *agent_setup.binds),
         task.caps.network_of(settings.network),
     )
     if agent_setup.credentials and network != NETWORK_ON:
@@ -115,7 +129,7 @@ def build_job_spec(
         own,
         str(cwd),
         network,
-        dataclasses.replace(_egress(context, task, project), credentials=agent_setup.credentials),
+        dataclasses.replace(_egress(context, task, project, granted.ports), credentials=agent_setup.credentials),
     )
     if context.has_mounts or has_setup(task.spec) or task.spec.terminal is not None:
         sandbox_spec = _with_stable_paths(task, folder, sandbox_spec)  # The sandbox of macOS refuses these.
@@ -136,21 +150,23 @@ def build_job_spec(
         add_to_home_file(folder / "home", name, f"export PATH={shlex.quote(own['PATH'])}\n")
     for name, text in project.files.items():
         add_to_home_file(folder / "home", name, text, if_absent=True)
-    before = build_setup_step(context, task, setup, env) if setup is not None and setup.has_step else None
-    below = (lessons, _SETUP_MAY_HAVE_FAILED * (before is not None and _setup_may_fail(task)))
-    return JobSpec(
+    before = None
+    if setup is not None and setup.has_step:
+        before = build_setup_step(context, task, setup, {**env, "TMPDIR": temporary})
+    below = (
+        _isolation_text(context, task),
+        lessons,
+        _SETUP_MAY_HAVE_FAILED * (before is not None and _setup_may_fail(task)),
+    )
+    job = JobSpec(
         argv=agent_setup.argv,
         env=own,
         cwd=cwd,
-        timeout_s=task.caps.limit_s(task.spec.timeout_s, settings.timeout_s),
+        timeout_s=context.limit_s(task),
         term_s=context.times.term_s,
         grace_s=context.times.grace_s,
         output_bytes_max=settings.output_bytes_max,
         sandbox=sandbox,
-        limits=kernel_limits(settings, memory_bytes_max, count_threads()),
-        memory_bytes_max=memory_bytes_max,
-        processes_max=settings.processes_max,
-        disk_bytes_max=settings.disk_bytes_max,
         masked=(*variables.values(), *agent_setup.secrets),
         stdin=agent_setup.stdin + "".join(f"\n\n{text}" for text in below if text).encode(),
         takes_input=task.spec.kind == KIND_INPUT,
@@ -158,13 +174,40 @@ def build_job_spec(
         before=before,
         after=after,
         after_s=COLLECT_S_MAX,
+        notice="".join(f"hivemesh: {note}\n" for note in granted.notes).encode(),
     )
+    return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
+
+
+def _with_limits(job: JobSpec, settings: RunSettings, *, is_mine: bool) -> JobSpec:
+    memory_bytes_max = settings.memory_bytes_max or os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES") * 3 // 4
+    limits = kernel_limits(settings, memory_bytes_max, count_threads())
+    if is_mine:
+        # It counts reserved addresses, of which sanitizers take terabytes. The executor measures the real memory.
+        del limits["data"]
+    return dataclasses.replace(
+        job,
+        limits=limits,
+        memory_bytes_max=memory_bytes_max,
+        processes_max=settings.processes_max,
+        disk_bytes_max=settings.disk_bytes_max,
+    )
+
+
+def _isolation_text(context: TaskContext, task: Task) -> str:
+    """Return the text that tells a delegated agent of its sandbox, at the start of its conversation."""
+    spec = task.spec
+    if spec.agent is None or spec.agent.continues or spec.step or not spec.tree or context.sandbox == "none":
+        return ""
+    return _ISOLATED
 
 
 def _with_tools(
     context: TaskContext, task: Task, project: ProjectEnvironment, env: Mapping[str, str], home: str
 ) -> dict[str, str]:
     """Add the variables of a task's project, and for the owner those of the version managers that the task can see."""
+    if task.spec.access.as_me:
+        return project.variables(env, home)
     managers = (
         manager_variables(context.environment, context.settings.keep) if context.is_mine(task.key.requester) else {}
     )
@@ -177,12 +220,14 @@ def _with_tools(
     return project.variables({**env, **managers}, home)
 
 
-def _egress(context: TaskContext, task: Task, project: ProjectEnvironment) -> EgressRoute:
-    """Return the exceptions of a task's proxy: those of the settings, and this machine's package mirrors."""
+def _egress(context: TaskContext, task: Task, project: ProjectEnvironment, ports: Iterable[int] = ()) -> EgressRoute:
+    """Return the exceptions of a task's proxy: those of the settings, this machine's package mirrors, and ``ports``."""
     settings, places = context.settings, (host.rpartition(":") for host in project.hosts)
     forwarded = {int(port) for host, _, port in places if host in ("localhost", "127.0.0.1") and not task.spec.cluster}
     return EgressRoute(
-        (*settings.network_allow, *project.hosts), settings.closed_ports, forwarded=tuple(forwarded - {EGRESS_PORT})
+        (*settings.network_allow, *project.hosts),
+        settings.closed_ports,
+        forwarded=tuple(forwarded.union(ports) - {EGRESS_PORT}),
     )
 
 
@@ -319,7 +364,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         *_agent_setup_binds(folder, task, project.keep),
         Bind(kept, writable=True),
     )
-    env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else env["HOME"])
+    env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else str(folder / "home"))
     for name, text in project.files.items():
         add_to_home_file(folder / (home if context.has_mounts else "home"), name, text, if_absent=True)
     sandbox_spec = SandboxSpec(

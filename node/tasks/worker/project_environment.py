@@ -32,10 +32,10 @@ from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON, Installer
-from node.tasks.environment.pins import PIN_FILES, find_pin_untrusted
+from node.tasks.environment.pins import PIN_FILES, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
-from node.tasks.environment.user_shell import PROGRAMS
+from node.tasks.environment.user_shell import PROGRAMS, UserShell
 from node.tasks.executor.job import EGRESS_PORT
 from node.tasks.launcher.bwrap import NETWORK_ON, inside_path, roots_of
 from node.tasks.launcher.mounts import Bind, links_to, show
@@ -209,7 +209,7 @@ async def prepare_environment(context: TaskContext, task: Task) -> ProjectEnviro
     Raises:
         OSError: The task's folder cannot be written.
     """
-    folder = context.folder_of(task.key)
+    context, folder = context.for_task(task.spec), context.folder_of(task.key)
     read = partial(_read_tree, folder)
     if task.spec.step is not None and task.spec.step.read_only:
         return ProjectEnvironment()
@@ -260,7 +260,7 @@ def _builds_java(context: TaskContext, task: Task, read: Read) -> bool:
     """Check whether a task needs settings for Maven or Gradle; without a sandbox and automatic setup they use the
     user's own.
     """
-    if context.sandbox == "none" and task.spec.auto_setup is None:
+    if task.spec.access.as_me or (context.sandbox == "none" and task.spec.auto_setup is None):
         return False
     tools = [install.tool for install in task.spec.auto_setup.installs] if task.spec.auto_setup else []
     return bool({"maven", "gradle"} & set(tools) or _JAVA_BUILD.search(b" ".join(task.spec.argv))) or _has_file(
@@ -339,15 +339,20 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
     (folder / WRAPPERS).mkdir(exist_ok=True)
     # Scripts and not links: a Python that is started through a link looks for its library beside the link when it makes
     # a venv.
-    for name in (name for names in PROGRAMS_OF.values() for name in names if name in tools.programs):
+    languages = [name for name in PROGRAMS_OF if not spec.access.as_me or _differs(shell, name, pins[name])]
+    for name in (name for language in languages for name in PROGRAMS_OF[language] if name in tools.programs):
         (folder / WRAPPERS / name).write_bytes(
             os.fsencode(f'#!/bin/sh\nexec {shlex.quote(tools.programs[name])} "$@"\n')
         )
         (folder / WRAPPERS / name).chmod(0o755)
-    project.path = ":".join((str(folder / WRAPPERS), *tools.path))
-    project.env, project.files, project.versions = {**tools.env, **registries.env}, registries.files, tools.notes
-    project.skipped += dict.fromkeys(registries.left_out)
-    if not shell.answers():
+    project.versions = tools.notes
+    if spec.access.as_me:  # Its tools read the user's own settings, with their logins.
+        project.path = f"{folder / WRAPPERS}:{shell.variables()['PATH']}"
+    else:
+        project.path = ":".join((str(folder / WRAPPERS), *tools.path))
+        project.env, project.files = {**tools.env, **registries.env}, registries.files
+        project.skipped += dict.fromkeys(registries.left_out)
+    if not (shell.answers() or spec.access.as_me):
         project.versions.append(
             f"the login shell on {context.directory.me.name} did not answer, so the task has only the tools on the "
             "node's PATH. "
@@ -362,6 +367,12 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
     if index and any(one.tool == "uv" and index not in read(posixpath.join(one.folder, "uv.lock")) for one in installs):
         project.env["UV_NO_SYNC"] = "1"
     return registries.maven_mirrors
+
+
+def _differs(shell: UserShell, language: str, pin: Pin | None) -> bool:
+    """Check whether a pin asks for another version than the shell's, which may be that of an activated environment."""
+    usual = shell.runtime(language)
+    return pin is not None and (usual is None or pin.fit(usual.version, usual.lts) < 2)
 
 
 def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path: str, machine: str) -> None:
@@ -401,7 +412,8 @@ def _version_notes(context: TaskContext, task: Task, read: Read, *, is_mine: boo
     """Tell where a task without this machine's toolchains gets another Python or Node than its tree pins or the user's
     shell has.
     """
-    shell, path = context.shell, context.environment.get("PATH", "")
+    shell = context.shell
+    path = (shell.variables() if task.spec.access.as_me else context.environment).get("PATH", "")
     if context.sandbox != "none":
         path = visible_path(context, path, shown_binds(context))
     script = programs_in(read(SETUP_PATH)[:SETUP_BYTES_MAX]) if task.spec.setup else []

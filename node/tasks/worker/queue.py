@@ -192,7 +192,14 @@ class TaskQueue:
 
     def report(self, task: Task) -> TaskReport:
         """Build the report for a task's requester, with its place in the queue or the reason for which it waits."""
-        return report_of(self.with_wait(task), self.ahead(task.key))
+        report = report_of(self.with_wait(task), self.ahead(task.key))
+        if task.spec.terminal is not None:
+            return report
+        context = self._context.for_task(task.spec)
+        limit_s = context.limit_s(task)
+        return dataclasses.replace(
+            report, limit_s=limit_s if limit_s < task.spec.timeout_s else 0, is_sandboxed=context.sandbox != "none"
+        )
 
     def _note_wait(self, key: Key, wait: Wait | None) -> None:
         if wait is not None and wait.reason == UNREADABLE:

@@ -52,6 +52,7 @@ from node.tasks.step.report import save_report
 from node.tasks.step.step_files import unpack
 from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
+from node.tasks.worker.access import grant_access
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_work import has_work
@@ -189,8 +190,9 @@ class TaskRunner:
         """Start one task and follow it until its end."""
         task = self._context.store.get(key)
         assert task is not None
-        context = self._context.in_cluster(task.spec.cluster)
+        context = self._context.for_task(task.spec)
         try:
+            granted = await grant_access(context, task)
             setup = self._setups[key] = await self._check_out(context, task)
             spare = not self._workspaces.is_wanted(task) and deserves_spare_tree(context, task)
             folder = context.folder_of(key)
@@ -204,7 +206,7 @@ class TaskRunner:
                 unpack(context, task)
             lessons = await self.lessons(task, folder / "tree") if self.lessons and task.spec.step is None else ""
             below = "\n\n".join(filter(None, (lessons, await context.notes.give(task))))
-            executor = await self._launch(task, build_job_spec(context, task, setup, below))
+            executor = await self._launch(task, build_job_spec(context, task, setup, below, granted=granted))
         except (Refused, OurFault) as fault:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:
@@ -374,7 +376,7 @@ class TaskRunner:
 
     async def _watch_step(self, task: Task) -> None:
         """Serve the socket of a step's agent, and end the agent at its budget or when it has stalled."""
-        context = self._context.in_cluster(task.spec.cluster)
+        context = self._context.for_task(task.spec)
         second = SecondSandbox(context, task) if can_run_code(context, task) else None
         async with trio.open_nursery() as nursery:
             if task.spec.agent is not None and not task.spec.cluster:
@@ -426,9 +428,7 @@ class TaskRunner:
         if task.cancel_asked:
             self._cancels[key].set()
         gathering_s = COLLECT_S_MAX if has_result(task.spec) else 0
-        with trio.move_on_after(
-            task.caps.limit_s(task.spec.timeout_s, self._context.settings.timeout_s) + ending_s + gathering_s
-        ):
+        with trio.move_on_after(self._context.limit_s(task) + ending_s + gathering_s):
             await self._cancels[key].wait()
             outcome = "cancelled"
         if outcome == "cancelled":
@@ -514,7 +514,7 @@ class TaskRunner:
         """Tell what the sandbox and the toolchains did to a task; a machine's first task also hears that a sandbox is
         blocked.
         """
-        context = self._context.in_cluster(task.spec.cluster)
+        context = self._context.for_task(task.spec)
         project = load_environment(context.folder_of(task.key))
         notes = "".join((*project.skipped, *(project.versions if exit_.outcome != "unstarted" else ()), of_workspace))
         if task.key.requester not in self._warned and task.spec.step is None and (warning := isolation_note(context)):

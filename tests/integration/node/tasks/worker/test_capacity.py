@@ -14,9 +14,9 @@ from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import TASK_MESSAGES, AskCapacity, Cancel, Capacity
 from node.base.peers.purposes import PURPOSE_CAPACITY
 from node.tasks import service
+from node.tasks.launcher.gpu import has_gpu
 from node.tasks.requester import placement
 from node.tasks.requester.submit import RunRequest
-from node.tasks.worker.capacity import has_gpu
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 
