@@ -13,8 +13,9 @@ from typing import Any
 
 from node.base.messages.auto_setup import INSTALL_BYTES_MAX, INSTALL_FOLDER_BYTES_MAX, INSTALLS_MAX, Install
 from node.tasks.environment.installers import INSTALLERS, NODE, PYTHON
+from node.tasks.environment.tree_files import decode
 
-READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py")
+READ = ("pyproject.toml", "package.json", "yarn.lock", "setup.py", "setup.cfg")
 """Files whose contents refine a command."""
 DEPTH_MAX = 2
 """Levels of folders below the start folder in which lock files and manifests are looked for."""
@@ -24,7 +25,7 @@ DOTS_MAX = 256
 """Dots in one line of TOML, since tomllib's time and memory grow with the square of a key's parts; with more the file
 counts as empty.
 """
-_BUILDS_ITSELF = re.compile(r'"postinstall"\s*:|scikit_build|mesonpy')
+_BUILDS_ITSELF = re.compile(r'"postinstall"\s*:(?!\s*"husky( install)?")|scikit_build|mesonpy')
 """Signs of a project that generates code into the cached folders."""
 _NOT_PROJECTS = re.compile(
     r"\..*|_*(examples?|samples?|fixtures?|vendor|third_party|node_modules|docs?|tests?|testdata|bench(marks?)?|"
@@ -33,9 +34,10 @@ _NOT_PROJECTS = re.compile(
 )
 _REQUIREMENTS = re.compile(r"requirements(?:[-_./](\w+))?\.txt|(\w+)[-_/]requirements\.txt")
 _BASE, _TEST, _DEV = ("", "base", "common"), ("test", "tests", "testing"), ("dev", "develop", "development")
+_PRODUCTION = ("prod", "production", "main")
 _LINT = ("lint", "linting", "typing", "types", "typecheck", "mypy", "style")
 _LINTER = re.compile(r"(ruff|mypy|flake8|pyright|black|isort|pylint)(?![\w.-])", re.IGNORECASE)
-_VENV = "python3 -m venv .venv"
+MAKE_VENV = "python3 -m venv .venv"
 _OF_WHOLE_BUILD = ("cargo", "maven", "gradle")
 """Tools whose topmost manifest covers those below it."""
 
@@ -153,9 +155,11 @@ def plan_installs_untrusted(
     installs: list[Install] = []
     choose = _for_checks if with_linters else _for_tests
     for folder, language in find_projects(folders, start):
-        texts = {name: contents.get(posixpath.join(folder, name), b"").decode("utf-8-sig", "replace") for name in READ}
+        texts = {name: decode(contents.get(posixpath.join(folder, name), b"")) for name in READ}
         has_source = any(other.startswith(posixpath.join(folder, "src")) for other in folders)
         tool, command, is_locked = _install(folders[folder], language, texts, choose, has_source=has_source)
+        if tool == "uv" and _starts_in_member(folders, folder, start, parse_toml(texts["pyproject.toml"])):
+            command += " --all-packages"
         if command and not any(
             INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs
         ):
@@ -168,6 +172,14 @@ def plan_installs_untrusted(
     return tuple(
         replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one for one in installs
     )
+
+
+def _starts_in_member(folders: Folders, root: str, start: str, project: Mapping[str, Any]) -> bool:
+    """Check whether a command starts in a member of a uv workspace, of which ``uv sync`` installs only the root."""
+    settings = table(project, "tool", "uv")
+    if "project" not in project or "workspace" not in settings or "conflicts" in settings or root not in upwards(start):
+        return False
+    return any("pyproject.toml" in folders.get(above, ()) for above in upwards(start) if len(above) > len(root))
 
 
 def _install(
@@ -187,9 +199,11 @@ def _install(
         tool = "poetry"
     command = INSTALLERS[tool].command if locked else INSTALLERS[tool].unlocked
     if tool == "pip":
-        command = _pip_command(names, project, texts["setup.py"], choose, has_source=has_source)
+        command = _pip_command(names, project, texts, choose, has_source=has_source)
         # So that pip names the mistake in a file that cannot be parsed.
-        command = command or f"{_VENV} && .venv/bin/pip install -e ." * (not project and "[" in texts["pyproject.toml"])
+        command = command or f"{MAKE_VENV} && .venv/bin/pip install -e ." * (
+            not project and "[" in texts["pyproject.toml"]
+        )
     elif tool in ("uv", "poetry"):
         command += "".join(f" {option}" for option in _test_options(tool, project, choose))
     elif tool == "yarn" and locked and "__metadata:" not in texts["yarn.lock"]:
@@ -246,17 +260,19 @@ def _requirements(names: Collection[str], choose: _Choose) -> list[str]:
     kinds = {
         name: (found[1] or found[2] or "").lower() for name in sorted(names) if (found := _REQUIREMENTS.fullmatch(name))
     }
-    return [name for wanted in (_BASE, choose(kinds.values())) for name, kind in kinds.items() if kind in wanted]
+    kinds = {name: "dev" if kind == "local" else kind for name, kind in kinds.items()}
+    base = _BASE if any(kind in _BASE for kind in kinds.values()) or choose(kinds.values()) else _PRODUCTION
+    return [name for wanted in (base, choose(kinds.values())) for name, kind in kinds.items() if kind in wanted]
 
 
 def _pip_command(
-    names: Collection[str], project: Mapping[str, Any], setup_py: str, choose: _Choose, *, has_source: bool
+    names: Collection[str], project: Mapping[str, Any], texts: Mapping[str, str], choose: _Choose, *, has_source: bool
 ) -> str:
     """Build the command for pip; empty for a ``pyproject.toml`` that only holds the settings of tools."""
     # Each file by itself: one with hashes refuses any other requirement beside it.
     calls = [f"-r {name}" for name in _requirements(names, choose)]
     optional = table(project, "project", "optional-dependencies")
-    extras = choose(optional or re.findall(r"""["'](\w+)["']\s*:""", setup_py.partition("extras_require")[2][:2000]))
+    extras = choose(optional or _setuptools_extras(texts))
     editable = f"-e {shlex.quote('.[' + ','.join(extras) + ']') if extras else '.'}"
     if "setup.py" in names or "build-system" in project or ("project" in project and has_source):
         calls.append(editable)
@@ -275,11 +291,19 @@ def _pip_command(
         calls += [wanted if len(wanted.encode()) < INSTALL_BYTES_MAX // 2 else editable] * bool(wanted)
     if groups := choose(table(project, "dependency-groups")):
         calls += ["'pip>=25.1'", " ".join(f"--group {name}" for name in groups)]
-    command = _VENV if calls else ""
+    command = MAKE_VENV if calls else ""
     for call in calls:
         if len((longer := f"{command} && .venv/bin/pip install {call}").encode()) <= INSTALL_BYTES_MAX:
             command = longer
     return command
+
+
+def _setuptools_extras(texts: Mapping[str, str]) -> list[str]:
+    """List the extras in ``setup.cfg``, else those in ``setup.py``."""
+    section = texts["setup.cfg"].partition("[options.extras_require]")[2].partition("\n[")[0]
+    return list(dict.fromkeys(re.findall(r"(?m)^(\w+)[ \t]*[=:]", section))) or re.findall(
+        r"""["'](\w+)["']\s*:""", texts["setup.py"].partition("extras_require")[2][:2000]
+    )
 
 
 def parse_toml(text: str) -> dict[str, Any]:

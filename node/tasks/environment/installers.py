@@ -164,6 +164,14 @@ INSTALLERS: Mapping[str, Installer] = {
 
 LOCKS = tuple(name for installer in INSTALLERS.values() for name in installer.locks)
 """Names of all lock files."""
+MISE_FILES = (
+    "mise.toml",
+    ".mise.toml",
+    "mise/config.toml",
+    ".mise/config.toml",
+    ".config/mise.toml",
+    ".config/mise/config.toml",
+)
 PINS = (
     ".python-version",
     ".nvmrc",
@@ -210,8 +218,8 @@ _INPUTS = frozenset(
     )
 )
 _INPUT_PATH = re.compile(
-    r"(requirements|constraints)[^/]*(/[^/]*)?\.(txt|in)$|(^|/)patches/[^/]*\.patch$|\.(gemspec|prisma|whl|tgz)$|(^|/)"
-    r"\.cargo/config(\.toml)?$"
+    r"(requirements|constraints)[^/]*(/[^/]*)?\.(txt|in)$|(^|/)patches/[^/]*\.patch$|\.(gemspec|gem|prisma|whl|tgz)$|"
+    r"-\d[\w.+]{0,64}\.tar\.gz$|(^|/)(\.cargo/config(\.toml)?|\.?mise/config\.toml|\.bundle/config)$"
 )
 
 

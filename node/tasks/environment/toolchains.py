@@ -180,10 +180,14 @@ def find_toolchains(
     for language, pin in pins.items():
         usual = shell.runtime(language, by_uv[0] if by_uv and language == PYTHON else "")
         chosen = _choose(shell, language, pin, usual) if pin else usual
-        if pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not (uses_uv and language == PYTHON):
-            found.notes.append(
-                f"{pin_note(language, pin, chosen)}; to install it on {machine}: `{_advice(language, pin, own)}`. "
-            )
+        if pin and not pin.version:
+            found.notes.append(f"{pin_note(language, pin, chosen)}. ")
+        elif (
+            pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not (uses_uv and language == PYTHON)
+        ):
+            advice = _advice(language, pin, own)
+            way = f"to install it on {machine}: `{advice}`" if advice else f"install such a version on {machine}"
+            found.notes.append(f"{pin_note(language, pin, chosen)}; {way}. ")
         if chosen is not None and language == NODE and chosen.version.startswith("22."):
             # Else each process warns that it uses the sandbox's proxy.
             found.env["NODE_OPTIONS"] = "--disable-warning=UNDICI-EHPA"
@@ -207,10 +211,15 @@ def find_toolchains(
 
 def pin_note(language: str, pin: Pin, got: Runtime | None) -> str:
     """Say that a task does not get the pinned version."""
-    return f"{pin.file} pins {TITLES[language]} {pin.version}, but the task has {got.version if got else 'none'}"
+    has = got.version if got else "none"
+    if not pin.version:
+        return f"{pin.file} is not understood as a version of {TITLES[language]}, so the task has {has}"
+    return f"{pin.file} pins {TITLES[language]} {pin.version}, but the task has {has}"
 
 
 def _advice(language: str, pin: Pin, own: Mapping[str, str]) -> str:
+    if pin.is_range:  # Version managers take none.
+        return ""
     ways = (
         ("MISE_DATA_DIR", f"mise install {language}@"),
         ("PYENV_ROOT", "pyenv install ") if language == PYTHON else ("FNM_DIR", "fnm install "),
@@ -259,11 +268,11 @@ def _choose(shell: UserShell, language: str, pin: Pin, usual: Runtime | None) ->
     if usual is not None and pin.fit(usual.version, usual.lts) == 2:
         return usual
     own = shell.variables()
-    names = (
-        (PROGRAMS[language], f"python{'.'.join(pin.version.split('.')[:2])}")
-        if language == PYTHON
-        else (PROGRAMS[language],)
-    )
+    names = [PROGRAMS[language]]
+    if language == PYTHON and pin.is_range:
+        names += [f"python3.{minor}" for minor in range(30, 5, -1)]
+    elif language == PYTHON:
+        names.append(f"python{'.'.join(pin.version.split('.')[:2])}")
     on_path = [
         path
         for folder in own["PATH"].split(":")

@@ -18,12 +18,13 @@ import hashlib
 import logging
 import os
 import re
+import shutil
 import stat
 import subprocess
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
-from itertools import chain, islice
+from itertools import chain
 from pathlib import Path
 
 import trio
@@ -31,29 +32,42 @@ import trio
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
 from node.base.config.project_names import names_of
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
+from node.base.git.command import GitFailed
+from node.base.git.snapshot import LISTED_BYTES_MAX, explain
 from node.base.git.tree_check import is_git_name
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import SETUP_PATH, has_setup
 from node.base.system.cache import set_aside
-from node.base.system.files import inner_place, opened_folder, read_inner
+from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner
 from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS, is_input
+from node.tasks.environment.local_packages import ChangedTree
+from node.tasks.environment.tree_files import decode, read_linked, resolve
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
-from node.tasks.worker.project_environment import ProjectEnvironment, prepare_environment, project_folder
-from node.tasks.worker.setup_script import AGAIN, INSIDE_HOME, LOCKS_MAX, SETUP_BYTES_MAX, blob_id, lock_files
+from node.tasks.worker.project_environment import ProjectEnvironment, has_own_setup, prepare_environment, project_folder
+from node.tasks.worker.setup_script import AGAIN, INSIDE_HOME, INSIDE_TREE, SETUP_BYTES_MAX, blob_id, lock_files
+from node.tasks.worker.setup_sources import (
+    LIST_TREE,
+    SetupRecord,
+    compare,
+    find_changed_input,
+    forget_reads,
+    install_afresh,
+    renew,
+)
+from node.tasks.worker.workspace.tree import WORKSPACE, UnusableWorkspace
 
 LOCK_BYTES_MAX = 64 << 20
-"""Bytes read of each lock file and manifest; later changes in a longer file do not renew the cache."""
+"""Bytes of a list of requirements that are searched for the files that it includes."""
 KEPT_MAX = 1_000
 """Folders that one cache entry can hold; with more, the setup script runs for every task."""
-CARRIED_BYTES_MAX = 1 << 20
-"""Bytes copied of each file in `tasks.carry`; the rest of a longer file is left out."""
 LIST_BYTES_MAX = 4 << 20
 """Bytes read of the list of folders in a cache entry."""
 UNLOCKED_MS = 7 * 86_400_000
@@ -67,10 +81,22 @@ path. No setup script can write there.
 SYSTEM_FILE = "/etc/os-release"
 INPUT_DEPTH_MAX = 32
 """Levels of folders in which lock files and manifests count for the cache."""
-_INCLUDED = re.compile(rb"(?m)^[ \t]*(?:-r|-c|--requirement|--constraint)[ \t=]*(\S+)")
+_INCLUDED = re.compile(
+    r"""(?m)^[ \t]*(?:-r|-c|--requirement|--constraint|eval_gemfile)[ \t=(]*(?:\\\s+)?(?:["']([^"'\n]+)|(\S+))"""
+)
+_INCLUDES_NOTHING = (".json", ".lock", ".yaml", ".toml", ".patch", ".whl", "gz", ".gem")
+INPUTS_MAX = 100_000
+"""Lock files, manifests and files included by them in one tree; a task with more is refused."""
 _VENV_HOME = re.compile(rb"(?m)^home *= *(.*?)\r?$")
 
 _log = logging.getLogger(__name__)
+
+
+class OutdatedSetup(UnusableWorkspace):
+    """A script or a user's command has used a file that is different now."""
+
+    def __init__(self, path: str) -> None:
+        super().__init__(f"its setup uses {escaped_exactly(path)[:120]}, which changed")
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +106,7 @@ class SetupState:
     Attributes:
         entry: Cache entry for what the script makes; None if nothing is cached.
         ready: The cached files were restored, so the script need not run.
-        again: Installs that run on the restored files all the same.
+        again: Installs that run on the restored files all the same, or in place of the usual ones.
         key: Hash of everything that decides what the setup makes.
         folder: Path of the task's folder while the script runs.
         is_shared: The entry may serve other commits, so a copy is made in advance.
@@ -119,7 +145,8 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     if not (task.spec.setup or project.installs):
         return None
     key = await trio.to_thread.run_sync(cache_key, context, task, project)
-    mirror = context.mirror_of(task)
+    mirror, sources = context.mirror_of(task), await _list_sources(context, task)
+    SetupRecord(sources).save(folder / "kept")
     if mirror is None:
         return SetupState(None, False, key=key)
     step = task.spec.step
@@ -132,21 +159,117 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         for one in {shared, own}:
             set_aside(one)
     elif await _copy_from_cache(context, entry, folder / "kept"):
-        with ExitStack() as stack:
-            kept, tree, home = (stack.enter_context(opened_folder(folder / one)) for one in ("kept", "tree", "home"))
-            if await trio.to_thread.run_sync(restore_copy, entry, kept, folder, tree, home, project.keep):
-                has_left_files = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
-                again = repeated_installs(project, every=has_left_files)
+        try:
+            again = await trio.to_thread.run_sync(_restore, context, task, project, entry, sources)
+        except OutdatedSetup:
+            if entry == own:  # The entry of the user's own tree still serves a job's other steps.
+                set_aside(entry)
+        else:
+            if again is not None:
                 return SetupState(entry, True, again, key, is_shared=entry == shared)
-        context.mirrors.drop(entry, {})
+            context.mirrors.drop(entry, {})
     await remove_parts(folder / "kept", ("files",))
+    if has_own_setup(task) and not (folder / WORKSPACE).exists():  # Git has read a tree that was made in advance.
+        await trio.to_thread.run_sync(forget_reads, folder / "tree", sources)
     return SetupState(own, False, key=key, folder=folder, is_shared=own == shared)
+
+
+def _restore(
+    context: TaskContext, task: Task, project: ProjectEnvironment, entry: Path, sources: bytes
+) -> tuple[Install, ...] | None:
+    """Move the copy of an entry into place, and list the installs that run on it; None if it is damaged.
+
+    Raises:
+        OutdatedSetup: The whole setup must run again; nothing was moved.
+    """
+    folder = context.folder_of(task.key)
+    record = SetupRecord.load(folder / "kept" / "files")
+    with ExitStack() as stack:
+        kept, tree, home = (stack.enter_context(opened_folder(folder / one)) for one in ("kept", "tree", "home"))
+        tops = _tops(task, folder, Path(os.fsdecode(read_plain(entry / ROOT, _START_BYTES) or folder)))
+        was_written = read_inner(kept, f"files/{AGAIN}".encode(), 1) is not None
+        changed, places = compare(tree, tops, record.sources, sources, was_written=was_written), cached_places(kept)
+        _check_own_setup(task, project, changed, record, kept, places)
+        if not restore_copy(entry, kept, folder, tree, home, project.keep):
+            return None
+        SetupRecord(sources, record.read).save(folder / "kept")
+        return renew(changed, project.installs, [path for path in places if not path.startswith("~/")])
+
+
+async def resume_setup(
+    context: TaskContext, task: Task, project: ProjectEnvironment, installed: Collection[str], *, was_written: bool
+) -> tuple[Install, ...]:
+    """List the installs that run in a kept workspace whose lock files and manifests are unchanged.
+
+    Raises:
+        OutdatedSetup: The whole setup must run again, in a new checkout.
+    """
+    folder, sources = context.folder_of(task.key), await _list_sources(context, task)
+
+    def resume() -> tuple[Install, ...]:
+        record = SetupRecord.load(folder / WORKSPACE)
+        with opened_folder(folder / "tree") as tree:
+            changed = compare(tree, _tops(task, folder), record.sources, sources, was_written=was_written)
+            _check_own_setup(task, project, changed, record, tree, {path: path for path in installed})
+            SetupRecord(sources, record.read).save(folder / "kept")
+            return renew(changed, project.installs, installed)
+
+    return await trio.to_thread.run_sync(resume)
+
+
+async def restart_setup(context: TaskContext, task: Task, project: ProjectEnvironment) -> tuple[Install, ...]:
+    """List the installs for a kept workspace whose dependencies were deleted."""
+    folder, sources = context.folder_of(task.key), await _list_sources(context, task)
+    SetupRecord(sources).save(folder / "kept")
+    return await trio.to_thread.run_sync(install_afresh, folder / "tree", sources, project.installs)
+
+
+def keep_record(folder: Path) -> None:
+    """Store the record of a task's setup with its workspace."""
+    SetupRecord.load(folder / "kept").save(folder / WORKSPACE)
+
+
+def cached_places(kept: int) -> dict[str, str]:
+    """Return the folders in the copy of a cache entry, by their paths in the tree or, after ``~/``, in the home."""
+    paths = (read_inner(kept, b"files/paths", LIST_BYTES_MAX) or b"").splitlines()[:KEPT_MAX]
+    return {os.fsdecode(path.removeprefix(b"./")): f"files/{number}" for number, path in enumerate(paths)}
+
+
+def _tops(task: Task, *folders: Path) -> list[str]:
+    return [f"{INSIDE_TREE}/{project_folder(task)}", *(os.path.realpath(folder / "tree") for folder in folders)]
+
+
+def _check_own_setup(
+    task: Task, project: ProjectEnvironment, tree: ChangedTree, record: SetupRecord, at: int, places: dict[str, str]
+) -> None:
+    if tree.changed and has_own_setup(task):
+        script = tree.text(SETUP_PATH) if task.spec.setup else "\n".join(one.command for one in project.installs)
+        if cause := find_changed_input(tree, script.encode(), record.read, at, places):
+            raise OutdatedSetup(cause)
+
+
+async def _list_sources(context: TaskContext, task: Task) -> bytes:
+    """List the sent and the carried files of a task that has not started, each with a name for its content."""
+    repo = context.folder_of(task.key) / "repo"
+    try:
+        listed = await context.isolated_git.run(
+            [*LIST_TREE, str(task.spec.tree)], cwd=repo, env={"GIT_DIR": str(repo)}, stdout_bytes_max=LISTED_BYTES_MAX
+        )
+    except GitFailed as failed:
+        raise explain(failed) from failed
+    for name in context.settings.carry if _gets_carried_files(context, task) else ():
+        with suppress(OSError):
+            changed_ns = (_carry_folder(context.settings, project_folder(task)) / name).stat().st_ctime_ns
+            listed += os.fsencode(f"carried {changed_ns}\t{name}\0")
+    return listed
 
 
 async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
     """Copy the ``tasks.carry`` files into a task's tree, and work out its environment."""
-    with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
-        carried = _copy_carried_files(context, task, tree)
+    carried: list[str] = []
+    if _gets_carried_files(context, task):
+        with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
+            carried = await trio.to_thread.run_sync(carry_files, context.settings, project_folder(task), tree)
     project = await prepare_environment(context, task)
     made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
     _exclude(
@@ -157,13 +280,6 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
         ],
     )
     return project
-
-
-def repeated_installs(project: ProjectEnvironment, *, every: bool) -> tuple[Install, ...]:
-    """List the installs that run although their dependencies are there: those that build the project, or every one."""
-    installs = (one for one in project.installs if every or one.is_repeated)
-    forms = ((one, INSTALLERS[one.tool].again if one.tool in INSTALLERS else "{}") for one in installs)
-    return tuple(replace(one, command=form.format(one.command)) for one, form in forms if form)
 
 
 def read_made(folder: Path) -> tuple[list[str], bool] | None:
@@ -181,9 +297,11 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
     """Return :func:`setup_key` for a task; raises Refused if its tree has another setup script than its offer."""
     spec = task.spec
     with opened_folder(context.folder_of(task.key) / "tree") as tree:
-        content = (
-            read_inner(tree, SETUP_PATH.encode(), SETUP_BYTES_MAX) if spec.setup else repr(project.installs).encode()
-        )
+        # The task's command decides whether an install may fail, and all commands share the dependencies.
+        installs = [replace(one, may_fail=False) for one in project.installs]
+        content = read_linked(tree, SETUP_PATH, SETUP_BYTES_MAX + 1) if spec.setup else repr(installs).encode()
+        if content is not None and len(content) > SETUP_BYTES_MAX:
+            raise Refused(f"{SETUP_PATH} is larger than {SETUP_BYTES_MAX >> 10} KiB", reason="setup")
         if content is None or (spec.setup and blob_id(content, sha256=len(spec.setup) == 32) != spec.setup):
             raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
         week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
@@ -209,7 +327,7 @@ def setup_key(
     output, and ``named`` further files that count.
     """
     found = _find_inputs(tree, "") if paths is None else filter(_is_searched, filter(is_input, set(paths)))
-    whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup")
+    whole = hashlib.blake2b(digest_size=16, person=b"hivemesh-setup-2")
     rest = [project, *(name.encode() for name in keep), system_release(), b"walled" if sandboxed else b"bare"]
     for part in chain([content], _inputs(tree, found, [*lock_files(content), *named]), rest):
         whole.update(b"%d:" % len(part) + part)
@@ -217,31 +335,28 @@ def setup_key(
 
 
 def _inputs(tree: int, inputs: Iterable[str], named: list[bytes]) -> Iterator[bytes]:
-    """Yield name and content of the lock files and manifests of an open tree, one after the other: together they may
-    exceed this machine's memory.
-    """
+    """Yield name and hash of the lock files and manifests of an open tree, and of the files that they include."""
     waiting, seen = [*sorted(inputs), *map(os.fsdecode, reversed(named))], set()
     while waiting:
-        if (path := waiting.pop()) in seen:
+        path = waiting.pop()
+        if (place := (resolve(tree, os.path.dirname(path)), os.path.basename(path))) in seen:
             continue
-        seen.add(path)
-        content = read_inner(tree, os.fsencode(path), LOCK_BYTES_MAX) or b""
-        yield from (os.fsencode(path), content)
-        # A link's target and the files that a list of requirements includes may have any name.
-        others = [
-            *(
-                found[1]
-                for found in islice(_INCLUDED.finditer(content if path.endswith((".txt", ".in")) else b""), LOCKS_MAX)
-            ),
-            *_link_in(tree, path),
-        ]
-        waiting += [os.path.normpath(os.path.join(os.path.dirname(path), os.fsdecode(other))) for other in others]
-
-
-def _link_in(tree: int, path: str) -> list[bytes]:
-    with suppress(OSError, ValueError), inner_place(tree, os.fsencode(path)) as (at, name):
-        return [os.readlink(name, dir_fd=at)]
-    return []
+        seen.add(place)
+        try:
+            with (
+                inner_place(tree, os.fsencode(resolve(tree, path) or "")) as (at, name),
+                os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file,
+            ):
+                hashed = hashlib.file_digest(file, "blake2b").digest()
+                file.seek(0)
+                text = "" if path.endswith(_INCLUDES_NOTHING) else decode(file.read(LOCK_BYTES_MAX))
+        except (OSError, ValueError):
+            continue
+        yield from (os.fsencode(path), hashed)
+        included = dict.fromkeys(found[1] or found[2] for found in _INCLUDED.finditer(text))
+        if len(seen) + len(waiting) + len(included) > INPUTS_MAX:
+            raise Refused(f"the tree has more than {INPUTS_MAX:,} manifests and files included by them", reason="setup")
+        waiting += [os.path.normpath(os.path.join(os.path.dirname(path), other)) for other in included]
 
 
 def _find_inputs(at: int, folder: str) -> Iterator[str]:
@@ -269,18 +384,11 @@ def system_release() -> bytes:
         return b""
 
 
-def _copy_carried_files(context: TaskContext, task: Task, tree: int) -> list[str]:
-    """Copy this machine's ``tasks.carry`` files into the tree of its owner's task, except those that the tree already
-    has, and return their names.
-    """
+def _gets_carried_files(context: TaskContext, task: Task) -> bool:
     step = task.spec.step
-    if (
-        not context.settings.carry
-        or not context.is_mine(task.key.requester)
-        or (step and (step.is_unproved or step.read_only))
-    ):
-        return []
-    return carry_files(context.settings, project_folder(task), tree)
+    if step and (step.is_unproved or step.read_only):
+        return False
+    return bool(context.settings.carry) and context.is_mine(task.key.requester)
 
 
 def _exclude(folder: Path, patterns: Collection[str]) -> None:
@@ -291,18 +399,45 @@ def _exclude(folder: Path, patterns: Collection[str]) -> None:
 
 
 def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
-    """Copy a project's ``tasks.carry`` files that an open tree lacks into it, and return their names."""
-    copied = []
-    folder = next((one for one in names_of(project) if os.path.isdir(Path(settings.carry_folder, one))), project)
+    """Copy a project's ``tasks.carry`` files that an open tree lacks into it, and return their names. It blocks.
+
+    Raises:
+        Refused: A file exists and cannot be copied whole.
+    """
+    copied, folder = [], _carry_folder(settings, project)
     for name in settings.carry:
-        with suppress(OSError):
-            content = Path(settings.carry_folder, folder, name).read_bytes()
-            with inner_place(tree, name.encode(), make=True) as (at, last):
-                fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=at)
-            with os.fdopen(fd, "wb") as file:
-                file.write(content[:CARRIED_BYTES_MAX])
-            copied.append(name)
+        try:
+            os.lstat(folder / name)
+        except (FileNotFoundError, NotADirectoryError):
+            continue  # The setting names the files of all projects.
+        except OSError:
+            pass  # The copy fails with the reason.
+        try:
+            _copy_whole(folder / name, tree, name, settings.disk_bytes_max)
+        except FileExistsError:
+            continue
+        except OSError as error:
+            why = error.strerror or str(error)
+            raise Refused(f"{folder / name} of tasks.carry cannot be copied: {why}", reason="setup") from error
+        copied.append(name)
     return copied
+
+
+def _carry_folder(settings: RunSettings, project: str) -> Path:
+    folders = (Path(settings.carry_folder, name) for name in names_of(project))
+    return next(filter(os.path.isdir, folders), Path(settings.carry_folder, project))
+
+
+def _copy_whole(source: Path, tree: int, name: str, bytes_max: int) -> None:
+    found = source.stat()
+    if not stat.S_ISREG(found.st_mode):
+        raise OSError("it is not a plain file")
+    if found.st_size > bytes_max:
+        raise OSError("it is larger than tasks.disk_bytes_max")
+    with source.open("rb") as original, inner_place(tree, name.encode(), make=True) as (at, last):
+        mode = 0o600 | found.st_mode & stat.S_IXUSR
+        with os.fdopen(os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=at), "wb") as copy:
+            shutil.copyfileobj(original, copy)
 
 
 async def _copy_from_cache(context: TaskContext, entry: Path, kept: Path) -> bool:

@@ -13,16 +13,17 @@ import shlex
 from collections.abc import Iterable, Sequence
 
 from node.base.messages.auto_setup import Install
+from node.tasks.environment.installers import INSTALLERS
+from node.tasks.environment.tree_files import decode
 
 SETUP_BYTES_MAX = 64 << 10
 """Largest setup script; a task with a longer one is refused (`setup`)."""
-LOCKS_MAX = 16
-"""Lock files that a setup script can name; further ones do not influence the cache."""
 INSIDE_TREE, INSIDE_HOME = "/tree", "/home/task"
 """Fixed paths of the tree and home in the sandbox of an agent or a task with a setup script. Caches and conversations
 contain absolute paths, which later tasks use.
 """
 _LOCK_LINE = re.compile(rb"^# hivemesh: lock[ \t](.*)", re.MULTILINE)
+_IGNORE_LINE = re.compile(rb"^# hivemesh: ignore[ \t](.*)", re.MULTILINE)
 _FIRST_WORD = re.compile(
     rb"(?m)(?:^|[;&|(])[ \t]*(?:(?:exec|if|then|else|do|!|[A-Za-z_]+=[^\s;&|(]*)[ "
     rb"\t]+)*([A-Za-z0-9_][A-Za-z0-9_.+-]*)(?=[ \t;&|)\r]|$)"
@@ -33,6 +34,8 @@ AGAIN = "again"
 """File in a cache entry that lacks something: an install failed, or left files in the tree, such as a compiled
 extension.
 """
+RECORD = "record"
+"""Folder with the facts about a setup's tree (:mod:`node.tasks.worker.setup_sources`), also in a cache entry."""
 _START = r"""
 out=$1 blocks=$2 homes=$3 left=
 shift 3
@@ -41,14 +44,46 @@ made() { [ $# -eq 0 ] || find . -name .git -prune -o -type d \( "$@" \) -prune -
 made "$@" >"$TMPDIR/there"
 """
 _RUN_SCRIPT = r"""
-if [ -x .hivemesh/setup ]; then ./.hivemesh/setup; else sh .hivemesh/setup; fi
+script=.hivemesh/setup cr=$(printf '\r')
+case $(od -An -tx1 -N3 "$script" | tr -d ' ') in
+    fffe* | feff*) convert='iconv -f UTF-16 -t UTF-8' ;;
+    efbbbf) convert='tail -c +4' ;;
+    *) if grep -q "$cr\$" "$script"; then convert=cat; else convert=; fi ;;
+esac
+if [ -n "$convert" ]; then
+    # The copy lies beside the script, which may find the tree by its own path.
+    script=.hivemesh/.setup-$$
+    text=$($convert <.hivemesh/setup) && printf '%s\n' "$text" | LC_ALL=C sed "s/$cr\$//" >"$script" || exit
+fi
+IFS= read -r first <"$script"
+case $first in '#!'*) program=${first#??} ;; *) program=sh ;; esac
+if [ -x "$script" ]; then "./$script"; else $program "$script"; fi
 code=$?
+[ -z "$convert" ] || rm -f "$script"
 if [ "$code" -ne 0 ]; then
-    case $(head -n 1 .hivemesh/setup) in *"$(printf '\r')")
-        echo "hivemesh: .hivemesh/setup has Windows line ends (CRLF), which the shell cannot read; save it with LF" >&2 ;;
-    esac
     echo "hivemesh: .hivemesh/setup ended with $code" >&2
     exit "$code"
+fi
+"""
+_WATCH_READS = r"""
+if [ -n "$out" ] && [ -d "$out/record" ]; then
+    index=$(sed -n 's/^gitdir: //p' .git 2>/dev/null)/index
+    touch -c -a -t 200001010000 "$out/record/sources" "$index" 2>/dev/null
+    : >"$out/began"
+    sleep 0.02 # File times have ticks of up to 10 ms.
+    head -c 1 "$out/record/sources" >/dev/null
+fi
+"""
+_LIST_READS = r"""
+was_read() { [ -n "$(find "$1" -anewer "$out/began" 2>/dev/null)" ]; }
+if [ -n "$out" ] && [ -d "$out/record" ]; then
+    # Some disks keep no access times, and git reads files only to compare them with its index.
+    if was_read "$out/record/sources" && ! was_read "$index"; then
+        find . \( -name .git -o -name .venv -o -name node_modules \) -prune \
+            -o -type f -anewer "$out/began" ! -newer "$out/began" -print0 >"$out/record/read" 2>/dev/null
+    else
+        echo "hivemesh: cannot tell which files the setup read; after changing one that it does not name, use --fresh" >&2
+    fi
 fi
 """  # noqa: E501
 _RUN_INSTALLS = r"""
@@ -60,10 +95,11 @@ install() {
     code=$?
     echo "hivemesh: that install ended with $code" >&2
     [ -n "$4" ] || exit "$code"
+    echo "hivemesh: the task goes on without it" >&2
     left=yes
 }
 %s
-[ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' \) -prune \
+[ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
 case $left in ./*) printf 'hivemesh: the install wrote %%s, which is not cached, so later tasks may repeat it\n' "${left#./}" >&2 ;; esac
 """  # noqa: E501
@@ -96,6 +132,7 @@ keep() {
 keep "$@" >"$TMPDIR/made"
 mkdir "$out/new" || exit 0
 [ -z "$left" ] || : >"$out/new/again"
+[ ! -d "$out/record" ] || cp -R "$out/record" "$out/new/record" || exit 0
 number=0
 while IFS= read -r path; do
     case $path in "~/"*) from=$HOME/${path#??} ;; *) from=$path ;; esac
@@ -121,14 +158,19 @@ def blob_id(content: bytes, *, sha256: bool) -> bytes:
 
 def lock_files(content: bytes) -> list[bytes]:
     """List the files that a setup script declares as dependencies with lines such as
-    ``# hivemesh: lock uv.lock package-lock.json``; at most LOCKS_MAX.
+    ``# hivemesh: lock uv.lock package-lock.json``.
     """
-    return [name for line in _LOCK_LINE.findall(content) for name in line.split()][:LOCKS_MAX]
+    return [name for line in _LOCK_LINE.findall(decode(content).encode()) for name in line.split()]
+
+
+def ignored_files(content: bytes) -> list[bytes]:
+    """List the files for which a setup script does not run again, by lines such as ``# hivemesh: ignore src``."""
+    return [name for line in _IGNORE_LINE.findall(decode(content).encode()) for name in line.split()]
 
 
 def programs_in(content: bytes) -> list[str]:
     """List the first words of all commands in a setup script, each once; some may be no programs."""
-    return [name.decode() for name in dict.fromkeys(_FIRST_WORD.findall(content))][:_PROGRAMS_MAX]
+    return [name.decode() for name in dict.fromkeys(_FIRST_WORD.findall(decode(content).encode()))][:_PROGRAMS_MAX]
 
 
 def setup_command(
@@ -155,6 +197,8 @@ def setup_command(
         shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs
     )
     run = _RUN_INSTALLS % calls if installs else _RUN_SCRIPT
+    if not installs or any(one.tool not in INSTALLERS for one in installs):
+        run = _WATCH_READS + run + _LIST_READS
     if watches_home:
         passed = (*_HOME_CACHES, *(name[2:] for name in keep if name.startswith("~/")))
         run = _LIST_HOME % " -o ".join(f"-path {shlex.quote(f'./{name}')}" for name in passed) + run + _TELL_HOME

@@ -1,0 +1,225 @@
+"""Keeps installed dependencies as new as the files of the tree from which they were made.
+
+Lock files and manifests are in the key of the setup cache. For all other files, each setup leaves a record of the tree
+that it saw. A later task compares its own tree with that, and installs the affected packages again. A script or a
+user's command cannot be run in part, so all of it runs again (decisions/0032).
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import astuple, dataclass, replace
+from fnmatch import fnmatchcase
+from pathlib import Path
+from posixpath import basename, dirname, join, normpath, splitext
+
+from mesh.base.printable import escaped_exactly
+from node.base.git.snapshot import LISTED_BYTES_MAX
+from node.base.messages.auto_setup import Install
+from node.base.system.files import inner_place, opened_folder, read_inner
+from node.base.system.remove import remove_name
+from node.tasks.environment.detect import MAKE_VENV, upwards
+from node.tasks.environment.installers import INSTALLERS, PYTHON
+from node.tasks.environment.local_packages import COMPILED, METADATA_BYTES_MAX, ChangedTree, StalePackage, find_stale
+from node.tasks.environment.tree_files import decode, list_names, read_linked
+from node.tasks.worker.setup_script import RECORD, ignored_files, lock_files
+
+LIST_TREE = ("ls-tree", "-r", "-z", "--full-tree")
+"""Arguments of git that list a commit for a record."""
+_UV_LOCAL = re.compile(r'(?m)^name = "([\w.-]+)"\s+(?:version = .*\s+)?source = \{ (?:directory|editable|path) ')
+_OF_SETUPTOOLS = ("bdist.", "temp.", "lib.", "scripts-")
+
+
+@dataclass(frozen=True, slots=True)
+class SetupRecord:
+    """The tree that a setup saw.
+
+    Attributes:
+        sources: Output of :data:`LIST_TREE`.
+        read: Files that a script or a user's command read, each ended by NUL; None if that is unknown.
+    """
+
+    sources: bytes
+    read: bytes | None = None
+
+    @classmethod
+    def load(cls, folder: Path) -> SetupRecord:
+        """Read the record in a folder. A missing one lists nothing, so that every file counts as changed."""
+        with suppress(OSError), opened_folder(folder) as at:
+            sources = read_inner(at, f"{RECORD}/sources".encode(), 2 * LISTED_BYTES_MAX)
+            return cls(sources or b"", read_inner(at, f"{RECORD}/read".encode(), LISTED_BYTES_MAX))
+        return cls(b"")
+
+    def save(self, folder: Path) -> None:
+        """Write the record into a folder in which no task has written."""
+        (folder / RECORD).mkdir(exist_ok=True)
+        (folder / RECORD / "sources").write_bytes(self.sources)
+        if self.read is None:
+            (folder / RECORD / "read").unlink(missing_ok=True)
+        else:
+            (folder / RECORD / "read").write_bytes(self.read)
+
+
+@dataclass(frozen=True, slots=True)
+class Reinstall(Install):
+    """An install whose command was adapted to earlier files; ``shown`` is the line for its user."""
+
+    shown: str = ""
+
+    def __str__(self) -> str:
+        return self.shown
+
+
+def compare(tree: int, tops: Collection[str], before: bytes, now: bytes, *, was_written: bool) -> ChangedTree:
+    """Compare two listings of a tree."""
+    old, new = (set(os.fsdecode(one).split("\0")[:-1]) for one in (before, now))
+    gone, come = _paths(old - new), _paths(new - old)
+    links = _paths(line for line in new if line.startswith("120000"))
+    return ChangedTree(tree, tops, _paths(new), links, sorted(gone | come), come - gone, was_written)
+
+
+def _paths(lines: Iterable[str]) -> set[str]:
+    return {line.partition("\t")[2] for line in lines}
+
+
+def find_changed_input(
+    tree: ChangedTree, script: bytes, read: bytes | None, at: int, installed: Mapping[str, str]
+) -> str:
+    """Return a changed file for which a script or a user's command must run again; empty if there is none.
+
+    Args:
+        tree: The tree and its changes.
+        script: The script or command.
+        read: From its record.
+        at: As for :func:`find_stale`.
+        installed: As for :func:`find_stale`.
+    """
+    ignored = ignored_files(script)
+    tree = replace(tree, changed=[path for path in tree.changed if not _matches(path, ignored)])
+    names = re.findall(r"[\w./-]+", decode(script)) if read is None else os.fsdecode(read).split("\0")
+    used, declared = set(map(normpath, names)), lock_files(script)
+    # Where it read all files of a kind, it would also read a new one.
+    unread = {
+        _kind(path) for path in tree.files if path not in used and path not in tree.added and path not in tree.links
+    }
+    whole = {_kind(path) for path in used if dirname(path) and not path.startswith(".hivemesh/")} - unread
+    folders = {folder for folder, _ in whole} - {above for folder, _ in unread for above in upwards(folder)}
+    for path in tree.changed:
+        is_unseen = path in tree.added or path in tree.links
+        if path in used or _matches(path, declared):
+            return path
+        if is_unseen and (_kind(path) in whole or not folders.isdisjoint(upwards(path))):
+            return path
+    # An installer may link files instead of reading them.
+    return next((one.cause for one in find_stale(tree, at, installed) if one.is_copy or read is None), "")
+
+
+def _kind(path: str) -> tuple[str, str]:
+    return dirname(path), splitext(path)[1]
+
+
+def _matches(path: str, patterns: Iterable[bytes]) -> bool:
+    return any(fnmatchcase(above, normpath(os.fsdecode(one))) for one in patterns for above in upwards(path))
+
+
+def forget_reads(tree: Path, sources: bytes) -> None:
+    """Reset the access times of a tree's files, since most systems note only the first read after a write."""
+    for path in _paths(os.fsdecode(sources).split("\0")[:-1]):
+        with suppress(OSError):
+            if (found := os.lstat(tree / path)).st_atime_ns > found.st_mtime_ns:
+                os.utime(tree / path, ns=(0, found.st_mtime_ns), follow_symlinks=False)
+
+
+def renew(tree: ChangedTree, installs: Sequence[Install], installed: Collection[str]) -> tuple[Install, ...]:
+    """Delete the stale packages in some folders of a tree, and list the installs that run on the rest."""
+    stale = list(find_stale(tree, tree.at, {path: path for path in installed})) if tree.changed else []
+    if any(path not in tree.files or COMPILED.search(path) for path in tree.changed):
+        _delete(tree.at, _setuptools_output(tree.at, tree.files))
+    again: list[Install] = []
+    for install in installs:
+        installer = INSTALLERS.get(install.tool)
+        own = [one for one in stale if installer and _install_of(one, installs) == install]
+        form = installer.again if installer else "{}"
+        if own:
+            _delete(tree.at, (path for one in own for path in one.files if path not in tree.files))
+            again.append(_reinstall(install, form, own))
+        elif form and (tree.was_written or install.is_repeated):
+            again.append(replace(install, command=form.format(install.command)))
+    return tuple(again)
+
+
+def _install_of(package: StalePackage, installs: Iterable[Install]) -> Install | None:
+    by_folder = {
+        one.folder: one
+        for one in installs
+        if one.tool in INSTALLERS and INSTALLERS[one.tool].language == package.language
+    }
+    return next((by_folder[above] for above in upwards(package.folder) if above in by_folder), None)
+
+
+def _reinstall(install: Install, form: str, stale: Sequence[StalePackage]) -> Install:
+    command = form.format(install.command.removeprefix(f"{MAKE_VENV} && "))
+    if install.tool == "uv":
+        command = _past_uv_cache(command, (one.name for one in stale), may_fail=install.may_fail)
+    elif install.tool == "pip" and any(one.cause.endswith((".gz", ".zip")) for one in stale):
+        command = f"export PIP_NO_CACHE_DIR=1; {command}"
+    if install.may_fail:  # A kept workspace must not take the rest for a finished install.
+        folder = ".venv" if stale[0].language == PYTHON else "node_modules"
+        command = f'({command}) || {{ code=$?; rm -rf {folder}; exit "$code"; }}'
+    shown = f"{escaped_exactly(stale[0].cause)} changed, so {install.tool} installs its package again"
+    return _adapted(install, command, shown)
+
+
+def _adapted(install: Install, command: str, shown: str) -> Install:
+    return replace(Reinstall(*astuple(install)), command=command, shown=shown)
+
+
+def _past_uv_cache(command: str, names: Iterable[str], *, may_fail: bool) -> str:
+    """Have uv build some packages again; by itself it does so only when their manifests change."""
+    options = "".join(f" --reinstall-package={shlex.quote(name)}" for name in names)
+    command += options
+    if options and may_fail and " --locked" in command:
+        # If the lock file is out of date, `uv run` goes on, and must not find the old builds either.
+        command += f' || {{ code=$?; {command.replace(" --locked", " --frozen --quiet")}; exit "$code"; }}'
+    return command
+
+
+def install_afresh(top: Path, sources: bytes, installs: Iterable[Install]) -> tuple[Install, ...]:
+    """Prepare a used tree for a whole install, and adapt the commands so that they take no old build from a cache."""
+    adapted, files = [], _paths(os.fsdecode(sources).split("\0")[:-1])
+    with opened_folder(top) as tree:
+        _delete(tree, _setuptools_output(tree, files))
+        for install in installs:
+            command = install.command
+            if install.tool == "uv":
+                lock = decode(read_linked(tree, join(install.folder, "uv.lock"), METADATA_BYTES_MAX) or b"")
+                command = _past_uv_cache(command, _UV_LOCAL.findall(lock), may_fail=install.may_fail)
+            elif install.tool == "pip" and any(path.endswith(".tar.gz") for path in files):
+                command = f"export PIP_NO_CACHE_DIR=1; {command}"  # It knows an archive's wheel by its path alone.
+            adapted.append(_adapted(install, command, str(install)))
+    return tuple(adapted)
+
+
+def _setuptools_output(tree: int, files: Collection[str]) -> Iterator[str]:
+    """Yield the folders from which setuptools would pack deleted modules, and objects that are older than a header."""
+    for build in {join(dirname(path), "build") for path in files if basename(path) in ("setup.py", "pyproject.toml")}:
+        names = [name for name in list_names(tree, build) if name.startswith(_OF_SETUPTOOLS)]
+        for name in (*names, "lib") if names else ():
+            if not any(f"{path}/".startswith(f"{build}/{name}/") for path in files):
+                yield f"{build}/{name}"
+
+
+def _delete(tree: int, paths: Iterable[str]) -> None:
+    """Delete files and folders, and in a venv those that become empty, which Python would still import."""
+    above: set[str] = set()
+    for path in paths:
+        with suppress(FileNotFoundError, NotADirectoryError), inner_place(tree, os.fsencode(path)) as (at, name):
+            remove_name(at, os.fsdecode(name))
+        above.update(folder for folder in upwards(dirname(path)) if "/site-packages/" in folder)
+    for folder in sorted(above, reverse=True):
+        with suppress(OSError), inner_place(tree, os.fsencode(folder)) as (at, name):
+            os.rmdir(name, dir_fd=at)
