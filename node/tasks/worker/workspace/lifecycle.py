@@ -39,10 +39,12 @@ from node.tasks.worker.project_environment import ProjectEnvironment, load_envir
 from node.tasks.worker.setup_cache import (
     SetupState,
     cache_key,
+    keep_record,
     prepare_tree,
     read_made,
-    repeated_installs,
+    restart_setup,
     restore_setup,
+    resume_setup,
     system_release,
 )
 from node.tasks.worker.uncollected import is_kept
@@ -274,12 +276,15 @@ class Workspaces:
             )
         )
         if key == state.setup:
-            return SetupState(None, True, repeated_installs(project, every=state.repeats_installs), key)
+            again = await resume_setup(
+                self._context, task, project, state.installed, was_written=state.repeats_installs
+            )
+            return SetupState(None, True, again, key)
         if task.spec.setup:  # A script may count on a new checkout.
             raise UnusableWorkspace("its setup script has to run again")
         await run_sync(files.delete_paths, tree.path, state.installed)
         state.installed = []
-        return SetupState(None, False, key=key)
+        return SetupState(None, False, await restart_setup(self._context, task, project), key)
 
     async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus) -> None:
         """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
@@ -293,6 +298,8 @@ class Workspaces:
         state.note = built and f"build output such as {escaped_exactly(built)[:80]} is only kept if .gitignore has it. "
         if (made := read_made(folder)) is not None:
             state.installed, state.repeats_installs = made
+        if state.setup:
+            await run_sync(keep_record, folder)
         is_set_up = exit_.outcome == "unstarted" or has_started(folder)
         if not is_set_up or len(await run_sync(files.find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""

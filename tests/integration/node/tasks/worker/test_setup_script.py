@@ -9,7 +9,7 @@ import pytest
 
 from node.base.messages.auto_setup import Install
 from node.tasks.requester.submit import RunRequest
-from node.tasks.worker.setup_script import LOCKS_MAX, blob_id, lock_files, programs_in, setup_command
+from node.tasks.worker.setup_script import blob_id, lock_files, programs_in, setup_command
 from tests.fakes.launched import real_sandbox
 from tests.fakes.trees import write
 from tests.integration.node.tasks.requester.test_import_result import pair
@@ -28,7 +28,7 @@ def test_lock_files_are_named_in_comments():
         b" # hivemesh: lock no\n# hivemesh: lock more\n#hivemesh: lock no\n"
     )
     assert lock_files(content) == [b"uv.lock", b"web/package-lock.json", b"more"]
-    assert len(lock_files(b"# hivemesh: lock " + b"x " * 100)) == LOCKS_MAX
+    assert len(lock_files(b"# hivemesh: lock " + b"x " * 100)) == 100
 
 
 def test_cached_folders_are_found_by_name_by_path_and_in_the_home():
@@ -47,21 +47,19 @@ def test_cached_folders_are_found_by_name_by_path_and_in_the_home():
 
 
 @pytest.mark.parametrize("mode", [0o644, 0o755])
-def test_a_script_with_windows_line_ends_fails_with_the_reason(tmp_path: Path, mode: int):
+@pytest.mark.parametrize(
+    ("encoding", "end"), [("utf-8", "\n"), ("utf-8", "\r\n"), ("utf-8-sig", "\n"), ("utf-16", "\r\n")]
+)
+def test_a_script_runs_by_its_first_line_however_it_was_saved(tmp_path: Path, mode: int, encoding: str, end: str):
     (tmp_path / ".hivemesh").mkdir()
     setup = tmp_path / ".hivemesh" / "setup"
-    setup.write_bytes(b"#!/bin/sh\r\nset -e\r\ntrue\r\n")
+    text = '#!/usr/bin/env bash\nset -o pipefail\ncd "$(dirname "${BASH_SOURCE[0]}")/.."\necho ök >made\n'
+    setup.write_text(text, encoding, newline=end)
     setup.chmod(mode)
-    done = subprocess.run(
-        setup_command([], "", 0),
-        cwd=tmp_path,
-        env={"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)},
-        capture_output=True,
-        text=True,
-        check=False,
-    )
-    assert done.returncode
-    assert ".hivemesh/setup has Windows line ends" in done.stderr
+    env = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)}
+    subprocess.run(setup_command([], "", 0), cwd=tmp_path, env=env, check=True)
+    assert (tmp_path / "made").read_bytes() == "ök\n".encode()
+    assert list(setup.parent.iterdir()) == [setup]
 
 
 def test_the_programs_of_a_script_are_its_first_words():
@@ -102,10 +100,12 @@ async def test_a_program_of_the_script_that_the_sandbox_hides_is_named(tmp_path:
         assert (over.reason, "tasks.sandbox_read" in over.detail) == ("setup", True), over.detail
 
 
-@pytest.mark.parametrize(("written", "is_named"), [("_version.py", True), (".venv/package.py", False)])
+@pytest.mark.parametrize(
+    ("written", "is_named"), [("_version.py", True), (".venv/package.py", False), (".husky/_/h", False)]
+)
 def test_an_install_names_the_file_for_which_it_is_repeated(tmp_path: Path, written: str, is_named: bool):
     (tree := tmp_path / "tree").mkdir()
-    install = Install("pip", "", f"mkdir .venv; touch -t 203701010000 {written}")
+    install = Install("pip", "", f"mkdir -p .venv .husky/_; touch -t 203701010000 {written}")
     words = setup_command([".venv"], str(tmp_path), 1 << 20, [install])
     env = {"PATH": "/usr/bin:/bin", "TMPDIR": str(tmp_path)}
     done = subprocess.run(words, cwd=tree, env=env, capture_output=True, text=True, check=True)

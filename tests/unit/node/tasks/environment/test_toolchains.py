@@ -4,6 +4,7 @@ Node does.
 
 from __future__ import annotations
 
+from collections import defaultdict
 from pathlib import Path
 
 import pytest
@@ -54,15 +55,34 @@ def chosen(shell: UserShell, version: str = "", wanted: str = "") -> Toolchains:
         (".python-version", "pypy3.10-7.3.17", "python", "pypy3.10-7.3.17"),
         (".python-version", "3.12.4/envs/shop", "python", "3.12.4"),
         (".python-version", "system", "python", None),
-        ("mise.toml", "a." * 4000 + "a = 1\n[tools]\npython = '3'", "python", None),
+        ("mise.toml", "a." * 4000 + "a = 1\n[tools]\npython = '3'", "python", ""),
+        (".config/mise.toml", "[tools]\nnode = 22", "node", "22"),
+        (".python-version", ">=3.11, <3.13\n", "python", ">=3.11, <3.13"),
+        (".python-version", "shop-env", "python", ""),
         (".tool-versions", "nodejs 20\npython\t3.12.1 3.11\n", "python", "3.12.1"),
         ("mise.toml", '[tools]\nnode = {version = "22"}', "node", "22"),
     ],
     ids=lambda value: str(value)[:20],
 )
 def test_pins_are_read_as_people_write_them(file: str, text: str, language: str, version: str | None):
-    found = find_pin_untrusted(language, "a/b", lambda path: text.encode() * (path == f"a/{file}"))
-    assert found == (version and Pin(version, f"a/{file}"))
+    for data in (text.encode(), text.removeprefix("\ufeff").encode("utf-16")):
+        found = find_pin_untrusted(language, "a/b", defaultdict(bytes, {f"a/{file}": data}).__getitem__)
+        assert found == (None if version is None else Pin(version, f"a/{file}"))
+
+
+@pytest.mark.parametrize(
+    ("bounds", "inside", "outside"),
+    [
+        (">=3.11, <3.13", "3.12.9", "3.13.0"),
+        ("~=3.11.2", "3.11.9", "3.12.0"),
+        ("==3.12.*", "3.12.1", "3.11.1"),
+        ("^20.5", "20.11.0", "20.4.0"),
+        ("~20.5.1", "20.5.3", "20.6.0"),
+        ("18.x || >= 22", "24.0.0", "20.1.0"),
+    ],
+)
+def test_a_pin_may_be_a_range(bounds: str, inside: str, outside: str):
+    assert [Pin(bounds, "").fit(version) for version in (inside, outside)] == [2, 0]
 
 
 def test_a_task_gets_the_pinned_version_or_the_nearest_and_is_told(tmp_path: Path):
