@@ -5,9 +5,11 @@ The few files are those that git's ``gitrepository-layout`` requires.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import shutil
+import zlib
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
@@ -37,6 +39,22 @@ def make_bare(folder: Path, *, sha256: bool, alternates: Iterable[Path] = ()) ->
         (folder / "objects" / "info" / "alternates").write_bytes(others)
     (folder / "config").write_bytes(_config(sha256=sha256))
     (folder / "HEAD").write_bytes(b"ref: refs/heads/main\n")
+
+
+def object_id(kind: str, content: bytes, *, sha256: bool) -> str:
+    """Compute git's id of an object."""
+    data = b"%s %d\0%s" % (kind.encode(), len(content), content)
+    return hashlib.new("sha256" if sha256 else "sha1", data, usedforsecurity=False).hexdigest()
+
+
+def write_object(repository: Path, kind: str, content: bytes, *, sha256: bool) -> str:
+    """Store a loose object in a repository that nothing else writes to, and return its id."""
+    made = object_id(kind, content, sha256=sha256)
+    file = repository / "objects" / made[:2] / made[2:]
+    if not file.exists():
+        file.parent.mkdir(exist_ok=True)
+        file.write_bytes(zlib.compress(b"%s %d\0%s" % (kind.encode(), len(content), content)))
+    return made
 
 
 def cut_history(repository: Path, boundary: Iterable[bytes]) -> None:
@@ -145,6 +163,6 @@ def _config(tree: Path | None = None, *, is_bare: bool = True, sha256: bool) -> 
     return b"\n".join(lines) + b"\n"
 
 
-def quoted(path: str | Path) -> bytes:
+def quoted(path: str | bytes | Path) -> bytes:
     """Quote a path or text for git's settings and lists of paths."""
     return b'"' + os.fsencode(path).replace(b"\\", b"\\\\").replace(b'"', b'\\"').replace(b"\n", b"\\n") + b'"'

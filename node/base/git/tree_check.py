@@ -117,6 +117,14 @@ def _checked_mode(mode: bytes, name: bytes) -> bytes:
     return mode
 
 
+def check_path(path: bytes) -> None:
+    """Raise BadTree unless a tree may contain this path."""
+    if b"\0" in path or path.count(b"/") > DEPTH_MAX:
+        raise BadTree(f"the tree contains a forbidden path: {path[:80]!r}")
+    for name in path.split(b"/"):
+        _check_name(name)
+
+
 def _check_name(name: bytes) -> None:
     # A backslash is part of a name here, as in systemd's units, but git treats it as a separator on Windows.
     if name in (b"", b".", b"..") or b"/" in name or any(map(is_git_name, name.split(b"\\"))):

@@ -2,15 +2,13 @@
 
 from __future__ import annotations
 
-import hashlib
 import re
-import zlib
 from pathlib import Path
 
-from node.base.git.bare import IDENTITY, quoted
+from node.base.git.bare import IDENTITY, quoted, write_object
 from node.base.messages.transfer import PackEnd, TreeRef
 
-_PART = r"/[A-Za-z0-9_+@=,%-]+(\.[A-Za-z0-9_+@=,%-]+)*(?<!\.lock)"
+_PART = r"/[\w+@=,%#-]+(\.[\w+@=,%#-]+)*(?<!\.lock)"
 _NAME = re.compile(rf"refs/(tags|remotes)({_PART})+")
 """Names of refs that are created; others are left out."""
 
@@ -49,9 +47,4 @@ def _create_tag(repository: Path, ref: TreeRef) -> str:
         f"object {ref.commit.hex()}\ntype commit\ntag {name}\n"
         f"tagger HiveMesh <snapshot@hivemesh.invalid> {ref.tagged_s} +0000\n\n{name}\n"
     )
-    data = b"tag %d\0%s" % (len(text), text.encode())
-    made = (hashlib.sha256 if len(ref.commit) == 32 else hashlib.sha1)(data, usedforsecurity=False).hexdigest()
-    file = repository / "objects" / made[:2] / made[2:]
-    file.parent.mkdir(exist_ok=True)
-    file.write_bytes(zlib.compress(data))
-    return made
+    return write_object(repository, "tag", text.encode(), sha256=len(ref.commit) == 32)
