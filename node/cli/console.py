@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from typing import IO, Any, TextIO, TypeVarTuple
 
     from node.base.home.paths import Home
+    from node.base.system.tree_paths import TreePaths
     from node.cli.terminal_safe import TerminalFilter
 
     More = TypeVarTuple("More")
@@ -127,6 +128,7 @@ class Console:
         self.yes = yes
         self.home: Home = find_home(home, environ)
         self._stated_home = home
+        self._paths: dict[str, TreePaths] = {}
         self._filters: dict[str, TerminalFilter] = {}
 
     def use_home(self, folder: str) -> bool:
@@ -217,11 +219,26 @@ class Console:
         out: TextIO = sys.stderr if stream == "stderr" else sys.stdout
         try:
             if out.isatty():
+                if stream in self._paths:
+                    piece = self._paths[stream].take(piece)
                 piece = self._filter(stream).take(piece).encode(out.encoding or "utf-8", "backslashreplace")
             out.buffer.write(piece)
             out.buffer.flush()
         except OSError as error:
             raise OutputLost(out, error) from None
+
+    def use_local_paths(self, project: str, top: str) -> None:
+        """On a terminal, let :meth:`output` name the sent work tree in place of the task's copy."""
+        for stream, out in (("stdout", sys.stdout), ("stderr", sys.stderr)):
+            if out.isatty():
+                from node.base.system.tree_paths import TreePaths
+
+                self._paths.setdefault(stream, TreePaths(project, top))
+
+    def end_output(self) -> None:
+        """Print the start of a path that :meth:`output` has held back."""
+        for stream in self._paths:
+            self.output(stream, b"")
 
     def _filter(self, stream: str) -> TerminalFilter:
         """Return the filter of a stream, which holds an escape sequence that is split between two pieces."""
@@ -306,10 +323,14 @@ class Console:
                 reason="needs_yes",
                 hint="to confirm, add --yes",
             )
-        sys.stderr.write(self._folded(f"{question} {'[Y/n]' if default else '[y/N]'}", sys.stderr) + " ")
-        sys.stderr.flush()
-        answer = sys.stdin.readline()  # Empty after Ctrl-D, which is no consent.
+        answer = self.read_answer(f"{question} {'[Y/n]' if default else '[y/N]'}")
         return answer.strip().lower() in ("y", "yes") or (default and answer.isspace())
+
+    def read_answer(self, question: str) -> str:
+        """Print a question and return the typed line; it is empty after Ctrl-D, which is no consent."""
+        sys.stderr.write(self._folded(question, sys.stderr) + " ")
+        sys.stderr.flush()
+        return sys.stdin.readline()
 
     def confirm_deletion(self, question: str) -> None:
         """Ask before work is deleted, but only on a terminal: scripts need no ``--yes``.

@@ -5,13 +5,13 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
-from node.cli.client import NodeError
-from node.cli.console import Console, shown
+from node.cli.client import NodeError, call
+from node.cli.console import Console, shown, size
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import TypeVar
+    from typing import Any, TypeVar
 
     _Result = TypeVar("_Result")
 
@@ -21,6 +21,7 @@ QUESTIONS = {
     "setup": ("may_set_up", "Run it?"),
 }
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
+_KINDS = {"env": "ignored", "dependency": "path dependency", "data": "ignored data"}
 
 
 def add_setup_options(parser: argparse.ArgumentParser) -> None:
@@ -31,9 +32,7 @@ def add_setup_options(parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="first install the project's dependencies, with that machine's toolchains",
     )
-    setup.add_argument(
-        "--ask-setup", action="store_true", help="ask again whether all tasks of this clone get that and --warm"
-    )
+    setup.add_argument("--ask-setup", action="store_true", help="ask again how the tasks of this clone run")
     setup.add_argument("--no-setup", action="store_true", help="install nothing, and do not run .hivemesh/setup")
 
 
@@ -55,13 +54,14 @@ def with_questions(
             hint="for this task alone: --auto-setup or --no-setup",
         )
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
-    args |= {"may_ask": True} if may_ask else {}
+    if may_ask and (arguments.ask_setup or console.is_typed()):
+        args["may_ask"] = True
     while True:
         try:
             return start()
         except NodeError as refusal:
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
-                args["may_install" if _agrees_to_install(refusal.message, console) else "must_not_install"] = True
+                args |= _ask_for_clone(refusal.message, args["cwd"], console)
                 continue
             agreed, question = QUESTIONS.get(str(refusal.reason), ("", ""))
             if (
@@ -74,8 +74,29 @@ def with_questions(
             args[agreed] = True
 
 
-def _agrees_to_install(message: str, console: Console) -> bool:
-    text = shown(message)
-    is_agreed = console.ask(f"{text[:1].upper()}{text[1:]}. Do that from now on?")
+def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, object]:
+    """Ask the one question of a clone, and return the arguments that store exactly what it has named."""
+    offers: Any = call(console.home, "run.offers", {"cwd": cwd})
+    text, ports = shown(message), [str(port) for port in offers["ports"]]
+    console.warn(f"{text[:1].upper()}{text[1:]}.")
+    if offers["paths"] or ports:
+        console.warn("Commands and agents that you start on your own machines also get:")
+    for one in offers["paths"]:
+        console.warn(f"  {shown(one['path'])} ({_KINDS[one['kind']]}, {size(one['bytes'])}B)", quotes=True)
+    for port in ports:
+        console.warn(f"  port {port} of that machine")
+    console.warn("")
+    console.warn("  y  yes, isolated where that machine has a sandbox")
+    console.warn("  m  yes, and run my commands as me, as ssh would: with my home, services and")
+    console.warn("     GPU there, and no sandbox. Agents never get that.")
+    console.warn("  n  no")
+    answer = console.read_answer("Do that from now on? [y/m/N]").strip().lower()
     console.note("the answer is kept for this clone; to change it: --ask-setup")
-    return is_agreed
+    if answer not in ("y", "yes", "m", "me"):
+        return {"must_not_install": True}
+    return {
+        "may_install": True,
+        "always_as_me": answer in ("m", "me"),
+        "always_with": [one["path"] for one in offers["paths"]],
+        "always_reach": ports,
+    }

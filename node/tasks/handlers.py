@@ -16,6 +16,7 @@ from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
 from mesh.records.presence import REVISION
 from mesh.replica.replica import Replica
+from node.base.config.policy_rules import duration_text
 from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
@@ -30,7 +31,7 @@ from node.sessions.transcripts.workspace import read_place
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions
 from node.tasks.requester.notifier import Notifier
-from node.tasks.requester.placement import REQUIREMENTS_MAX
+from node.tasks.requester.placement import REQUIREMENTS_MAX, Requirement, read_requirements
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.submit import RunRequest
 from node.tasks.requester.validate import checked_ports
@@ -49,6 +50,8 @@ UNTRACKED_SHOWN_MAX = 60
 STREAMS = {1: "stdout", 2: "stderr"}
 REPLY_S = 2.0
 """Longest wait of ``run --detach`` on a terminal for the reply of the worker, which may need approval."""
+LIMIT_REPLY_S = 30.0
+"""The same with ``--timeout``, also without a terminal: the reply follows the tree, and may shorten the time."""
 PROGRESS_S = 0.5
 SILENCE_LOOK_S = 2.0
 SILENCE_S = 10
@@ -95,6 +98,12 @@ class TaskHandlers:
         """Return this node's revision, for a command with options that an older node would ignore."""
         return REVISION
 
+    async def offers(self, call: Call) -> object:
+        """List the files and ports that the question for a clone names."""
+        from node.tasks.requester.clone_question import offers_json
+
+        return await offers_json(self.tasks.context.own_git, Path(call.text("cwd", bytes_max=8192)))
+
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
         again from the last event on.
@@ -139,7 +148,7 @@ class TaskHandlers:
             self._task(call),
             FollowUp(call.text("text", bytes_max=ARGV_BYTES_MAX), _lent(call), rules, call.agent, _workspace(call)),
         )
-        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        await self._tell_task(call, task)
         return self.tasks.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
 
     async def _begin(
@@ -200,12 +209,17 @@ class TaskHandlers:
             )
         for note in begun.notes:
             await call.event({"kind": "note", "text": note})
-        await call.event({"kind": "task", "task": self.tasks.json(begun.task)})
+        await self._tell_task(call, begun.task)
         if call.flag("detach"):
-            if call.flag("live"):
-                await self._tell_approval(call, begun.task.key)
+            if timeout is not None and member.linked and call.agent is None:
+                await self._tell_approval(call, begun.task.key, LIMIT_REPLY_S)
+            elif call.flag("live"):
+                await self._tell_approval(call, begun.task.key, REPLY_S)
             return self.tasks.json(begun.task)
         return await self._follow(call, begun.task.key, 0)
+
+    async def _tell_task(self, call: Call, task: Task) -> None:
+        await call.event({"kind": "task", "task": self.tasks.json(task), "top": os.fsdecode(task.origin)})
 
     async def _machine(
         self, call: Call, cwd: str | None, timeout: str | None, agent: AgentSpec | None, *, takes_input: bool
@@ -221,7 +235,14 @@ class TaskHandlers:
         place, seconds = None if cwd is None else Path(cwd), None if timeout is None else parse_duration_s(timeout)
         name, login = (agent.agent, agent.login) if agent else ("", "")
         choice = await self.tasks.pick(
-            place, seconds, where, name, takes_input=takes_input, by_agent=call.agent is not None, login=login
+            place,
+            seconds,
+            where,
+            name,
+            takes_input=takes_input,
+            by_agent=call.agent is not None,
+            login=login,
+            access=_access(call),
         )
         others = f"; not {', '.join(choice.others)}" if choice.others else ""
         await call.event({"kind": "note", "text": f"chose {choice.why}{others}"})
@@ -266,13 +287,29 @@ class TaskHandlers:
             task = await self.tasks.wait_final(key)
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
-        return self.tasks.json(task)
+        if task.state != "failed" or call.agent is not None:
+            return self.tasks.json(task)
+        from node.tasks.requester.unsent_hints import unsent_hint
 
-    async def _tell_approval(self, call: Call, key: Key) -> None:
+        hint = await unsent_hint(self.tasks.context, task, with_tip=call.flag("live"))
+        return self.tasks.json(task) | {"hint": hint or None}
+
+    async def _tell_terms(self, call: Call, task: Task) -> None:
+        """Send notes about what a task gets less than it asked for, by its worker's first reply."""
+        name, access = self.tasks.machine_name(task.worker), task.spec.access
+        if 0 < task.caps.timeout_s < task.spec.timeout_s:
+            limit, asked = duration_text(task.caps.timeout_s), duration_text(task.spec.timeout_s)
+            text = f"{name} ends this task after {limit}, not {asked}"
+            await call.event({"kind": "note", "text": text, "hint": "tasks.timeout_s or the policy there sets that"})
+        where = read_requirements(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256))
+        if task.caps.sandbox and not access.gpu and Requirement("gpu") in where:
+            await call.event({"kind": "note", "text": f"the sandbox on {name} hides the GPU", "hint": "--gpu shows it"})
+
+    async def _tell_approval(self, call: Call, key: Key, wait_s: float) -> None:
         """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there or
         a brake keeps it waiting.
         """
-        with trio.move_on_after(REPLY_S):
+        with trio.move_on_after(wait_s):
             async with aclosing(self.tasks.watch(key)) as states:
                 async for task in states:
                     if task.state == "asking":
@@ -282,6 +319,7 @@ class TaskHandlers:
                             {"kind": "state", "state": task.state, "reason": task.reason, "detail": task.detail}
                         )
                     if task.state not in ("queued", "offered") or task.detail:
+                        await self._tell_terms(call, task)
                         return
 
     async def _take_signals(self, call: Call, key: Key) -> None:
@@ -290,8 +328,12 @@ class TaskHandlers:
                 await self.tasks.cancel(key)
 
     async def _tell_states(self, call: Call, key: Key) -> None:
+        has_reply = False
         async with aclosing(self.tasks.watch(key)) as states:
             async for task in states:
+                if not has_reply and task.state not in ("queued", "offered") and not task.final:
+                    has_reply = True
+                    await self._tell_terms(call, task)
                 member = self.replica.member(task.worker)
                 linked = member is not None and member.linked
                 shown = self.tasks.json(task)
@@ -362,7 +404,7 @@ class TaskHandlers:
         """Send a task's output from an offset on; with ``follow`` until the task is finished."""
         task = self._task(call)
         since = call.optional_integer("since", low=0, high=1 << 62) or 0
-        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        await self._tell_task(call, task)
         if call.flag("follow"):
             return await self._follow(call, task.key, since)
         await self._tell_output(call, task.key, since, wait=False)
@@ -371,7 +413,7 @@ class TaskHandlers:
     async def wait(self, call: Call) -> object:
         """Wait until a task is finished."""
         task = self._task(call)
-        await call.event({"kind": "task", "task": self.tasks.json(task)})
+        await self._tell_task(call, task)
         return await self._follow(call, task.key, 0, output=False)
 
     def _task(self, call: Call) -> Task:

@@ -244,6 +244,7 @@ class Tasks:
             "result": result_json(task.result, found),
             "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
+            "hint": None,
             "applied_in": self.results.applied_in(task),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
             "unheard_s": int(self._tracker.unreachable_s(task.key))

@@ -250,6 +250,7 @@ class _Output:
         self.flush()
         if self._agent is not None:
             self._agent.finish()
+        self._console.end_output()
 
 
 def _read(
@@ -268,7 +269,10 @@ def _read(
         if kind == "task":
             known |= _known(event)
             given.begin(known["task"])
-            output.begin(_mapping(event.get("task")))
+            task = _mapping(event.get("task"))
+            output.begin(task)
+            if event.get("top"):
+                console.use_local_paths(str(task.get("project")), str(event["top"]))
         elif kind != "output":
             if kind == "question" and output.has_shown(event):
                 event = {**event, "command": ""}
@@ -512,7 +516,11 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         task = {**task, "detail": detail.strip() or None}
     _print_result(task, console)
     if tree and not task.get("tree") and task.get("state") in ("done", "failed"):
-        console.note("no files were sent, because this directory is not in a git repository")
+        unsent = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
+        if code:
+            task = {**task, "hint": unsent}
+        else:
+            console.note(unsent)
     if code:
         own = task.get("state") in ("done", "failed") and task.get("exit_code") is not None
         why = task.get("detail") or task.get("reason")
@@ -530,5 +538,6 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
             console.note("with --detach, a task waits for its machine")
         # The error must be the last line on stderr.
         say = console.note if own else console.warn
-        say(text if why in (None, "exit", task.get("state")) else f"{text}: {shown(why)}")
+        causes = [shown(one) for one in (task.get("hint"), why) if one not in (None, "exit", task.get("state"))]
+        say(f"{text}: {'; '.join(causes)}" if causes else text)
     return code

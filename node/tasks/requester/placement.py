@@ -75,13 +75,11 @@ class Choice:
     Attributes:
         why: One line with the reason.
         others: The other machines, each with its state or the reason why it does not fit.
-        has_sandbox: The machine runs tasks in a sandbox.
     """
 
     node: NodeId
     why: str
     others: tuple[str, ...]
-    has_sandbox: bool = False
 
 
 def read_requirements(texts: Sequence[str]) -> tuple[Requirement, ...]:
@@ -136,8 +134,7 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
-    has_sandbox = picked.capacity is not None and picked.capacity.has_sandbox
-    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)), has_sandbox)
+    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)))
 
 
 def needs_link(member: Member) -> bool:

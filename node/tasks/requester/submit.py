@@ -297,7 +297,7 @@ class TaskSubmitter:
             and run_request.cwd
             and (repository := await find_repository(self._context.own_git, run_request.cwd))
         ):
-            folder = _folder_in(repository.top, run_request.cwd)
+            folder = folder_in(repository.top, run_request.cwd)
             spec = dataclasses.replace(
                 spec, project=repository.project, repository=repository.repository_id, folder=folder
             )
@@ -318,7 +318,7 @@ class TaskSubmitter:
             return None, ()
         if snapshot.setup:
             await self._check_setup(snapshot.setup, run_request)
-        start = os.fsdecode(_folder_in(snapshot.repository.top, run_request.cwd))
+        start = os.fsdecode(folder_in(snapshot.repository.top, run_request.cwd))
         return await decide_auto_setup(
             self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start
         )
@@ -377,7 +377,7 @@ class TaskSubmitter:
         if snapshot is None or run_request.cwd is None:
             return TaskSpec(KIND_RUN, argv, "", None, None, timeout_s, tuple(run_request.env), partition_s=partition_s)
         repository = snapshot.repository
-        folder = _folder_in(repository.top, run_request.cwd)
+        folder = folder_in(repository.top, run_request.cwd)
         setup = snapshot.setup if run_request.setup else b""
         return TaskSpec(
             KIND_RUN,
@@ -426,7 +426,7 @@ def _for_agent(spec: TaskSpec, agent: AgentSpec | None) -> TaskSpec:
     return spec if agent is None else dataclasses.replace(spec, kind=KIND_AGENT, agent=agent)
 
 
-def _folder_in(top: Path, cwd: Path) -> bytes:
+def folder_in(top: Path, cwd: Path) -> bytes:
     """Return the user's current directory relative to the work tree; the top if that path is too long to send."""
     inside = os.path.relpath(os.path.realpath(cwd), os.path.realpath(top))
     folder = b"" if inside == "." or inside.startswith("..") else os.fsencode(inside)

@@ -7,6 +7,7 @@ that nobody mistakes truncated output for complete output.
 from __future__ import annotations
 
 import os
+from contextlib import closing
 from dataclasses import dataclass
 
 from node.base.system.open_at import open_file, open_inner
@@ -199,6 +200,15 @@ def _starts(at: int) -> list[int]:
         return segment_starts(folder)
     finally:
         os.close(folder)
+
+
+def read_tail(at: int, end: int, count_bytes: int) -> bytes:
+    """Read the last bytes of both streams from the log in an open folder, which ends at the offset ``end``."""
+    tail = b""
+    with closing(LogReader(at, max(0, end - count_bytes))) as reader:
+        while len(tail) < count_bytes and (pieces := reader.read()):
+            tail += b"".join(piece.data for piece in pieces if isinstance(piece, Frame))
+    return tail[-count_bytes:]
 
 
 def log_end(at: int) -> int:

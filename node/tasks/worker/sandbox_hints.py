@@ -9,11 +9,12 @@ import re
 import shlex
 import shutil
 from collections.abc import Iterable
-from contextlib import closing
+from functools import partial
 
 import trio
 
 from node.base.config.egress_rules import REFUSED_MARK, is_place
+from node.base.config.policy_rules import duration_text
 from node.base.config.sandbox_paths import refused_path
 from node.base.messages.tasks import has_setup
 from node.base.system.open_at import read_file
@@ -22,8 +23,10 @@ from node.tasks.launcher.bwrap import NETWORK_OFF
 from node.tasks.launcher.executor_handle import ExitStatus
 from node.tasks.launcher.mounts import credentials_in
 from node.tasks.state.context import TaskContext
-from node.tasks.state.output_reader import Frame, LogReader
+from node.tasks.state.failure_clues import SEARCHED_BYTES
+from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
+from node.tasks.worker.access_hints import access_hint, could_run_as_me
 from node.tasks.worker.project_environment import (
     has_manifest,
     hidden_folders,
@@ -49,6 +52,8 @@ _NEEDS_LOGIN = re.compile(
 
 async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> str:
     """Explain a failed setup or command by the sandbox; empty if nothing points to it."""
+    if exit_.outcome == "timed_out":
+        return _time_hint(context, task)
     if not exit_.code or exit_.outcome not in ("unstarted", "unprepared", "exited"):
         return ""
     if exit_.outcome == "unstarted":
@@ -57,8 +62,9 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
             if exit_.code == MISSING_CODE
             else ""
         )
-    with context.opened(task) as at, closing(LogReader(at, max(0, exit_.output_bytes - TAIL_BYTES))) as reader:
-        tail = b"".join(piece.data for piece in reader.read() if isinstance(piece, Frame))[-TAIL_BYTES:]
+    with context.opened(task) as at:
+        output = read_tail(at, exit_.output_bytes, SEARCHED_BYTES)
+        tail = output[-TAIL_BYTES:]
         refused = re.findall(
             rf"(?m)^{REFUSED_MARK}(\S+)$", read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace")
         )
@@ -79,6 +85,12 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
         return ""
     if hint := await hidden_note(context, task, map(os.fsdecode, _NOT_FOUND.findall(tail))):
         return hint
+    if could_run_as_me(context, task):
+        search = partial(access_hint, context, task, output, in_setup=exit_.outcome == "unprepared")
+        if hint := await trio.to_thread.run_sync(search, abandon_on_cancel=True):
+            return hint
+    if task.spec.access.as_me and exit_.outcome == "unprepared":
+        return "to use only what is installed there, add --no-setup "
     if b"error while loading shared libraries" in tail and context.sandbox != "none":
         return "if that library is in a home folder, show it there: hivemesh config add tasks.sandbox_read FOLDER "
     if _NO_MODULE.search(tail) and not has_setup(task.spec) and not _is_trial(task) and has_manifest(context, task):
@@ -101,6 +113,17 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
     return ""
 
 
+def _time_hint(context: TaskContext, task: Task) -> str:
+    """Name the limit that ended a task, and where it is set."""
+    limit_s = context.limit_s(task)
+    if limit_s < task.spec.timeout_s:
+        source = "the policy" if limit_s == task.caps.timeout_s else "tasks.timeout_s"
+        return f"{source} there sets it to {duration_text(limit_s)}. "
+    if task.spec.step or task.agent_depth:
+        return ""
+    return f"it was {duration_text(limit_s)}; --timeout changes it. "
+
+
 def _is_trial(task: Task) -> bool:
     """Check whether the detection of a profile runs a task; it leaves the automatic setup out only if that failed."""
     return task.spec.step is not None and task.spec.step.is_unproved
@@ -117,7 +140,7 @@ async def hidden_note(context: TaskContext, task: Task, programs: Iterable[str])
     Returns:
         A sentence with the option or command that fixes it, or an empty string.
     """
-    for program in programs if context.is_mine(task.key.requester) else ():
+    for program in programs if context.is_mine(task.key.requester) and not task.spec.access.as_me else ():
         if note := await trio.to_thread.run_sync(_hidden_program_note, context, task, program, abandon_on_cancel=True):
             return note
     return ""
@@ -142,6 +165,8 @@ def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
     option = ("run `hivemesh job profile edit setup auto`" if task.spec.step else "add --auto-setup") * (
         has_option and is_shown_by_it
     )
+    if not option and could_run_as_me(context, task):
+        option = "add --as-me"
     if context.sandbox == "none":
         return (
             f"{found} is on the PATH of that machine's shell, but not of its node; "

@@ -71,11 +71,11 @@ async def test_an_agent_outside_a_repository_is_refused_before_it_costs_anything
 def test_a_command_starts_in_the_users_directory_within_the_tree(tmp_path: Path, cwd: str, folder: bytes):
     top = tmp_path / "top"
     (top / cwd).mkdir(parents=True, exist_ok=True)
-    assert requesting._folder_in(top, top / cwd) == folder
+    assert requesting.folder_in(top, top / cwd) == folder
 
 
 def test_a_directory_path_too_long_to_send_becomes_the_top(tmp_path: Path):
-    assert requesting._folder_in(tmp_path, tmp_path / ("x" * 250 + "/") / ("y" * FOLDER_BYTES_MAX)) == b""
+    assert requesting.folder_in(tmp_path, tmp_path / ("x" * 250 + "/") / ("y" * FOLDER_BYTES_MAX)) == b""
 
 
 def test_an_error_names_the_directory_that_cannot_be_created(tmp_path: Path):

@@ -1,0 +1,112 @@
+"""Hints for a person whose command failed on a file that exists here and was not sent."""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Collection, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.errors import MeshError
+from node.base.config.sandbox_paths import is_below
+from node.base.git.command import GitFailed
+from node.base.git.repository import Repository, find_repository
+from node.base.system.files import read_plain
+from node.base.system.tree_paths import TreePaths
+from node.tasks.requester.clone_answer import is_first_tip
+from node.tasks.requester.unsent import find_offers
+from node.tasks.state.context import TaskContext
+from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted
+from node.tasks.state.output_reader import read_tail
+from node.tasks.state.task import Task
+
+_MADE_THERE = frozenset((".git", ".venv", "venv", "node_modules", "__pycache__", "site-packages"))
+_ENV_BYTES_MAX = 1 << 20
+_DEFINED = re.compile(r"(?m)^[\ufeff \t]*(?:export +)?(\w+) *=")
+
+
+async def unsent_hint(context: TaskContext, task: Task, *, with_tip: bool) -> str:
+    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: A task that has ended.
+        with_tip: Suggest ``--as-me`` if neither machine has found a cause, once for each clone.
+    """
+    spec = task.spec
+    # Another person's machine could name any file in the output, to have it sent.
+    if task.state != "failed" or not task.origin or spec.agent or spec.step or not context.is_mine(task.worker):
+        return ""
+    top = os.fsdecode(task.origin)
+    with context.opened(task) as at:
+        output = read_tail(at, task.output_bytes, SEARCHED_BYTES)
+    clues = find_clues_untrusted(TreePaths(spec.project, top).replace(output))
+    wants_tip = with_tip and task.caps.sandbox and not (task.detail or spec.access.isolated or spec.cluster)
+    if not (clues.paths or clues.variables or wants_tip):
+        return ""
+    with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
+        if (repository := await find_repository(context.own_git, Path(top))) is None:
+            return ""
+        if hint := await _find_unsent(context, task, repository, clues):
+            return hint
+        if wants_tip and await is_first_tip(context.store, repository):
+            return "it ran isolated from your home and services there; if it needs them, add --as-me"
+    return ""
+
+
+async def _find_unsent(context: TaskContext, task: Task, repository: Repository, clues: Clues) -> str:
+    top, start = repository.top, os.fsdecode(task.spec.folder)
+    sent: list[str] = []
+    existing = await run_sync(lambda: list(dict.fromkeys(_existing(top, start, clues, sent))))
+    unsent = [path for path in existing if path.startswith("../")]
+    if inside := [f"./{path}" for path in existing if path not in unsent]:
+        with suppress(GitFailed):  # It also fails if none is ignored.
+            feed = os.fsencode("\0".join(inside))
+            ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
+            unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
+    for offer in await find_offers(context.own_git, repository, start):
+        if any(is_below(offer.path, one) for one in sent):
+            continue
+        if any(is_below(path, offer.path) for path in unsent):
+            return _hint(top, start, offer.path)
+        if offer.kind == "dependency" and (task.reason == "setup" or _names_package(clues, offer.path)):
+            return _hint(top, start, offer.path)
+        if offer.kind == "env" and (name := _first_defined(top / offer.path, clues.variables)):
+            return _hint(top, start, offer.path, f", which sets {name},")
+    return _hint(top, start, unsent[0]) if unsent else ""
+
+
+def _existing(top: Path, start: str, clues: Clues, sent: Collection[str]) -> Iterator[str]:
+    """Yield the named paths that exist in the work tree or in a repository beside it, from the top."""
+    for named in clues.paths:
+        for folder in (start, ""):
+            path = os.path.relpath(top / folder / named, top)
+            parts = path.split("/")
+            if path in (".", "..") or _MADE_THERE.intersection(parts) or not os.path.exists(top / path):
+                continue
+            if parts[0] == "..":
+                path = f"../{parts[1]}"
+                if os.path.isabs(named) or parts[1].startswith(".") or not os.path.exists(top / path / ".git"):
+                    continue
+            if not any(is_below(path, one) for one in sent):
+                yield path
+
+
+def _names_package(clues: Clues, path: str) -> bool:
+    name = os.path.basename(path).replace("-", "_")
+    return any(name in re.split(r"[/.]", one.replace("-", "_")) for one in clues.paths)
+
+
+def _first_defined(file: Path, names: Collection[str]) -> str:
+    defined = _DEFINED.findall(os.fsdecode(read_plain(file, _ENV_BYTES_MAX, follow=True) or b""))
+    return next((name for name in names if name in defined), "")
+
+
+def _hint(top: Path, start: str, path: str, remark: str = "") -> str:
+    typed = shlex.quote(os.path.relpath(top / path, top / start))
+    why = "it lies outside the repository" if path.startswith("../") else "git ignores it"
+    return f"{typed}{remark} was not sent, because {why}; add --with {typed}"

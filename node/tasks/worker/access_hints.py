@@ -1,0 +1,62 @@
+"""Hints for a command that failed on a port, path, variable or GPU that this machine has and the task lacked."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from node.base.config.sandbox_paths import is_below
+from node.tasks.launcher.bwrap import NETWORK_ON, roots_of
+from node.tasks.launcher.gpu import has_gpu
+from node.tasks.state.context import TaskContext
+from node.tasks.state.failure_clues import find_clues_untrusted
+from node.tasks.state.task import Task
+from node.tasks.worker.access import reachable_ports
+from node.tasks.worker.project_environment import load_environment, shown_binds
+from node.tasks.worker.setup_script import INSIDE_HOME
+
+_NO_GPU = re.compile(rb"(?i)no (cuda|gpu|nvidia|hip)|(cuda|gpu)s? (is |are )?(not |un)available|nvidia-smi has failed")
+_IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "PWD")
+
+
+def could_run_as_me(context: TaskContext, task: Task) -> bool:
+    """Check that a task is a command of the owner in person; others must not learn from hints what exists here."""
+    spec = task.spec
+    is_other = task.agent_depth or spec.agent or spec.step or spec.cluster or spec.access.as_me
+    return not is_other and context.is_mine(task.key.requester)
+
+
+def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bool) -> str:
+    """Name the cause that the end of such a task's output points to, and the flag; empty without one. It blocks."""
+    clues, access, machine = find_clues_untrusted(output), task.spec.access, context.directory.me.name
+    is_sandboxed = context.sandbox != "none"
+    if clues.ports and is_sandboxed and task.caps.network_of(context.settings.network) == NETWORK_ON:
+        given = () if in_setup else (*access.ports, *access.optional_ports)
+        listening = reachable_ports(context).difference(given)
+        for port in filter(listening.__contains__, clues.ports):
+            flag = "--as-me" if in_setup else f"--reach {port}, or --as-me"
+            return f"port {port} listens on {machine}, outside the sandbox; add {flag} "
+    if is_sandboxed and not access.gpu and _NO_GPU.search(output) and has_gpu():
+        return f"the sandbox hides the GPU of {machine}; add --gpu, or --as-me "
+    if path := _hidden_path(context, task, clues.paths):
+        return f"{path} exists on {machine}, but is hidden from the task; add --as-me "
+    given_names = {*_IN_EVERY_TASK, *task.spec.env, *load_environment(context.folder_of(task.key)).env}
+    if names := [name for name in clues.variables if name not in given_names]:
+        for name in filter(context.shell.variables().__contains__, names):
+            return f"{name} is set in your shell on {machine}, but not for the task; add --as-me "
+    return ""
+
+
+def _hidden_path(context: TaskContext, task: Task, paths: tuple[str, ...]) -> str:
+    folder = context.folder_of(task.key)
+    shown = ["/proc", "/dev/null", str(folder), *roots_of([*load_environment(folder).binds, *shown_binds(context)])]
+    for path in map(os.path.normpath, paths):
+        if home := next((one for one in ("~", INSIDE_HOME, f"{folder}/home") if path.startswith(f"{one}/")), ""):
+            rest = path.removeprefix(home)
+            if os.path.exists(context.shell.home + rest) and not os.path.lexists(f"{folder}/home{rest}"):
+                return f"~{rest}"
+        elif context.sandbox != "none" and os.path.isabs(path) and path not in ("/tmp", "/var/tmp", "/run"):
+            is_shown = any(is_below(path, root) or is_below(root, path) for root in shown)
+            if not is_shown and os.path.exists(path):
+                return path
+    return ""
