@@ -9,7 +9,7 @@ from mesh.base.errors import Usage
 TEXT_CHARS_MAX = 40
 DURATION_S_MAX = 99_999 * 7 * 86_400
 
-_NUMBER = r"([0-9]{1,15})(?:[.,]([0-9]{1,2})|\.([0-9]{3,6}))?"
+_NUMBER = r"([0-9]{1,15}|(?=\.[0-9]))(?:[.,]([0-9]{1,2})|\.([0-9]{3,6}))?"
 """A comma is a decimal point only before one or two digits; ``1,500`` could also be fifteen hundred."""
 _SECONDS = {
     **dict.fromkeys(("s", "sec", "secs", "second", "seconds"), 1),
@@ -36,9 +36,17 @@ def parse_duration_s(text: str) -> int:
     parts = re.findall(r"[^a-z]+[a-z]*|[a-z]+", text.strip().lower()) if len(text) <= TEXT_CHARS_MAX else []
     values = [_scaled(part, _SECONDS) for part in parts]
     seconds = sum(value or 0 for value in values)
-    if None in values or re.search(r"M(?![A-Za-z])", text) or not 0 < seconds <= DURATION_S_MAX:
+    if None in values or re.search(r"M(?![A-Za-z])|[A-Za-z]\.", text) or not 0 < seconds <= DURATION_S_MAX:
         raise Usage(f"{text[:40]!r} is not a duration", hint="write a number and a unit: 90s, 15m, 1h30m, 30d, 2w")
     return seconds
+
+
+def read_minutes(text: str) -> float | None:
+    """Read a number of minutes, or a duration with its unit; None for any other text."""
+    try:
+        return parse_duration_s(f"{text}m" if re.fullmatch(_NUMBER, text) else text) / 60
+    except Usage:
+        return None
 
 
 def read_bytes(text: str) -> int | None:
@@ -53,14 +61,25 @@ def read_count(text: str) -> int | None:
 
 
 def plain_usd(text: str) -> str:
-    """Write an amount such as ``$20``, ``20,50`` or ``1,000.50 USD`` with only digits and a point.
+    """Write an amount such as ``$1,000``, ``.50``, ``20,50`` or ``1,000.50 USD`` with only digits and a point.
 
     Any other text is returned as it is, for the caller's own check and message.
     """
-    amount = re.sub(r"(?i)\A(\$|usd) ?| ?(\$|usd)\Z", "", text.strip(), count=1)
-    if re.fullmatch(r"[0-9]{1,3}(,[0-9]{3})+\.[0-9]+", amount):
+    amount = re.sub(r"(?i)\A(\$|usd)\s*|\s?(\$|usd)\Z", "", text.strip(), count=1)
+    is_american = text.lstrip().startswith("$") and re.fullmatch(r"[1-9][0-9]{0,2},[0-9]{3}", amount)
+    if is_american or re.fullmatch(r"[0-9]{1,3}(,[0-9]{3})+(\.[0-9]+|,[0-9]{3})", amount):
         amount = amount.replace(",", "")
+    elif re.fullmatch(r"[0-9]{1,3}(\.[0-9]{3})+,[0-9]{1,2}", amount):
+        amount = amount.replace(".", "")
+    elif amount.startswith("."):
+        amount = f"0{amount}"
     return amount.replace(",", ".") if re.fullmatch(_NUMBER, amount) else text
+
+
+def read_usd(text: str) -> float | None:
+    """Read an amount in any form that :func:`plain_usd` knows; None for any other text."""
+    amount = plain_usd(text)
+    return float(amount) if re.fullmatch(r"[0-9]{1,15}(\.[0-9]{1,15})?", amount) else None
 
 
 def _scaled(text: str, units: dict[str, int]) -> int | None:

@@ -22,7 +22,7 @@ from mesh.base.codec import Range, Size
 from mesh.base.errors import Usage
 from mesh.base.names import ID_BYTES, OwnerId, base32, typed_project, unbase32
 from mesh.base.ports import Member
-from mesh.base.quantities import parse_duration_s
+from mesh.base.quantities import parse_duration_s, plain_usd
 from mesh.records.certificates import nobody
 from node.base.config.project_names import names_of
 from node.base.messages.tasks import TIMEOUT_S_MAX, TaskSpec
@@ -294,6 +294,7 @@ def _timeout(text: str, value: str) -> tuple[str, object]:
 
 
 def _cost(text: str, value: str) -> tuple[str, object]:
+    value = plain_usd(value)
     if not re.fullmatch(r"[0-9]{1,5}(\.[0-9]{1,2})?", value) or not (cents := round(float(value) * 100)):
         raise _bad(text, "cost_usd must be an amount such as 5 or 2.50")
     return "cost_cents", cents

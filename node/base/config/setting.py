@@ -115,8 +115,12 @@ def _expected(setting: Setting) -> str:
     if setting.kind == "choice":
         return "one of " + ", ".join(setting.choices)
     if setting.kind == "number":
-        has_unit = setting.key.endswith(("bytes_max", *_UNITS_S))
-        return f"a whole number from {setting.low} to {setting.high}" + ", or a number with a unit" * has_unit
+        number = f"a whole number from {setting.low} to {setting.high}"
+        if setting.key.endswith(("bytes_max", "bytes_s")):
+            return f"{number}, or a size such as 10MB"
+        if unit := {"_s": "seconds", "_h": "hours", "_d": "days"}.get(setting.key[-2:]):
+            return f"{number}, or a duration of that many whole {unit}"
+        return number
     if setting.choices:
         return "a list of " + ", ".join(setting.choices)
     return _EXPECTED[setting.kind]

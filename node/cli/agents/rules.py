@@ -31,6 +31,7 @@ from node.cli.agents.everywhere import (
     shared_lines,
     widening_command,
 )
+from node.cli.amounts import typed_usd
 from node.cli.client import NodeError, call
 from node.cli.console import Console, counted, shown
 from node.cli.folder import current_folder
@@ -271,7 +272,9 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
         # One line without quotes around it: the shell has split it, and taken its own quotes.
         lines = [" ".join(re.sub(r"(?<==).+", lambda value: quoted(value[0]), word, count=1) for word in lines)]
     for line in lines:
-        parse_rule_untrusted(line)
+        for name, value in parse_rule_untrusted(line).pairs.items():
+            if "usd" in name:
+                typed_usd(value)
     (_add_everywhere if arguments.everywhere else _add_here)(lines, arguments, console)
     warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):

@@ -8,12 +8,12 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
-from mesh.base.quantities import parse_duration_s
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.lists import Listing, fields, refuse_list_options
 from node.cli.names.resolve import session_named
+from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 
 _OPTIONS = {"mode": "--mode", "life": "--expires", "wait": "--wait", "why": "--reason", "session": "--session"}
@@ -83,7 +83,7 @@ def _claim(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _seconds(option: str, text: str | None, least_s: int) -> int | None:
-    seconds = None if text is None else parse_duration_s(text)
+    seconds = None if text is None else parse_life_s(text)
     if seconds is not None and not least_s <= seconds <= 3600 * _HOURS_MAX:
         raise Usage(
             f"claim: {option} takes a time from {least_s // 60}m to {_HOURS_MAX}h", hint=f"for example: {option} 30m"

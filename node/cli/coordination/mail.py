@@ -12,13 +12,13 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import Usage
-from mesh.base.quantities import parse_duration_s
 from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.coordination.pauses import pauses_in_force
 from node.cli.lists import Listing, filters_of
 from node.cli.names.resolve import session_named
+from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import warn_unheard
 
@@ -167,7 +167,7 @@ def _send(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the text is missing", hint='hivemesh mail send TO "TEXT"')
     if text == "-":
         text = sys.stdin.buffer.read(REQUEST_BYTES_MAX).decode(errors="surrogateescape").rstrip("\n")
-    wait_s, ttl_s = (parse_duration_s(one) if one is not None else None for one in (arguments.wait, arguments.ttl))
+    wait_s, ttl_s = (parse_life_s(one) if one is not None else None for one in (arguments.wait, arguments.ttl))
     options = {name: getattr(arguments, name) for name in ("kind", "when", "priority", "any", "dedupe", "from_session")}
     args = _arguments(
         console,

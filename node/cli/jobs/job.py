@@ -6,7 +6,8 @@ import argparse
 from importlib import import_module
 
 from mesh.base.errors import Usage, outside
-from mesh.base.quantities import plain_usd
+from mesh.base.quantities import read_minutes
+from node.cli.amounts import typed_usd
 from node.cli.console import Console, shown
 from node.cli.jobs.job_text import shown_state
 from node.cli.lists import Listing, fields
@@ -167,7 +168,7 @@ def _add_starts(commands: Any) -> None:
     ):
         add.add_argument(option, metavar=metavar, help=about)
     add.add_argument("--max-retries", metavar="2", type=int, help="attempts after the first")
-    add.add_argument("--timeout-min", metavar="45", type=float, help="minutes of one attempt")
+    add.add_argument("--timeout-min", metavar="45", type=_minutes, help="minutes of one attempt")
     for parser in (run, start, add):
         parser.add_argument("--on", metavar="MACHINE", help="let this machine keep the job, so that this one may sleep")
         parser.add_argument(
@@ -191,9 +192,18 @@ def _add_starts(commands: Any) -> None:
     init.add_argument("--force", action="store_true", help="overwrite the file")
 
 
+def _minutes(text: str) -> float:
+    try:
+        return float(text)
+    except ValueError:
+        if minutes := read_minutes(text):
+            return minutes
+    raise argparse.ArgumentTypeError(f"{text[:40]!r} is neither minutes nor a duration such as 1.5h")
+
+
 def _usd(text: str) -> float:
     try:
-        return float(plain_usd(text))
+        return float(typed_usd(text))
     except ValueError:
         raise argparse.ArgumentTypeError(f"{text[:40]!r} is not an amount of dollars such as 5 or 2.50") from None
 

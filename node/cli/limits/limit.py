@@ -12,6 +12,7 @@ from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, pars
 from node.base.home.lock import lock_holder
 from node.cli.agents.everywhere import Machines, ask_machines, print_reach, shared_lines, widening_command
 from node.cli.agents.rules import add_rule, remove_own_rule, warn_unprotected, widen
+from node.cli.amounts import typed_usd
 from node.cli.console import Console, shown
 from node.cli.table import print_table
 from node.inbox.notices.rule_handlers import own_lines
@@ -25,7 +26,9 @@ _EXAMPLE = "hivemesh spend limit 20 --per day"
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
-    parser.add_argument("usd", metavar="USD", nargs="?", help="dollars; without an amount, the limits are listed")
+    parser.add_argument(
+        "usd", metavar="USD", nargs="?", type=typed_usd, help="dollars; without an amount, the limits are listed"
+    )
     parser.add_argument("--tokens", metavar="N", help="tokens instead of dollars, such as 20m")
     parser.add_argument("--quota", metavar="PERCENT", help="percent of a subscription's quota instead")
     parser.add_argument("--per", choices=("session", "task", "project", "day", "week"), help="what the amount is for")

@@ -15,6 +15,7 @@ from mesh.base.quantities import parse_duration_s
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.hidden_input import hidden_input
+from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 
 PASTE_CHARS_MAX = 64 * 1024
@@ -103,8 +104,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _invite(arguments: argparse.Namespace, console: Console) -> int:
-    ttl = "24h" if arguments.ttl is None else arguments.ttl
-    parse_duration_s(ttl)
+    ttl = "24h" if arguments.ttl is None else f"{parse_life_s(arguments.ttl)}s"
     if arguments.person is not None and not arguments.person.strip():
         raise Usage("--for needs a person's name", hint="for a machine of your own: hivemesh invite")
     if arguments.approve and not console.may_ask():
@@ -124,8 +124,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.approve:
         args["approve"] = True
     if arguments.ephemeral is not None:
-        parse_duration_s(arguments.ephemeral)
-        args["ephemeral"] = arguments.ephemeral
+        args["ephemeral"] = f"{parse_duration_s(arguments.ephemeral)}s"
     if arguments.person is not None:
         args["for"] = arguments.person
     if arguments.ssh is not None:

@@ -15,6 +15,7 @@ from node.base.home.lock import write_note
 from node.base.operations.caller import agents_behind_me
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 from node.web.socket_owner import listener_uid
 
@@ -122,9 +123,8 @@ def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _token(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(
-        console.home, "api.token", {"name": arguments.name, "work": arguments.work, "expires": arguments.expires}
-    )
+    expires = arguments.expires and f"{parse_life_s(arguments.expires)}s"
+    found: Any = call(console.home, "api.token", {"name": arguments.name, "work": arguments.work, "expires": expires})
     return console.show(found, _print_token)
 
 

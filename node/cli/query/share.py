@@ -72,7 +72,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _watch(arguments: argparse.Namespace, console: Console) -> int:
-    from mesh.base.quantities import parse_duration_s
+    from node.cli.since import parse_life_s
 
     if arguments.watch is None:
         raise Usage("--name needs --watch", hint="hivemesh share add ID --watch 1h --name NAME")
@@ -81,7 +81,7 @@ def _watch(arguments: argparse.Namespace, console: Console) -> int:
             "--watch takes neither --with nor --see: anybody who has the link can watch",
             hint="hivemesh share add ID --watch 1h",
         )
-    asked = {"session": arguments.subject, "life_s": parse_duration_s(arguments.watch), "name": arguments.name}
+    asked = {"session": arguments.subject, "life_s": parse_life_s(arguments.watch), "name": arguments.name}
     found: Any = call(console.home, "share.watch", asked, on_event=console.show_event)
     console.show(found, _print_link)
     if found["further"]:

@@ -38,10 +38,8 @@ def period_of(since: str | None, until: str | None) -> dict[str, int]:
     now_ms = round(1000 * time.time())
     period: dict[str, int] = {}
     for name, text in (("since", since), ("until", until)):
-        try:
-            period |= {f"{name}_ms": min(TIME_MS_MAX, parse_since_ms(text, now_ms))} if text else {}
-        except Usage as wrong:
-            raise Usage(wrong.message.replace("--since", f"--{name}", 1), hint=wrong.hint) from None
+        if text:
+            period[f"{name}_ms"] = min(TIME_MS_MAX, parse_since_ms(text, now_ms, f"--{name}"))
     return period
 
 

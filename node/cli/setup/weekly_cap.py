@@ -7,10 +7,10 @@ import sys
 from collections.abc import Iterable
 
 from mesh.base.errors import Usage
-from mesh.base.quantities import plain_usd
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
 from node.cli.agents.everywhere import shared_lines
 from node.cli.agents.rules import add_rule, remove_own_rule
+from node.cli.amounts import typed_usd
 from node.cli.console import Console
 from node.inbox.notices.rule_handlers import own_lines
 
@@ -21,7 +21,7 @@ def cap_line(amount: str) -> str:
     Raises:
         Usage: It is no amount.
     """
-    if re.fullmatch(r"0+(\.0+)?", amount := plain_usd(amount)):
+    if re.fullmatch(r"0+(\.0+)?", amount := typed_usd(amount)):
         return ""
     try:
         return str(parse_rule_untrusted(format_rule("limit", {"usd": amount, "per": "week", "then": "pause"})))

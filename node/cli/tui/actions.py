@@ -4,13 +4,13 @@ from __future__ import annotations
 
 import asyncio
 import os
-import re
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
 
 from mesh.base.errors import MeshError
+from mesh.base.quantities import read_usd
 from node.cli.console import counted, shown
 from node.cli.table import cut, machine
 from node.cli.tui.calls import Host
@@ -500,8 +500,8 @@ class Actions(TaskActions):
         def start(values: dict[str, str]) -> None:
             args: dict[str, object] = {name: value for name, value in values.items() if value}
             # The node refuses any other text.
-            if amount := re.fullmatch(r"\$?(\d{0,9}\.?\d{1,9})", values["budget_usd"]):
-                args["budget_usd"] = float(amount[1])
+            if (amount := read_usd(values["budget_usd"])) is not None:
+                args["budget_usd"] = amount
             self._call("job.start", args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
 
         about = "An agent plans it. Nothing reaches your branch before you accept it."

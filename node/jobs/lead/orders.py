@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-import re
 from typing import Final
 
 from msgspec.structs import replace
 
 from mesh.base.errors import Refused, Usage
+from mesh.base.quantities import read_usd
 from node.jobs.lead import change, decisions, gates
 from node.jobs.plan.checks import STEPS_MAX, check_plan
 from node.jobs.plan.errors import PlanError
@@ -22,7 +22,6 @@ ROUNDS_MAX: Final = 20
 WORDS_MAX: Final = 16_000
 """Characters that may wait for the lead."""
 _YES: Final = ("yes", "y", "ok", "allow")
-_AMOUNT: Final = re.compile(r"\$?(\d{1,6}(?:\.\d{1,4})?)")
 _KINDS: Final = {
     "approve": ("brainstorm", "spec", "plan", "part", "proposal"),
     "edit": ("brainstorm", "spec", "plan", "part", "problem"),
@@ -97,8 +96,8 @@ def on_answer(turn: Turn, gate: Gate, answer: Answered) -> None:
         gates.close(turn, gate)
         job.lead.said.append(f'You asked: "{brief(gate.text)}"\n{words or "The user leaves it to you."}')
     elif gate.kind == "problem" and answer.option != "cancel":
-        if job.budget_usd is not None and (amount := _AMOUNT.fullmatch(words)):
-            job.budget_usd, words = float(amount[1]), ""
+        if job.budget_usd is not None and (amount := read_usd(words)) is not None and amount < 1_000_000:
+            job.budget_usd, words = amount, ""
         gates.send_back(turn, gate, words)
     elif not answer.option and words.lower().rstrip(".!") in _YES:
         _decide(turn, gate, "approve", "")

@@ -5,7 +5,7 @@ pass.
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from typing import Any, TypeVar
 
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, Problem, quoted, suggestion
@@ -82,11 +82,20 @@ class Fields:
             self.report(keys[0], f"{self._spelled(keys[0])} is one of {', '.join(words)}, not {quoted(text)}")
         return found
 
-    def number(self, *keys: str, low: float, high: float, is_whole: bool = False) -> float | None:
-        """Return a number within bounds; None if it is missing."""
+    def number(
+        self,
+        *keys: str,
+        low: float,
+        high: float,
+        is_whole: bool = False,
+        read: Callable[[str], float | None] | None = None,
+    ) -> float | None:
+        """Return a number within bounds; None if it is missing. With ``read`` it may be a text, such as ``1.5h``."""
         value = self.raw(*keys)
         if value is None:
             return None
+        if read and isinstance(value, str):
+            value = read(value) or value
         if type(value) in (int, float) and low <= value <= high and (not is_whole or value == int(value)):
             return float(value)
         self.report(

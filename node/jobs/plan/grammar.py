@@ -10,6 +10,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import Usage
 from mesh.base.printable import one_line
+from mesh.base.quantities import read_minutes, read_usd
 from node.jobs.plan.checks import USD_MAX, find_problems
 from node.jobs.plan.document import read_document_untrusted
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, PlanError, Problem, quoted
@@ -315,7 +316,7 @@ def _after(fields: Fields) -> tuple[str, ...]:
 
 
 def _budget(fields: Fields) -> float | None:
-    return fields.number("budget_usd", low=0.0001, high=USD_MAX)
+    return fields.number("budget_usd", low=0.0001, high=USD_MAX, read=read_usd)
 
 
 def _retries(fields: Fields) -> int | None:
@@ -325,7 +326,7 @@ def _retries(fields: Fields) -> int | None:
 
 def _timeout(fields: Fields) -> int | None:
     seconds = fields.whole("timeout_s", low=1, high=_WEEK_S)
-    minutes = fields.number("timeout_min", "minutes", low=0.01, high=_WEEK_S // 60)
+    minutes = fields.number("timeout_min", "minutes", low=0.01, high=_WEEK_S // 60, read=read_minutes)
     if minutes is None:
         return seconds
     if seconds is not None:

@@ -11,6 +11,7 @@ import math
 import re
 from typing import Final
 
+from mesh.base.quantities import read_usd
 from node.jobs.state.actions import Ask
 from node.jobs.state.events import Answered, Failed
 from node.jobs.state.job import Attempt, Failure, Job, Obstacle, Step
@@ -28,7 +29,6 @@ WORDS_MAX: Final = 16_000
 _PAUSE_S: Final = {"lost": 0, "limited": 60}
 _GRANTS: Final = frozenset({"protected", "unowned", "control"})
 """Kinds of failure that a person can accept by themselves, so that the other checks still count."""
-_AMOUNT: Final = re.compile(r"\$?\s*(\d{1,6}(?:\.\d{1,4})?)")
 
 
 def signature(*texts: str) -> str:
@@ -296,9 +296,9 @@ def _grant(turn: Turn, step: Step, reason: str) -> None:
 def _raise_budget(turn: Turn, obstacle: Obstacle, words: str) -> str:
     """Raise the job's budget to the amount in an answer, or by what is lacking; return the words that are left."""
     job = turn.job
-    found = _AMOUNT.fullmatch(words.strip())
-    if found:
-        job.budget_usd = float(found[1])
+    amount = read_usd(words)
+    if amount is not None and amount < 1_000_000:
+        job.budget_usd = amount
     elif not words.strip():
         job.budget_usd = math.ceil(((job.budget_usd or 0) + obstacle.lacks_usd) * 100 - 1e-6) / 100
     else:

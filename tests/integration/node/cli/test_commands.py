@@ -443,7 +443,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "for": "b",
                     "roles": ["worker", "viewer"],
                     "uses": 1,
-                    "ttl": "1h",
+                    "ttl": "3600s",
                     "no_addresses": True,
                     "code": False,
                     "words": False,

@@ -42,8 +42,9 @@ def test_anything_else_is_no_duration(text: str) -> None:
 
 def test_money_loses_its_sign_and_separators_unless_it_has_two_meanings() -> None:
     plain = {"$20": "20", "20$": "20", "20,50": "20.50", "USD 2.5": "2.5", "$1,000.50": "1000.50", "0.125": "0.125"}
+    plain |= {"$1,000": "1000", ".50": "0.50", "$.5": "0.5", "1.000,50": "1000.50", "1,000,000": "1000000"}
     assert {text: plain_usd(text) for text in plain} == plain
-    unchanged = ["1,000", "1.000,50", "$20$", "20 \N{EURO SIGN}", "-5", "", "$"]
+    unchanged = ["1,000", "1,000$", "$0,125", ".", "$20$", "20 \N{EURO SIGN}", "-5", "", "$"]
     assert [plain_usd(text) for text in unchanged] == unchanged
 
 
