@@ -1,7 +1,7 @@
 """The commands of the help, each with the released spelling that reaches the same handler.
 
 A command line is rewritten to its released spelling before it is parsed, and before the gate compares it with a rule.
-So both spellings have one behaviour and the same rights. The hook imports this module: standard library only.
+So both spellings have one handler and the same rights. The hook imports this module: standard library only.
 """
 
 from __future__ import annotations

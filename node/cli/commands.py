@@ -8,7 +8,7 @@ from __future__ import annotations
 import importlib
 
 from mesh.base.errors import Usage
-from node.base.command_names import RELEASED_AS, released_spelling
+from node.base.command_names import RELEASED_AS, released_spelling, shown_spelling
 from node.cli.parser import ArgumentParser, GlobalOptions
 
 TYPE_CHECKING = False
@@ -139,6 +139,7 @@ _SHARE_OPTIONS = ("--with", "--watch", "--see", "--name")
 def command_parser(name: str) -> ArgumentParser:
     """Import the module of a key of ``COMMANDS``, and return the parser of its arguments."""
     parser = ArgumentParser(f"hivemesh {name}")
+    parser.set_defaults(is_old_spelling=False)
     importlib.import_module(f"node.cli.{COMMANDS[name]}").register(name, parser)
     return parser
 
@@ -163,6 +164,8 @@ def may_be_operand(given: GlobalOptions) -> bool:
 def parse_line(given: GlobalOptions, *, as_operand: bool = False) -> argparse.Namespace:
     """Parse a command line of any spelling, and leave the released one in ``given.head``.
 
+    The result's ``is_old_spelling`` tells a handler to keep a behaviour of version 0.2.0 that the help's name lacks.
+
     Args:
         given: The line.
         as_operand: Its second word is an id or a path, although a sub-command has that name.
@@ -170,6 +173,7 @@ def parse_line(given: GlobalOptions, *, as_operand: bool = False) -> argparse.Na
     Raises:
         Usage: The line is no command, or its arguments do not fit.
     """
+    is_old_spelling = shown_spelling(given.head) != given.head
     if not as_operand and not _is_released_line(given):
         given.head = released_spelling(_completed(given))
     name, rest = split_command(["tui"] if given.head == ["attach"] and not given.tail else given.head)
@@ -181,6 +185,7 @@ def parse_line(given: GlobalOptions, *, as_operand: bool = False) -> argparse.Na
     if unknown and (given.tail is not None or not getattr(found, "bare", None)):
         found.subparser.refuse_unknown(unknown)
     found.tail, found.command_line, found.parser_of = given.tail, given.words, command_parser
+    found.is_old_spelling = is_old_spelling
     return found
 
 

@@ -105,6 +105,7 @@ class NewHandler:
             texts["login"],
             options,
             call.flag("no_setup") and bool(texts["worktree"]),
+            no_guess=call.flag("no_guess"),
         )
 
     def _with_session(self, spec: TerminalSpec, node: NodeId | None, agent: str) -> tuple[TerminalSpec, NodeId | None]:
@@ -145,9 +146,8 @@ class NewHandler:
             raise Refused(f"{name} runs a version without terminals", reason="version", hint="update hivemesh there")
         if (member := self.replica.member(node)) is not None and not member.mine:
             raise Refused(f"{name} opens terminals only for the machines of its owner", reason="other_person")
-        if spec.worktree and not spec.start and heard is not None and heard.presence.revision < LOGIN_REVISION:
-            text = f"{name} runs an older version: unless it has this branch locally, it makes a new one at its HEAD"
-            await call.event({"kind": "note", "text": text})
+        if heard is not None and (differs := _older_branch_choice(spec, heard.presence.revision)):
+            await call.event({"kind": "note", "text": f"{name} runs an older version: {differs}"})
         place = Path(cwd) if cwd else None
         in_repository = place is not None and await find_repository(self.tasks.context.own_git, place) is not None
         if (call.flag("there") or spec.worktree) and not (in_repository or spec.path or spec.resume):
@@ -219,3 +219,14 @@ class NewHandler:
                 await changes.receive()
             return found[0].name
         return None
+
+
+def _older_branch_choice(spec: TerminalSpec, revision: int) -> str:
+    """Say how a machine of this revision chooses another branch than was asked for; empty if it does not."""
+    if not spec.worktree or spec.start:
+        return ""
+    if revision < LOGIN_REVISION and not spec.no_guess:
+        return "unless it has this branch locally, it makes a new one at its HEAD"
+    if revision == LOGIN_REVISION and spec.no_guess:
+        return "if only a remote has this branch, it checks out that one; for a new one, add --from HEAD"
+    return ""

@@ -12,6 +12,12 @@ def former_name(project: str) -> str:
     return stem if stem and len(suffix) == 8 and not suffix.strip("0123456789abcdef") else project
 
 
+def present_name(typed: str, projects: list[str]) -> str:
+    """Return the one project whose former name was typed; the text itself if it is in use or not unique."""
+    renamed = [project for project in projects if former_name(project) == typed]
+    return renamed[0] if len(renamed) == 1 and typed not in projects else typed
+
+
 def names_of(project: str) -> tuple[str, ...]:
     """List the names by which a stored line can mean a project, the present one first."""
     former = former_name(project)

@@ -96,7 +96,7 @@ def _read(path: str) -> bytes:
 def _import(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.clear == (arguments.file is not None):
         raise Usage("lesson import needs either FILE or --clear")
-    if arguments.clear:
+    if arguments.clear and not arguments.is_old_spelling:
         console.confirm_deletion("Remove all imported lessons?")
     operation, data = ("hive.import.clear", None) if arguments.clear else ("hive.import", _read(arguments.file))
     return console.show(call(console.home, operation, timeout_s=600.0, data=data), _print_imported, arguments)

@@ -348,9 +348,9 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
         return console.show(
             done, lambda *_: console.text(f"new decisions can teach {counted(done['reset'], 'forgotten lesson')} again")
         )
-    if is_one:
+    if is_one and not arguments.is_old_spelling:
         console.confirm_deletion(f"Forget lesson {shown(named[0])} on all your machines?")
-    elif console.may_ask() and not console.yes:
+    elif not is_one and console.may_ask() and not console.yes:
         named = [row["id"] for row in _confirmed(console, named, "Forget {} on all your machines?")]
     args: dict[str, object] = {"lesson": named[0]} if is_one else {"lessons": named}
     found: Any = call(console.home, "hive.forget", args, timeout_s=SLOW_S, on_event=console.show_event)

@@ -139,7 +139,8 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job discard``."""
-    console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
+    if console.is_typed():  # Scripts were not asked in version 0.2.0, and `undo` has the work.
+        console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
     job: Any = call(
         console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
     )

@@ -98,7 +98,7 @@ def session_named(console: Console, text: str, *, or_terminal: bool = False) -> 
     sessions = [one for one in _listed_matches(console, text, machines=False)[1] if one.session]
     if all(str(one.session).startswith(text) and not one.has_name(text) for one in sessions):
         return text
-    if any(row.get("role") == text for row in _rows(console)) or (len(sessions) > 1 and not console.may_ask()):
+    if any(row.get("role") == text for row in _rows(console)) or (len(sessions) > 1 and not _can_choose(console)):
         return text
     target = sessions[0] if len(sessions) == 1 else _choose(console, text, sessions)
     return target.id if or_terminal and target.kind == "terminal" else str(target.session)
@@ -229,17 +229,21 @@ def _unlisted_sessions(console: Console, text: str) -> list[Target]:
     return [Target("session", found["session"], row=found.get("state"))] if found and found["session"] else []
 
 
+def _can_choose(console: Console) -> bool:
+    return console.may_ask() and console.is_typed()
+
+
 def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     """Have a person choose one of several things.
 
     Raises:
-        Usage: There is no terminal; the hint lists them.
+        Usage: Nobody typed the command; the hint lists them.
         Refused: The person chose none.
     """
     kinds = {one.kind for one in found}
     problem = f"{text[:40]!r} matches several {f'{kinds.pop()}s' if len(kinds) == 1 else 'things'}"
     offered = found[:CANDIDATES_MAX]
-    if not console.may_ask():
+    if not _can_choose(console):
         names = ", ".join(f"{_unique_name(one)} ({one.kind} on {one.machine})" for one in offered)
         raise Usage(problem, hint=f"use one of: {names}{', ...' * (len(found) > len(offered))}")
     console.warn(f"{shown(problem)}:")

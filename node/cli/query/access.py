@@ -113,6 +113,7 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
             else {"parent": grant_name(console, arguments.parent), "child_project": project}
         ),
         "scopes": sorted(scope.removeprefix("project.") for scope in scopes),
+        "query_by_default": arguments.is_old_spelling or None,
         "expires": expires,
         "label": arguments.label,
         "rate_per_min": arguments.rate,

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
+from node.base.config.project_names import present_name
 from node.cli.console import Console, shown
 
 
@@ -34,6 +35,7 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
     from node.cli.query.ask_node import ask_node
     from node.cli.query.quotes import print_answer
     from query.indexing.ask_local import ask_local
+    from query.indexing.project_files import indexed_projects
     from query.semantic.extra import load_reranker
 
     arguments.question, *arguments.also = map(_decoded, (arguments.question, *arguments.also))
@@ -45,7 +47,7 @@ def _ask(arguments: argparse.Namespace, console: Console) -> int:
         reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"))
         found = ask_local(
             index_dir,
-            arguments.project,
+            present_name(arguments.project, indexed_projects(index_dir)),
             arguments.question,
             arguments.limit,
             also=arguments.also,

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.config.project_names import present_name
 from node.cli.console import Console, counted, shown
 from node.cli.table import print_table
 
@@ -32,6 +33,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def _evaluate(arguments: argparse.Namespace, console: Console) -> int:
     from query.indexing.ask_local import judge_local
+    from query.indexing.project_files import indexed_projects
     from query.search.evaluation import FILE_BYTES_MAX, cases_untrusted, summary
     from query.semantic.extra import load_reranker
 
@@ -42,9 +44,8 @@ def _evaluate(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage(f"{shown(arguments.file)} cannot be read: {error.strerror}") from None
     index_dir, cases = console.home.index_dir, cases_untrusted(data)
     reranker = load_reranker(index_dir, lambda text: console.warn(f"warning: {shown(text)}"), is_timed=False)
-    judged = judge_local(
-        index_dir, cases, arguments.project, on_stale=lambda note: console.note(shown(note)), reranker=reranker
-    )
+    project = arguments.project and present_name(arguments.project, indexed_projects(index_dir))
+    judged = judge_local(index_dir, cases, project, on_stale=lambda note: console.note(shown(note)), reranker=reranker)
     return console.show(summary(judged), _print_report)
 
 

@@ -129,14 +129,14 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _confirm_branch(console: Console, project: str, root: Path) -> None:
-    """Warn before another branch replaces the followed one, and on a terminal ask."""
+    """Warn before another branch replaces the followed one, and ask a person who typed the command."""
     from query.indexing.git_source import head_branch, locate
     from query.indexing.project_files import ProjectFiles
 
     old = ProjectFiles(console.home.index_dir, project).followed_branch(str(root))
     if old and (new := head_branch(locate(root)[1])) and new != old:
         console.warn(f"warning: whoever may ask about {project} will read {branch_name(new)}, not {branch_name(old)}")
-        if console.may_ask() and not console.ask(f"Follow {branch_name(new)}?"):
+        if console.may_ask() and console.is_typed() and not console.ask(f"Follow {branch_name(new)}?"):
             raise Refused(f"the index still follows {branch_name(old)}", reason="declined")
 
 

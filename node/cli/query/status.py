@@ -8,6 +8,7 @@ from typing import Any
 
 from mesh.base.errors import Damaged, OurFault
 from mesh.base.names import typed_project
+from node.base.config.project_names import present_name
 from node.cli.console import Console, counted, shown
 from node.cli.query.index import branch_name, build_command, remedy
 from node.cli.query.local_grants import publication_of, publications
@@ -39,7 +40,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
         if one.state == "hosted" and name not in indexed_projects(folder)
     }
     if arguments.project is not None:
-        project = typed_project(arguments.project)
+        project = present_name(typed_project(arguments.project), [*awaited, *indexed_projects(folder)])
         rows = [awaited.get(project) or index_status(folder, project, with_files=True)]
     else:
         rows = list(awaited.values())

@@ -11,6 +11,7 @@ from pathlib import Path
 
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import typed_project
+from node.base.config.project_names import present_name
 from node.cli.console import Console
 
 
@@ -30,13 +31,17 @@ def _stdio(arguments: argparse.Namespace, console: Console) -> int:
     # The protocol gets stdout for itself. Whatever a library, a child or the report of an error prints goes to stderr.
     protocol = os.dup(sys.stdout.fileno())
     os.dup2(sys.stderr.fileno(), sys.stdout.fileno())
+    from query.indexing.project_files import indexed_projects
     from query.search.index import index_path
     from query.semantic.extra import load_reranker
     from query.server.indexes import Indexes
     from query.server.mcp.stdio import run_stdio
 
     index_dir = console.home.index_dir
-    project = current_project(index_dir) if arguments.project is None else typed_project(arguments.project)
+    if arguments.project is None:
+        project = current_project(index_dir)
+    else:
+        project = present_name(typed_project(arguments.project), indexed_projects(index_dir))
     if not os.path.isfile(index_path(index_dir, project)):
         console.warn(
             f"warning: {project} has no index yet; create it: hivemesh share index build PATH --project {project}"

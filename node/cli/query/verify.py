@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from mesh.base.errors import Usage
+from node.base.config.project_names import present_name
 from node.cli.console import Console, counted, shown
 
 if TYPE_CHECKING:
@@ -84,8 +85,8 @@ def _citations(source: str | None, folder: Path, projects: list[str]) -> Iterabl
         return itertools.chain.from_iterable(stored_citations(index_path(folder, project)) for project in projects)
     if source is None or source == "-":
         return citations_untrusted(sys.stdin.buffer.read(INPUT_BYTES_MAX + 1))
-    if source in projects:
-        return stored_citations(index_path(folder, source))
+    if (project := present_name(source, projects)) in projects:
+        return stored_citations(index_path(folder, project))
     if source.lstrip().startswith(("{", "[")):
         return citations_untrusted(os.fsencode(source))
     try:

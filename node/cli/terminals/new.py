@@ -142,6 +142,8 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
         args["dir"] = "~" + arguments.dir.removeprefix(home)
     args |= {"cwd": current_folder(), "there": arguments.there, "yes": console.yes, "prompt": _prompt(arguments.prompt)}
     args |= {"options": arguments.tail} if arguments.tail else {}
+    if arguments.worktree and arguments.is_old_spelling:
+        args["no_guess"] = True
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
 

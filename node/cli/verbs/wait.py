@@ -12,7 +12,7 @@ from mesh.base.errors import MeshError, NotRunning, Usage
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, resolve
-from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow
+from node.cli.tasks.follow import FINAL, RESTART_LOOK_S, RESTART_S, end, follow
 from node.cli.tasks.run import live_argument
 from node.cli.tasks.task_id import add_task_id, task_id
 
@@ -23,6 +23,8 @@ if TYPE_CHECKING:
     from node.cli.names.targets import Target
 
 EXIT_OUT_OF_TIME = 124
+EXIT_S = 3.0
+"""Seconds for which the exit code of a terminal is awaited after its session has ended."""
 _ENDED = {"status": "ended", "waiting_for": None}
 _TROUBLE = frozenset({"stuck", "limited", "died", "api_error"})
 """Words of status and health with which a session has not finished its turn."""
@@ -101,7 +103,24 @@ def _wait_for_any(named: str, console: Console) -> int:
                 raise
     row = target.row if target.session else _wait_for_terminal(target.id, console)
     session = target.session or row["session"]
-    return _report(_wait_for_session(session, console) if session else row, console)
+    if session:
+        row = _wait_for_session(session, console)
+    if console.as_json and target.kind == "terminal" and target.facts:
+        row = _with_task(row, target.id, console)
+    return _report(row, console)
+
+
+def _with_task(row: Any, terminal: str, console: Console) -> Any:
+    """Add the fields of a terminal's task to its row; version 0.2.0 printed the task."""
+    give_up_s = time.monotonic() + EXIT_S
+    while True:
+        try:
+            task: Any = call(console.home, "task", {"task": terminal})
+        except NodeError:  # The terminal was removed meanwhile.
+            return row
+        if row["status"] != "ended" or task["state"] in FINAL or time.monotonic() > give_up_s:
+            return row | {name: value for name, value in task.items() if row.get(name) is None}
+        time.sleep(RESTART_LOOK_S)
 
 
 def _means_exit(target: Target, named: str) -> bool:

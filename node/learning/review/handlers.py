@@ -114,6 +114,7 @@ class ReviewHandlers:
         sessions, failures = read_sessions(self.watcher.database.path, now_ms)
         return [
             *insights.accuracy_gaps(self._since(now_ms - WEEK_MS), rules, lambda project: gate.mode(project) == AUTO),
+            *insights.skipped_hooks(self.learned.live.current.danger, rules),
             *insights.cost_trend(sessions, rules, now_ms),
             *insights.context_blowouts(sessions, were_full, rules, now_ms),
             *insights.error_loops(

@@ -24,6 +24,7 @@ COST_FACTOR = 1.5
 COST_USD_MIN = 1.0
 """Cost of a week below which its rise is no insight."""
 CONTEXT_LINE = "when context_pct=70 then=notify"
+NO_VERIFY_LINE = 'deny command="git --no-verify"'
 WEEKLY = ("context_blowout", "accuracy_gap", "cost_trend")
 """Kinds that describe a week, and so are new again a week after they were shown."""
 
@@ -145,6 +146,13 @@ def context_blowouts(
             "To be told in time to compact:"
         )
         yield Insight("context_blowout", "", None, text, ("rule", "add", CONTEXT_LINE))
+
+
+def skipped_hooks(danger: str, rules: Iterable[str]) -> Iterator[Insight]:
+    """Name the rule that denies ``--no-verify``, as the setting ``danger = deny`` did in version 0.2.0."""
+    if danger == "deny" and not any("no-verify" in rule for rule in rules):
+        text = "Since version 0.3.0, `danger = deny` lets agents skip git's hooks with --no-verify. To deny that:"
+        yield Insight("skipped_hooks", "", None, text, ("rule", "add", NO_VERIFY_LINE))
 
 
 def cost_trend(sessions: Sequence[SessionUse], rules: Iterable[str], now_ms: int) -> Iterator[Insight]:

@@ -100,10 +100,13 @@ class AccessHandlers:
         await self._warn_of_clock(call, now)
         async with self._publishing:
             await make_room(self.replica)
+        default_scopes = list(parent.scopes) if parent else [SCOPE_QUERY, SCOPE_DOCS]
+        if call.flag("query_by_default") and SCOPE_QUERY in default_scopes:
+            default_scopes = [SCOPE_QUERY]
         grant = partial(
             self.register.grant,
             project,
-            call.texts("scopes", count_max=4) or (parent.scopes if parent else [SCOPE_QUERY, SCOPE_DOCS]),
+            call.texts("scopes", count_max=4) or default_scopes,
             label=call.optional_text("label", bytes_max=256) or "",
             life_s=life_s,
             until_ms=until_ms,
