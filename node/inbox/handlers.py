@@ -34,6 +34,7 @@ LOOK_S = 5.0
 """Longest time between two events of ``inbox --watch``."""
 FETCH_S = 3.0
 """Time in which other machines must send the whole texts of their items; the rest is listed cut."""
+_CHOICES_REVISION = 4
 HOOKS_S = 1.0
 """Time in which other machines must say whether they have hooks; the rest counts as unreachable."""
 FETCHES_MAX = 8
@@ -219,6 +220,13 @@ class InboxHandlers:
                     nursery.start_soon(ask, member)
         return [{"name": member.name, "hooks": found.get(member.node)} for member in (me, *others)]
 
+    def _may_take_for_choice(self, item: InboxItem, words: str) -> bool:
+        """Return True for a number that goes to an agent on version 0.3.0, which ignores ``literal``."""
+        more, machine = item.body.of_session, self.replica.member(item.node)
+        if machine is None or machine.revision != _CHOICES_REVISION or (more is not None and not more.questions):
+            return False
+        return any(part.isdecimal() and len(part) == 1 for part in words.replace(",", " ").split())
+
     async def answer(self, call: Call) -> object:
         """Answer an inbox item; ``secret`` confirms words that look like a secret."""
         word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
@@ -253,13 +261,23 @@ class InboxHandlers:
                 "model."
             )
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
+        literal = call.flag("literal") and allow and bool(words)
         try:
             taken = await self.core.answer(
-                self.core.item(text), allow=allow, digest=seen, always=call.flag("always"), reason=words, mode=mode
+                self.core.item(text),
+                allow=allow,
+                digest=seen,
+                always=call.flag("always"),
+                reason=words,
+                mode=mode,
+                literal=literal,
             )
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None
         note = taken.note
+        if literal and self._may_take_for_choice(item, words):
+            older = f"{name} runs an older version, which may take a number for that choice"
+            note = "; ".join(filter(None, (older, note)))
         if allow and more is not None and not modes and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
             note = "; ".join(
                 filter(

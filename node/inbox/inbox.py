@@ -220,6 +220,7 @@ class Inbox:
         always: bool = False,
         reason: str = "",
         mode: str = "",
+        literal: bool = False,
     ) -> Answered:
         """Give a person's answer to a request on any machine.
 
@@ -231,6 +232,7 @@ class Inbox:
             reason: Reason for a denial, sent to the requester, or the answer to a question; at most
                 REASON_BYTES_MAX bytes.
             mode: The mode in which a session goes on after its plan, or empty.
+            literal: A number in the answer to a question does not stand for a choice.
 
         Returns:
             The confirmation of the request's machine.
@@ -243,7 +245,7 @@ class Inbox:
         seen = item.body.digest if digest is None else checked_digest(digest)
         expires_ms = self._now_ms() + ANSWER_LIFE_MS
         body = AnswerBody(
-            item.node, item.body.request, seen, ALLOW if allow else DENY, expires_ms, always, reason, mode
+            item.node, item.body.request, seen, ALLOW if allow else DENY, expires_ms, always, reason, mode, literal
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)

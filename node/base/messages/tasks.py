@@ -248,6 +248,7 @@ class AnswerBody:
         always: The worker adds a rule to its policy, so that further such requests are allowed without asking.
         reason: Reason for a denial, to be shown to the requester; or the answer to a question; or empty.
         mode: For a yes to a session's plan: one of its item's ``modes``; empty for the first.
+        literal: A number in the answer to an agent's question is that number, and not one of the choices.
     """
 
     worker: Id
@@ -258,6 +259,7 @@ class AnswerBody:
     always: bool = False
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
     mode: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    literal: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -218,6 +218,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
         "always": arguments.always,
         "reason": getattr(arguments, "reason", None),
         "mode": getattr(arguments, "mode", None),
+        "literal": arguments.is_old_spelling and text not in ("allow", "deny"),
     }
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {
         name: value for name, value in more.items() if value

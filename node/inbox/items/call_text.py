@@ -149,14 +149,16 @@ def _common(old: list[str], new: list[str]) -> int:
     )
 
 
-def with_answers(tool_input: Mapping[str, Any], words: str) -> dict[str, Any]:
-    """Add a person's answers to the input of a question: one line for each question, or else the whole text for all."""
+def with_answers(tool_input: Mapping[str, Any], words: str, *, literal: bool = False) -> dict[str, Any]:
+    """Add a person's answers to the input of a question: one line for each question, or else the whole text for all.
+
+    Unless the answers are ``literal``, a number stands for that choice.
+    """
     asked, lines = tool_input["questions"], words.splitlines()
     answers = lines if len(lines) == len(asked) else [words] * len(asked)
-    return {
-        **tool_input,
-        "answers": {one["question"]: _named(one, text) for one, text in zip(asked, answers, strict=True)},
-    }
+    if not literal:
+        answers = list(map(_named, asked, answers))
+    return {**tool_input, "answers": {one["question"]: text for one, text in zip(asked, answers, strict=True)}}
 
 
 def _named(question: Mapping[str, Any], answer: str) -> str:

@@ -93,7 +93,7 @@ class AnswerHandler:
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
             await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
-        if not await self._deliver(one, allowed, answer.reason if speaks else "", answer.mode):
+        if not await self._deliver(one, allowed, answer.reason if speaks else "", answer):
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
         notes = await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
@@ -137,13 +137,13 @@ class AnswerHandler:
             f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed"
         )
 
-    async def _deliver(self, one: OpenItem, allowed: bool, words: str, mode: str) -> bool:
+    async def _deliver(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> bool:
         """Close an answered item and pass the answer on; returns False if its hook left without it."""
         if not one.closed.is_set():  # It may have expired while its rule was written; the answer came before.
             self._items.close(one)
         if one.call is None:
             return True
-        one.reply = _hook_reply(one.item, one.call, allowed, words, mode)
+        one.reply = _hook_reply(one.item, one.call, allowed, words, answer.mode, literal=answer.literal)
         if one.mode == PASS:
             now_ms = self._items.now_ms()
             self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {
@@ -183,12 +183,12 @@ class AnswerHandler:
         )
 
 
-def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, mode: str = "") -> HookReply:
+def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, mode: str, *, literal: bool) -> HookReply:
     """Build the reply for the agent. An answer never changes the call; it only adds the answers to questions."""
     if not allowed:
         return HookReply("deny", f"{DENIED} Their reason: {escaped_exactly(words)}" if words else DENIED)
     if item.request.questions:
-        return HookReply("allow", tool_input=with_answers(call.tool_input, words))
+        return HookReply("allow", tool_input=with_answers(call.tool_input, words, literal=literal))
     if call.tool == PLAN_TOOL:
         # Claude Code ignores the approval unless the input comes back with it. Told no mode, it takes the last one
         # before the plan, also one that Shift-Tab only passed through.

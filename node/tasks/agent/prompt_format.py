@@ -168,7 +168,7 @@ def question_body(
     )
 
 
-def encode_answer(question: AgentQuestion | None, allowed: bool, words: str) -> bytes:
+def encode_answer(question: AgentQuestion | None, allowed: bool, words: str, *, literal: bool = False) -> bytes:
     """Encode an answer for the agent's hook. It never changes the input of the tool that the agent wants to use.
 
     Args:
@@ -176,10 +176,11 @@ def encode_answer(question: AgentQuestion | None, allowed: bool, words: str) -> 
         allowed: The decision; a question that needs text is "allowed" by answering it.
         words: Reason for a denial, or the answer. If there are several questions and as many lines, each question
             gets its own line.
+        literal: A number does not stand for a choice.
     """
     decision: dict[str, object] = (
         {"behavior": "allow"} if allowed else {"behavior": "deny", "message": words or "a person denied this"}
     )
     if allowed and question is not None and question.tool_input is not None:
-        decision["updatedInput"] = with_answers(question.tool_input, words)
+        decision["updatedInput"] = with_answers(question.tool_input, words, literal=literal)
     return json.dumps({"hookSpecificOutput": {"hookEventName": "PermissionRequest", "decision": decision}}).encode()

@@ -151,11 +151,25 @@ class AgentPrompts:
             raise Refused("--always does not apply to a question; answer it without --always", reason="always")
         async with self._publisher.answering(answer, answerer, one.task.key.task):
             allowed = answer.decision == ALLOW
-            self._reply(answer.request, allowed, answer.reason, machine=answerer.name, always=answer.always)
+            self._reply(
+                answer.request,
+                allowed,
+                answer.reason,
+                machine=answerer.name,
+                always=answer.always,
+                literal=answer.literal,
+            )
         return Answered(True, "", "")
 
     def _reply(
-        self, request: bytes, allowed: bool, words: str = "", *, machine: str = "", always: bool = False
+        self,
+        request: bytes,
+        allowed: bool,
+        words: str = "",
+        *,
+        machine: str = "",
+        always: bool = False,
+        literal: bool = False,
     ) -> None:
         """Write the reply to a prompt if it is still open.
 
@@ -165,6 +179,7 @@ class AgentPrompts:
             words: Reason for a denial, or the answer to a question.
             machine: Name of the machine on which a person answered; empty if nobody did.
             always: Answer the same prompt in the same way until the task ends or the node restarts.
+            literal: A number in the answer does not stand for a choice.
         """
         one = self._open.pop(request, None)
         if one is None:
@@ -178,7 +193,7 @@ class AgentPrompts:
             self.gate.task_answered(one, allowed)
         if always:
             self._repeated[one.task.key, one.question.tool, one.question.command] = allowed, words
-        self._write(one.task, one.name, encode_answer(one.question, allowed, words))
+        self._write(one.task, one.name, encode_answer(one.question, allowed, words, literal=literal))
 
     async def _record_answers(self) -> None:
         """Store the latest answers with their tasks."""
