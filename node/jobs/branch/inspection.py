@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import posixpath
 import re
 from collections.abc import Collection, Iterable, Mapping
 from functools import partial
@@ -50,8 +51,13 @@ async def inspect_result(objects: Objects, action: Inspect, base: str) -> Inspec
         [setup, *(entry for _, entry in links), *(side for one in (*marked, *tests) for side in one[1:])]
     )
 
+    script = _text(texts, setup)
+    if setup and setup.mode == LINK:
+        target = posixpath.normpath(posixpath.join(posixpath.dirname(SETUP_PATH), script))
+        script = f"./{target}\n" + _text(await objects.texts([tracked.get(target)]), tracked.get(target))
+
     def judge() -> Inspected:
-        pinned = find_pinned([*action.commands, _text(texts, setup)], action.verifiers, action.cwd, tracked)
+        pinned = find_pinned([*action.commands, script], action.verifiers, action.cwd, tracked)
         names = Links((path, _text(texts, entry)) for path, entry in links).names
         paths = [one.path for one in changes]
         granted = partial(names_exactly, action.owns or ())

@@ -160,6 +160,8 @@ def plan_installs_untrusted(
         tool, command, is_locked = _install(folders[folder], language, texts, choose, has_source=has_source)
         if tool == "uv" and _starts_in_member(folders, folder, start, parse_toml(texts["pyproject.toml"])):
             command += " --all-packages"
+        if tool == "poetry" and _lacks_package(folders, folder, parse_toml(texts["pyproject.toml"])):
+            command += " --no-root"
         if command and not any(
             INSTALLERS[one.tool].language == language and one.folder in upwards(start) for one in installs
         ):
@@ -180,6 +182,20 @@ def _starts_in_member(folders: Folders, root: str, start: str, project: Mapping[
     if "project" not in project or "workspace" not in settings or "conflicts" in settings or root not in upwards(start):
         return False
     return any("pyproject.toml" in folders.get(above, ()) for above in upwards(start) if len(above) > len(root))
+
+
+def _lacks_package(folders: Folders, root: str, project: Mapping[str, Any]) -> bool:
+    """Check whether Poetry would look for an application's own package in vain, which Poetry 2 takes for an error."""
+    poetry = table(project, "tool", "poetry")
+    name = table(project, "project").get("name") or poetry.get("name")
+    if not isinstance(name, str) or "packages" in poetry or poetry.get("package-mode") is False:
+        return False
+    module = re.sub(r"[-_.]+", "_", name).lower()
+    for place in (root, posixpath.join(root, "src")):
+        package = posixpath.join(place, module, "")
+        if f"{module}.py" in folders.get(place, ()) or any(f"{folder}/".startswith(package) for folder in folders):
+            return False
+    return True
 
 
 def _install(

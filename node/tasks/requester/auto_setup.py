@@ -103,9 +103,9 @@ async def find_installs(
         Refused: git cannot read the tree.
     """
 
-    async def git(*words: str, bytes_max: int) -> bytes:
+    async def git(*words: str, bytes_max: int, feed: bytes = b"") -> bytes:
         return await context.isolated_git.run(
-            list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max
+            list(words), cwd=sent, env={"GIT_DIR": str(sent)}, stdout_bytes_max=bytes_max, feed=feed
         )
 
     try:
@@ -120,9 +120,12 @@ async def find_installs(
         if name in folders[folder]
     }:
         try:
-            contents[path] = await git("cat-file", "blob", f"{commit}:{path}", bytes_max=MANIFEST_BYTES_MAX)
+            args = ("cat-file", "--batch=%(objecttype)", "--follow-symlinks")
+            found = await git(*args, feed=os.fsencode(f"{commit}:{path}\n"), bytes_max=MANIFEST_BYTES_MAX)
         except (GitFailed, Refused):
             continue
+        if found.startswith(b"blob\n"):
+            contents[path] = found.removeprefix(b"blob\n")[:-1]
     return await trio.to_thread.run_sync(
         partial(plan_installs_untrusted, folders, start, contents, with_linters=with_linters)
     )

@@ -26,15 +26,17 @@ from mesh.base.names import project_name
 from node.base.config.sandbox_paths import refused_path
 from node.base.config.task_environment import PATH_FALLBACK
 from node.base.messages.auto_setup import Install
-from node.base.messages.tasks import SETUP_PATH, has_setup
-from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
+from node.base.messages.tasks import SETUP_PATH, has_setup, program_words
+from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON, Installer
-from node.tasks.environment.pins import PIN_FILES, Pin, find_pin_untrusted
+from node.tasks.environment.left_out import is_needless, left_out_notes
+from node.tasks.environment.pins import PIN_FILES, UNREADABLE, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
 from node.tasks.environment.toolchains import PROGRAMS_OF, TITLES, find_toolchains, pin_note
+from node.tasks.environment.tree_files import read_link, read_linked
 from node.tasks.environment.user_shell import PROGRAMS, UserShell
 from node.tasks.executor.job import EGRESS_PORT
 from node.tasks.launcher.bwrap import NETWORK_ON, inside_path, roots_of
@@ -227,8 +229,18 @@ async def prepare_environment(context: TaskContext, task: Task) -> ProjectEnviro
 
 def _read_tree(folder: Path, path: str, bytes_max: int = READ_BYTES_MAX) -> bytes:
     with suppress(OSError), opened_folder(folder / "tree") as tree:
-        return read_inner(tree, os.fsencode(path), bytes_max) or b""
+        if (content := read_linked(tree, path, bytes_max)) is not None:
+            return content
+        if read_link(tree, path):
+            return UNREADABLE
     return b""
+
+
+def _program(task: Task) -> str:
+    """Return the program of a task's command as it was typed; empty for an agent or a terminal."""
+    if task.spec.agent is not None or task.spec.terminal is not None:
+        return ""
+    return os.fsdecode(b"".join(program_words(task.spec.argv)[:1]))
 
 
 def _has_file(task: Task, read: Read, names: Sequence[str]) -> bool:
@@ -251,7 +263,7 @@ def _uses(language: str, task: Task, read: Read) -> bool:
     """
     if _USED_IN_COMMAND[language].search(b" ".join(task.spec.argv)):
         return True
-    if task.spec.tree is None or os.fsdecode(b"".join(task.spec.argv[:1])) in (*READING_PROGRAMS, "sleep", "uname"):
+    if task.spec.tree is None or _program(task) in (*READING_PROGRAMS, "sleep", "uname"):
         return False
     return _has_file(task, read, (*INSTALLERS["pip" if language == PYTHON else "npm"].manifests, *PIN_FILES[language]))
 
@@ -288,7 +300,16 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
     path = project.path or context.environment.get("PATH", "")
     if context.sandbox != "none":
         path = visible_path(context, path, [*project.binds, *shown_binds(context)])
-    _add_installs(project, spec.auto_setup.installs if spec.auto_setup else (), path, context.directory.me.name)
+    if spec.auto_setup is not None:
+        program = posixpath.basename(_program(task))
+        # A job's check must notice a step that broke the install.
+        installs = (
+            replace(one, may_fail=True) if spec.step is None and is_needless(one, program) else one
+            for one in spec.auto_setup.installs
+        )
+        _add_installs(project, installs, path, context.directory.me.name)
+        if not is_own:
+            project.skipped += left_out_notes(os.fsdecode(spec.folder), program, read)
     if _builds_java(context, task, read):
         is_moved = context.has_mounts and (has_setup(spec) or spec.agent is not None or spec.terminal is not None)
         has_proxy = context.has_mounts and task.caps.network_of(settings.network) == NETWORK_ON
@@ -314,9 +335,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         )
         for name in TITLES
     }
-    wanted = (
-        os.fsdecode(spec.argv[0]) if spec.agent is None and spec.terminal is None and b"/" not in spec.argv[0] else ""
-    )
+    wanted = "" if "/" in _program(task) else _program(task)
     uses_uv = any(INSTALLERS["uv"] in _installers_of(one) for one in installs) or "uv" in programs_in(
         read(SETUP_PATH)[:SETUP_BYTES_MAX]
     )

@@ -434,6 +434,8 @@ def _copy_whole(source: Path, tree: int, name: str, bytes_max: int) -> None:
         raise OSError("it is not a plain file")
     if found.st_size > bytes_max:
         raise OSError("it is larger than tasks.disk_bytes_max")
+    if resolve(tree, os.path.dirname(name)) != os.path.dirname(name):
+        raise OSError("its folder is a link in the tree")
     with source.open("rb") as original, inner_place(tree, name.encode(), make=True) as (at, last):
         mode = 0o600 | found.st_mode & stat.S_IXUSR
         with os.fdopen(os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=at), "wb") as copy:

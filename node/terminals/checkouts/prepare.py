@@ -23,8 +23,9 @@ from node.base.messages.tasks import SETUP_PATH
 from node.base.system.files import opened_folder, read_plain
 from node.base.system.program import PACKAGES
 from node.hooks.gate.work_tree import WorkTree
-from node.tasks.worker.setup_cache import LIST_BYTES_MAX, ROOT, copy_folder, restore_copy, setup_key
+from node.tasks.worker.setup_cache import LIST_BYTES_MAX, ROOT, cached_places, copy_folder, restore_copy, setup_key
 from node.tasks.worker.setup_script import SETUP_BYTES_MAX, blob_id, setup_command
+from node.tasks.worker.setup_sources import LIST_TREE, SetupRecord, compare, find_changed_input, forget_reads
 from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.private_repository import MARK
 from node.terminals.checkouts.submodules import COPIED, ON_NO_REMOTE, module_folders
@@ -90,7 +91,7 @@ def main(top: str, caches: str, keep: str, bytes_max: str) -> None:
         if "hook" in steps:
             _run_hook()
         has_script = "no-setup" not in steps and os.path.isfile(SETUP_PATH)
-        if (script := read_plain(SETUP_PATH, SETUP_BYTES_MAX + 1) if has_script else None) is not None:
+        if (script := read_plain(SETUP_PATH, SETUP_BYTES_MAX + 1, follow=True) if has_script else None) is not None:
             _set_up(tree, script, Path(caches), keep.split()[1:], int(bytes_max))
         pending.unlink()
     except (OSError, subprocess.CalledProcessError, KeyboardInterrupt) as error:
@@ -201,11 +202,14 @@ def _set_up(tree: WorkTree, script: bytes, caches: Path, keep: list[str], bytes_
             _say(f"waiting for {SETUP_PATH} in another work tree; Ctrl-C skips it")
             fcntl.flock(lock, fcntl.LOCK_EX)
         os.utime(entry)
-        if not _restore(tree, entry):
+        sources = _git(*LIST_TREE, "HEAD")
+        if _is_outdated(tree, entry, script, sources) or not _restore(tree, entry):
             _say(f"running {SETUP_PATH}")
             for name in ("new", "files"):
                 shutil.rmtree(entry / name, ignore_errors=True)
             (entry / ROOT).write_bytes(os.fsencode(tree.top))
+            SetupRecord(sources).save(entry)
+            forget_reads(Path(tree.top), sources)
             with tempfile.TemporaryDirectory(ignore_cleanup_errors=True) as scratch:
                 subprocess.run(
                     setup_command(keep, str(entry), bytes_max), env={**os.environ, "TMPDIR": scratch}, check=True
@@ -222,6 +226,16 @@ def _set_up(tree: WorkTree, script: bytes, caches: Path, keep: list[str], bytes_
         "--",
     )
     exclude(tree, [path.removeprefix(b"./") for path in made if _git(*untracked, path)])
+
+
+def _is_outdated(tree: WorkTree, entry: Path, script: bytes, sources: bytes) -> bool:
+    """Check whether a cache entry was made from a file that differs in this work tree."""
+    if not (entry / "files").is_dir():
+        return False
+    record, top = SetupRecord.load(entry / "files"), os.fsdecode((entry / ROOT).read_bytes())
+    with opened_folder(entry) as kept, opened_folder(Path(tree.top)) as at:
+        changed = compare(at, [top], record.sources, sources, was_written=False)
+        return bool(find_changed_input(changed, script, record.read, kept, cached_places(kept)))
 
 
 def _restore(tree: WorkTree, entry: Path) -> bool:

@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+from tests.fakes.local_packages import python_files
 from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
 from tests.process.jobs.test_profile import SCOUT, items, profile, repository, values
 from tests.process.nodes import git, until
@@ -176,6 +177,21 @@ def test_a_corrected_profile_reaches_a_running_job(fleet):
     assert job[:12] in told.out
     until("the job is ready", lambda: fleet.show(job)["state"] == "ready", 60)
     assert len(fleet.prompts(WRITER)) == 1
+
+
+@pytest.mark.parametrize("setup", ["auto", "sh install.sh"])
+def test_a_check_gets_the_local_package_as_the_step_left_it(fleet, setup: str):
+    install = "uv venv -q && cp -R libs/tax/tax .venv/lib/*/site-packages\n"
+    top = repository(fleet, f"local-{setup[:2]}", python_files("uv") | {"install.sh": install})
+    environ = {"HOME": str(fleet.home.user), "PATH": fleet.home.environ["PATH"]}
+    subprocess.run(["uv", "lock", "--quiet"], cwd=top, env=environ, check=True)
+    check = "python -c 'import tax.rate'"
+    profile(fleet, "edit", top, key="check", value="true")
+    assert profile(fleet, "edit", top, key="setup", value=setup)["stored"]
+    plan = f'[[task]]\nname = "a"\nrun = "{check} && echo 1/0 >libs/tax/tax/rate.py"\nverify = "{check}"\n'
+    shown = fleet.run(plan, "--yes", cwd=top)
+    assert shown["steps"][0]["state"] == "needs_human", shown
+    assert "ZeroDivisionError" in json.dumps(shown)
 
 
 def test_a_step_cannot_plant_something_in_the_cache(fleet):

@@ -11,8 +11,10 @@ from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
+from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
 from node.base.system.files import inner_place, opened_user_folder
+from node.tasks.environment.tree_files import resolve
 
 FILE_BYTES_MAX = 256 << 10
 """Bytes that are read of a CI file or a manifest; the rest is ignored."""
@@ -81,7 +83,7 @@ def _names(top: int, folder: str) -> list[str]:
 
 def _read(top: int, path: str) -> bytes | None:
     with suppress(OSError):
-        handle = _open(top, path, 0)
+        handle = _open(top, (resolve(top, path) or path) if path == SETUP_PATH else path, 0)
         try:
             return os.pread(handle, FILE_BYTES_MAX, 0) if stat.S_ISREG(os.fstat(handle).st_mode) else None
         finally:

@@ -152,13 +152,17 @@ async def test_carried_files_are_copied_into_the_owners_trees(tmp_path: Path):
     for name in (".env.test", "conf/local/x", "there", "link/x"):
         (carried / name).parent.mkdir(exist_ok=True)
         (carried / name).write_text(f"{name} of the worker\n")
-    (folder / "link").symlink_to(tmp_path)
-    names = (".env.test", "conf/local/x", "there", "link/x", "gone")
+    (carried / "rows").write_text("row\n" * 1_000_000)
+    names = ("rows", ".env.test", "conf/local/x", "there", "link/x", "gone")
     async with pair(tmp_path, carry=names, carry_folder=str(tmp_path / "carry")) as two:
         over, output = await two.run(folder, "cat", ".env.test", "conf/local/x", "there")
         assert output == ".env.test of the worker\nconf/local/x of the worker\nof the tree\n"
         assert over.result is not None
         assert over.result.commits == 0
+        assert (await two.run(folder, "grep", "-c", "row", "rows"))[1] == "1000000\n"
+        (folder / "link").symlink_to(tmp_path)
+        over, _ = await two.run(folder, "true")
+        assert (over.state, "link/x of tasks.carry cannot be copied" in over.detail) == ("failed", True)
         assert not (tmp_path / "x").exists(), "a link of the tree leads nobody out of it"
         assert (await two.run(make(tmp_path / "other", {"a": "1\n"}), "ls", "-A"))[1] == ".git\na\n"
 

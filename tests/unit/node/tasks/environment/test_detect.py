@@ -30,6 +30,11 @@ def planned(files: dict[str, str] | list[str], start: str = "") -> list[str]:
         ({"uv.lock": "", "pyproject.toml": "\ufeff" + EXTRAS.replace("\n", "\r\n")}, "uv sync --locked --extra Test"),
         ({"uv.lock": "", "pyproject.toml": "not [toml"}, "uv sync --locked"),
         (["poetry.lock", "pyproject.toml"], "poetry install"),
+        ({"poetry.lock": "", "pyproject.toml": "project.name = 'A-b'"}, "poetry install --no-root"),
+        ({"poetry.lock": "", "pyproject.toml": "project.name = 'A-b'", "src/a_b/c/d.py": ""}, "poetry install"),
+        (["requirements/local.txt", "requirements/production.txt"], f"{VENV}{PIP}-r requirements/local.txt"),
+        (["requirements/production.txt"], f"{VENV}{PIP}-r requirements/production.txt"),
+        ({"setup.py": "", "setup.cfg": "[options.extras_require]\r\ntest =\r\n a"}, f"{VENV}{PIP}-e '.[test]'"),
         ({"pyproject.toml": "[tool.poetry.group.test]\noptional = true\n"}, "poetry install --with test"),
         (
             ["requirements.txt", "requirements-dev.txt", "requirements-docs.txt"],
@@ -129,3 +134,9 @@ def test_linters_are_installed_only_on_request():
         "uv sync --locked --group tests",
         "uv sync --locked --group tests --group typing",
     ]
+
+
+def test_the_members_of_a_uv_workspace_are_installed_for_a_command_that_starts_in_one():
+    files = {"uv.lock": "", "pyproject.toml": "[project]\n[tool.uv.workspace]", "packages/api/pyproject.toml": ""}
+    assert planned(files, "packages/api") == ["uv sync --locked --all-packages"]
+    assert planned(files, "packages") == ["uv sync --locked"]
