@@ -13,6 +13,13 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import ClassVar
 
+NOT_FOUND = "not_found"
+"""Reason of an error: nothing has this name or id."""
+AMBIGUOUS = "ambiguous"
+"""Reason of an error: several things have this name, or an id with this start."""
+BAD_NAME = "bad_name"
+"""Reason of an error: the text cannot be the name or id of such a thing."""
+
 
 class MeshError(Exception):
     """Base class of every error the product raises on purpose.
@@ -20,12 +27,14 @@ class MeshError(Exception):
     Args:
         message: One line for the user, without secrets.
         hint: The next step for the user, or empty.
+        reason: A stable code, or empty. Code and scripts decide by this or the class, never by the message.
     """
 
     kind: ClassVar[str] = "failed"
 
-    def __init__(self, message: str, *, hint: str = "") -> None:
+    def __init__(self, message: str, *, hint: str = "", reason: str = "") -> None:
         super().__init__(message)
+        self.reason = reason
         self.message = message
         self.hint = hint
 
@@ -66,8 +75,10 @@ class Unreachable(MeshError):
 
     kind = "unreachable"
 
-    def __init__(self, message: str, *, retry_after_s: float = 5.0, hint: str = "", node: bytes = b"") -> None:
-        super().__init__(message, hint=hint)
+    def __init__(
+        self, message: str, *, retry_after_s: float = 5.0, hint: str = "", node: bytes = b"", reason: str = ""
+    ) -> None:
+        super().__init__(message, hint=hint, reason=reason)
         self.retry_after_s = retry_after_s
         self.node = node
 
@@ -82,8 +93,7 @@ class Refused(MeshError):
     kind = "refused"
 
     def __init__(self, message: str, *, reason: str = "refused", hint: str = "") -> None:
-        super().__init__(message, hint=hint)
-        self.reason = reason
+        super().__init__(message, hint=hint, reason=reason)
 
 
 class Damaged(MeshError):

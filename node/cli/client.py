@@ -7,7 +7,7 @@ import io
 import json
 import os
 
-from mesh.base.errors import MeshError, NotRunning, OurFault, Refused
+from mesh.base.errors import AMBIGUOUS, BAD_NAME, NOT_FOUND, MeshError, NotRunning, OurFault, Refused
 from node.base.home.paths import control_address
 from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, DATA_BYTES_MAX, VERSION, peer_of
 
@@ -30,14 +30,13 @@ class NodeError(MeshError):
     Args:
         kind: The kind of the error, from the node.
         exit_code: Exit code of the command.
-        reason: Fixed word for scripts if the node refused, or empty.
+        reason: Fixed word for scripts, or empty.
     """
 
     def __init__(self, message: str, *, kind: str, hint: str, exit_code: int, reason: str = "") -> None:
-        super().__init__(message, hint=hint)
+        super().__init__(message, hint=hint, reason=reason)
         self.kind = kind  # type: ignore[misc]  # a class variable elsewhere; here it comes from the node
         self.exit_code = exit_code
-        self.reason = reason
 
 
 class NodeGone(OurFault):
@@ -250,5 +249,20 @@ def answered(found: Mapping[str, object]) -> NodeError:
         kind=str(found.get("kind", "failed")),
         hint=str(found.get("hint", "")),
         exit_code=exit_code if isinstance(exit_code, int) and 0 < exit_code < 256 else 1,
-        reason=str(found.get("reason", "")),
+        reason=str(found.get("reason") or _reason_of_older_node(found)),
     )
+
+
+def _reason_of_older_node(error: Mapping[str, object]) -> str:
+    """Derive a reason from the wording of versions up to 0.3.0, which gave one only to refusals."""
+    import re
+
+    for kind, wording, reason in (
+        ("usage", "matches several (tasks|jobs)", AMBIGUOUS),
+        ("usage", "(^|: |has )no (task|session) ", NOT_FOUND),
+        ("usage", "is no role$|is not the id of a session|^--resume needs at least", BAD_NAME),
+        ("unreachable", "^no machine that answered has the job ", NOT_FOUND),
+    ):
+        if error.get("kind") == kind and re.search(wording, str(error.get("message"))):
+            return reason
+    return ""

@@ -8,7 +8,7 @@ from __future__ import annotations
 import os
 import sys
 
-from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Refused, Usage, outside
+from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, Usage, outside
 from node import VERSION
 from node.cli.client import NodeError, call
 from node.cli.commands import FIRST_WORDS, WITH_OPERAND, command_parser, may_be_operand, parse_line
@@ -67,7 +67,7 @@ def _run(given: GlobalOptions, console: Console) -> int:
         console.flush()
         raise
     except MeshError as error:
-        if isinstance(error, (NodeError, Refused)) and error.reason == "agent_caller":
+        if error.reason == "agent_caller":
             error.hint = _with_own_command(error.hint or "ask your user", given)
         code = _report(error, console)
         return EXIT_OF_RUN_FAULT if given.belongs_to_remote else code
@@ -110,7 +110,7 @@ def _report(error: MeshError, console: Console) -> int:
     """Print an error, as JSON on stdout or as lines on stderr, and return its exit code."""
     if console.as_json:
         found = {"kind": error.kind, "message": error.message, "hint": console.advice(error.hint)}
-        if isinstance(error, (NodeError, Refused)) and error.reason:
+        if error.reason:
             found["reason"] = error.reason
         console.json({"error": found})
     else:

@@ -367,7 +367,7 @@ def _reply(status: int, found: object, more: Mapping[str, str] | None = None) ->
 
 
 def _error(status: int, error: MeshError) -> quart.Response:
-    reason = {"reason": error.reason} if isinstance(error, Refused) else {}
+    reason = {"reason": error.reason} if error.reason else {}
     found = {"error": {"kind": error.kind, "message": error.message, "hint": error.hint, **reason}}
     return _reply(status, found, {"www-authenticate": "Bearer"} if status == 401 else None)
 

@@ -342,7 +342,7 @@ def error_line(error: MeshError) -> dict[str, object]:
         "hint": error.hint,
         "exit": outside(error).exit_code,
     }
-    if isinstance(error, Refused):
+    if error.reason:
         found["reason"] = error.reason
     return {"error": found}
 

@@ -5,9 +5,7 @@ The operation gets the typed text first, so a name that it knows keeps its meani
 
 from __future__ import annotations
 
-import re
-
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import BAD_NAME, NOT_FOUND, Refused, Usage
 from node.cli.client import NodeError
 from node.cli.console import Console, shown
 from node.cli.names.resolve import UNIQUE_CHARS, resolve, similar_name
@@ -18,8 +16,6 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
-_UNKNOWN = r"(^|: |has )no (task|session) |is no role|is not the id of a session|^--resume needs at least"
-"""The operations' words for a name that they do not know. Their kind of error is ``usage``, which scripts rely on."""
 _ENDING = ("task cancel", "terminal kill", "terminal remove")
 _INSTEAD = {
     "task cancel": {"job": "job cancel", "session": "stop", "task": "stop"},
@@ -88,7 +84,7 @@ def _find(console: Console, text: str, unknown: NodeError) -> Target:
 
 
 def _is_unknown_name(error: NodeError) -> bool:
-    return error.kind == "unknown_terminal" or (error.kind == Usage.kind and bool(re.search(_UNKNOWN, error.message)))
+    return error.kind == "unknown_terminal" or (error.kind == Usage.kind and error.reason in (NOT_FOUND, BAD_NAME))
 
 
 def _confirm(console: Console, text: str, target: Target) -> None:

@@ -5,7 +5,7 @@ from __future__ import annotations
 import shlex
 import sys
 
-from mesh.base.errors import OUTSIDE, Refused, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OUTSIDE, Refused, Usage
 from mesh.base.printable import one_line
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
@@ -71,6 +71,7 @@ def require(console: Console, text: str, *, machines: bool = False) -> Target:
     if (target := resolve(console, text, machines=machines)) is None:
         raise Usage(
             f"no session, terminal, task or job has the name {text[:40]!r}",
+            reason=NOT_FOUND,
             hint=similar_name(console, text)
             or "list them: `hivemesh fleet --all`, `hivemesh task list --all`, `hivemesh job list`",
         )
@@ -187,7 +188,7 @@ def _tasks(console: Console, name: str) -> list[Any]:
     except NodeError as error:
         if not _finds_nothing(error):
             raise
-        return _ask(console, "tasks", all=True) if "matches several tasks" in error.message else []
+        return _ask(console, "tasks", all=True) if error.reason == AMBIGUOUS else []
 
 
 def _readable_task(console: Console, id_: str) -> Any:
@@ -207,11 +208,9 @@ def _jobs(console: Console, name: str) -> list[Target]:
     try:
         jobs: Any = [call(console.home, "job.show", {"job": start})]
     except NodeError as error:
-        if "matches several jobs" in error.message:
+        if error.reason == AMBIGUOUS:
             jobs = [job for job in _ask(console, "job.list", all=True)["jobs"] if job["job"].startswith(start.lower())]
-        elif error.reason == "agent_caller" or (
-            error.kind == "unreachable" and not error.message.startswith("no machine ")
-        ):
+        elif error.reason == "agent_caller" or (error.kind == "unreachable" and error.reason != NOT_FOUND):
             raise  # The job exists. A mistyped id stays a usage error while other machines are away.
         else:
             return []
@@ -245,7 +244,7 @@ def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     offered = found[:CANDIDATES_MAX]
     if not _can_choose(console):
         names = ", ".join(f"{_unique_name(one)} ({one.kind} on {one.machine})" for one in offered)
-        raise Usage(problem, hint=f"use one of: {names}{', ...' * (len(found) > len(offered))}")
+        raise Usage(problem, reason=AMBIGUOUS, hint=f"use one of: {names}{', ...' * (len(found) > len(offered))}")
     console.warn(f"{shown(problem)}:")
     for number, one in enumerate(offered, 1):
         console.warn(shown(f"  {number}  {one.label} on {one.machine}: {_about(one)}"), quotes=True)

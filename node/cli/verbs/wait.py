@@ -8,7 +8,7 @@ import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 
-from mesh.base.errors import MeshError, NotRunning, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, NotRunning, Usage
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, resolve
@@ -85,6 +85,7 @@ def _wait_for_any(named: str, console: Console) -> int:
     if target is None:
         raise Usage(
             f"no task {named[:40]!r} on this machine, and no such session",
+            reason=NOT_FOUND,
             hint="see hivemesh task list --all, hivemesh fleet --all, hivemesh job list",
         )
     if target.kind == "item":
@@ -146,10 +147,6 @@ def _wait_for_terminal(terminal: str, console: Console) -> Any:
     raise NodeGone("the node stopped before the terminal ended")
 
 
-def _is_missing(error: MeshError, what: str) -> bool:
-    return error.kind == Usage.kind and error.message.startswith(f"no {what} ")
-
-
 def _wait_for_session(named: str, console: Console) -> Any:
     """Wait for a session, also across a restart of this machine's node, which then needs a moment to list it again."""
     give_up_s = 0.0
@@ -159,7 +156,7 @@ def _wait_for_session(named: str, console: Console) -> Any:
         except NodeGone:
             give_up_s = time.monotonic() + RESTART_S
         except MeshError as error:
-            if time.monotonic() > give_up_s or not (isinstance(error, NotRunning) or _is_missing(error, "session")):
+            if time.monotonic() > give_up_s or not (isinstance(error, NotRunning) or error.reason == NOT_FOUND):
                 raise
         time.sleep(RESTART_LOOK_S)
 
