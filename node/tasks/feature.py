@@ -41,6 +41,7 @@ WIDENING = {"as_me": "--as-me", "with": "--with", "reach": "--reach", "gpu": "--
 RUNNING = SUBMITTING | WIDENING
 STARTING_AGENT = {**SUBMITTING, "login": "--login", "options": "-- OPTION"}
 """The same for the commands that start an agent."""
+_APPLYING = {"yes_executes": "--yes-executes", "ignore_claims": "--ignore-claims"}
 
 
 def _record_state(journal: Journal, directory: Directory, task: Task, state: str) -> None:
@@ -127,12 +128,14 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
         Operation("logs", "logs", agents="allowed"),
         Operation("wait", "wait", agents="allowed"),
         Operation("diff", "diff", agents="allowed"),
+        Operation("apply", "apply", agents="allowed", person_only=_APPLYING, shows_presence=True),
         Operation(
-            "apply",
-            "apply",
+            "apply.artifacts",
+            "apply_artifacts",
             agents="allowed",
-            person_only={"yes_executes": "--yes-executes", "ignore_claims": "--ignore-claims"},
+            person_only=_APPLYING,
             shows_presence=True,
+            command="apply",
         ),
     ),
 )

@@ -31,6 +31,7 @@ from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKE
 from node.tasks.worker.left_work import has_files, has_work
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, sweep_uncollected
+from node.tasks.worker.workspace.discard import delete_old_notes, discard_kept, discard_taken, save_discarded
 from node.tasks.worker.workspace.tree import WORKSPACE
 
 SWEEP_S = 3_600.0
@@ -168,6 +169,7 @@ def _was_not_collected(task: Task) -> bool:
 async def _delete(context: TaskContext, tasks: list[Task]) -> None:
     for task in tasks:
         await _delete_applied_ref(context, task)
+        discard_taken(context, context.folder_of(task.key), "evicted")
         await remove_folder(context.folder_of(task.key), task.inode)
         if task.key.side == WORKED:
             context.clusters.forget(folder_name(task.key))
@@ -206,9 +208,14 @@ async def sweep_caches(context: TaskContext) -> None:
     for is_workspace, unused_d in ((False, UNUSED_D), (True, WORKSPACE_UNUSED_D)):
         kept = {one for one in sizes if (one.folder.suffix == ".ws") == is_workspace}
         for one in superfluous(kept, bytes_max=room_bytes, before_s=(context.now_ms() - unused_d * DAY_MS) / 1000):
-            mirrors.drop(one.folder, context.trees_in_use())
+            if is_workspace:
+                discard_kept(one.folder, "evicted")
+            else:
+                mirrors.drop(one.folder, context.trees_in_use())
             kept.remove(one)
         room_bytes -= sum(one.size_bytes for one in kept)
+    await save_discarded(context)
+    delete_old_notes(context)
     for folder in mirrors.folders():
         # Incomplete copies that a crash left behind. Another task's end may have deleted the folder meanwhile.
         with suppress(FileNotFoundError):
@@ -298,11 +305,14 @@ async def _remove_orphan(context: TaskContext, name: str) -> None:
     known = [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
     if not await _may_clean(context, folder, known) or name not in context.orphans:
         return
+    if WORKSPACE in left:
+        discard_taken(context, folder, "unusable")
     if not known:
         # The task may be offered again during the deletion, and then needs its name.
         await remove_folder(folder.rename(folder.with_name(base32(context.entropy(16))[:FOLDER_CHARS])))
     elif left:
         await remove_parts(folder, left, known[0].inode)
+    await save_discarded(context)
 
 
 async def _may_clean(context: TaskContext, folder: Path, known: list[Task]) -> bool:

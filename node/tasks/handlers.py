@@ -35,7 +35,7 @@ from node.tasks.requester.placement import REQUIREMENTS_MAX, Requirement, read_r
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.submit import RunRequest
 from node.tasks.requester.validate import checked_ports
-from node.tasks.result_handlers import EditGate, apply_change, show_change
+from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request, last_agent
 from node.tasks.state.output_reader import Frame, Gap
@@ -452,6 +452,10 @@ class TaskHandlers:
     async def apply(self, call: Call) -> object:
         """Apply a task's changes to a work tree, undo them, or create a branch."""
         return await apply_change(self.tasks, call, self._task(call), self.gate)
+
+    async def apply_artifacts(self, call: Call) -> object:
+        """Write files of a task, also ignored ones, into a work tree."""
+        return await apply_artifacts(self.tasks, call, self._task(call), self.gate)
 
 
 class _Answers:

@@ -13,20 +13,29 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
+from node.base.git.repository import Repository
+from node.base.git.unpack import is_case_sensitive
 from node.base.journal.journal import Journal
+from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
+from node.base.system.remove import remove_parts
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
 from node.sessions.callers import sessions_of
 from node.sessions.watcher import Watcher
-from node.tasks.apply.plan import check_plan
+from node.tasks.apply.apply import on_disk
+from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
+from node.tasks.apply.plan import check_plan, name_some
+from node.tasks.apply.receive_files import Received
 from node.tasks.service import Tasks
+from node.tasks.state.set_aside import copy_json
 from node.tasks.state.start_conditions import ResultCheck
 from node.tasks.state.task import Task
 
 EARLIER_MAX = 100
 """Number of earlier tasks of a conversation that are named when a later one is applied first."""
+_RECEIVED = "received"
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,13 +167,82 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
             raise
         paths = [os.fsdecode(change.path) for change in job.plan.changes]
         worked = (0, 0) if undo else (task.created_ms, task.ended_ms or task.created_ms)
-        await tasks.context.brakes.check_result(
-            ResultCheck(job.repository.repository_id, job.repository.project, paths, *worked, call)
-        )
-        if call.agent is not None:
-            if gate is None:
-                raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
-            await gate.check(call.agent, job.note.top, paths)
+        await _check_edits(tasks, call, gate, job.repository, paths, worked)
         written = await results.carry_out(job)
     # A work tree that is just as the task began has the earlier changes, however they got there.
     return shown | written.json() | {"undone": undo, "earlier": earlier if job.plan.merged else []}
+
+
+async def _check_edits(
+    tasks: Tasks, call: Call, gate: EditGate | None, repository: Repository, paths: list[str], worked: tuple[int, int]
+) -> None:
+    """Refuse files that another has claimed, and for an agent those that the gate does not let it edit."""
+    await tasks.context.brakes.check_result(
+        ResultCheck(repository.repository_id, repository.project, paths, *worked, call)
+    )
+    if call.agent is not None:
+        if gate is None:
+            raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
+        await gate.check(call.agent, str(repository.top), paths)
+
+
+async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
+    """Write a task's files that match some patterns into the work tree."""
+    results, context = tasks.results, tasks.context
+    patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
+    async with results.lock:
+        task = await results.load_ended(task.key, _cwd(call))
+    if not task.origin:
+        hint = f"hivemesh show {task.text_id[:12]} names the folder with its artifacts"
+        raise Usage("that task was sent without files, so it has no work tree", hint=hint)
+    repository, folder = await results.find(task, _cwd(call)), context.folder_of(task.key)
+    # A person's workspace may have what an agent must not read.
+    may_fetch = (call.agent is None or task.agent_depth > 0) and not call.flag("after_run")
+    async with results.fetching.hold(task.key):
+        try:
+            with on_disk():
+                await remove_parts(folder, (_RECEIVED,))
+                (folder / _RECEIVED).mkdir(mode=0o700, parents=True)
+                received, notes = await gather_artifacts(
+                    context, task, patterns, folder / _RECEIVED, may_fetch=may_fetch
+                )
+                async with results.lock:
+                    return await _write_received(tasks, call, gate, task, repository, received) | {"notes": notes}
+        finally:
+            with trio.CancelScope(shield=True):
+                await remove_parts(folder, (_RECEIVED,))
+
+
+async def _write_received(
+    tasks: Tasks, call: Call, gate: EditGate | None, task: Task, repository: Repository, received: Received
+) -> dict[str, object]:
+    context, top = tasks.context, repository.top
+    if call.flag("after_run"):
+        # Files that git knows came with the changes, merged with what the user has edited meanwhile.
+        for path in await tasks.results.files_in_git(task):
+            received.files.pop(path, None)
+    known = await tasks.results.known_run_later(task, repository)
+    case_sensitive = is_case_sensitive(context.folder_of(task.key))
+    plan = await trio.to_thread.run_sync(
+        partial(plan_artifacts, top, received.files, known, case_sensitive=case_sensitive)
+    )
+    if plan.later and not call.flag("yes_executes"):
+        raise Refused(
+            f"nothing was written, because programs run these files later without asking: {name_some(plan.later)}",
+            reason="runs_later",
+            hint="if you trust them, add --yes-executes",
+        )
+    paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
+    await _check_edits(tasks, call, gate, repository, paths, worked)
+    copy = await write_artifacts(context.undo_dir, top, received.files, plan, f"apply {task.text_id[:12]} --artifact")
+    return {
+        "task": task.text_id,
+        "top": str(top),
+        "files": [{"path": os.fsdecode(path), "change": "M" if stamp else "A"} for path, stamp in plan.seen.items()],
+        "unchanged": len(received.files) - len(plan.seen),
+        "left_out": received.left_out,
+        "newer": list(map(os.fsdecode, received.newer)),
+        "foreign": list(map(os.fsdecode, plan.foreign)),
+        "runs_later": list(map(os.fsdecode, plan.later)),
+        "set_aside": copy_json(copy),
+    }

@@ -39,6 +39,7 @@ from node.base.peers.purposes import (
     PURPOSE_INPUT,
     PURPOSE_LEND,
     PURPOSE_OFFER,
+    PURPOSE_OUTPUT,
 )
 from node.base.peers.serving import listen, serve
 from node.base.supervisor import run_supervised
@@ -80,6 +81,7 @@ from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
 from node.tasks.worker.receive_input import InputReceiver
 from node.tasks.worker.runner import LessonSource
 from node.tasks.worker.server import TaskServer
+from node.tasks.worker.workspace.send_files import FileSender
 from node.tasks.worker.workspace.stable_folder import find_renamed
 
 LISTED_MS = 24 * 3_600_000
@@ -594,6 +596,7 @@ async def _run_services(
         PURPOSE_CAPACITY: capacity.serve,
         PURPOSE_LEND: EnvReceiver(context).serve,
         PURPOSE_INPUT: InputReceiver(context).serve,
+        PURPOSE_OUTPUT: FileSender(context, queue.runner.workspaces).serve,
     }
     for purpose in handlers:
         listen(loopback, purpose)

@@ -16,6 +16,7 @@ from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.inbox import ItemAdvice, SessionRequest
+from node.base.messages.output import LeftOutput
 from node.base.messages.spend import FleetUse
 from node.base.messages.steps import StepFileChunk, StepSpec, WantStepFiles
 from node.base.messages.terminals import Cells, TerminalSpec, Text
@@ -320,6 +321,7 @@ class TaskReport:
         notes: Lines about the work tree that was made for a terminal.
         limit_s: The task's time limit if the worker has shortened it; else 0.
         is_sandboxed: The task runs in a sandbox.
+        left: Files of the finished task that are not in its result, or None.
     """
 
     task: Id
@@ -340,6 +342,7 @@ class TaskReport:
     notes: Text = field(default="", metadata=LATER)
     limit_s: Annotated[int, Range(0, TIMEOUT_S_MAX)] = field(default=0, metadata=LATER)
     is_sandboxed: bool = field(default=False, metadata=LATER)
+    left: LeftOutput | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -4,19 +4,20 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
 import sys
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import OurFault, Refused, Usage
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
 from node.cli.foreground import run_in_foreground
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
-from node.cli.set_aside import print_losses
+from node.cli.set_aside import print_losses, print_set_aside
 from node.cli.tasks.task_id import add_task_id, task_id
 
 SHOWN_MAX = 20
@@ -30,6 +31,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "diff":
         parser.set_defaults(act=_diff)
         return
+    parser.add_argument(
+        "--artifact",
+        metavar="GLOB",
+        action="append",
+        default=[],
+        help="write these files instead, even ignored ones, from the task's result or workspace; repeatable",
+    )
     parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
     parser.add_argument("--undo", action="store_true", help="remove the changes again")
     parser.add_argument(
@@ -130,8 +138,14 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
 
 
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.artifact and (arguments.undo or arguments.branch is not None):
+        raise Usage(
+            "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
+        )
     named = task_id(arguments, console, applied=arguments.undo)
     if target := resolve(console, named, tasks_first=True):
+        if arguments.artifact and target.kind != "task":
+            raise misfit(target, "has no artifacts", "leave out --artifact")
         if target.kind not in ("task", "terminal"):
             return _apply_other(arguments, console, target)
         check_known_here(target, "apply")
@@ -147,17 +161,79 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         args["ignore_claims"] = True
     if arguments.branch is not None:
         args["branch"] = arguments.branch
+    if arguments.artifact:
+        return console.show(_apply_artifacts(console, args, arguments.artifact), _print_artifacts)
+    return console.show(_apply_changes(console, args), _print_applied)
+
+
+def apply_after_run(console: Console, task: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
+    """Apply the changes and artifacts of a task that has just succeeded; standard output stays the command's own.
+
+    Returns:
+        The answers of ``apply`` for both, or None where there was nothing to do.
+    """
+    args, result = {"task": task["task"], "yes": console.yes, **_here()}, task["result"] or {}
+    applied: dict[str, Any] = {"changes": None, "artifacts": None}
+    words = ["hivemesh", "apply", task["task"][:12]]
+    try:
+        if task["result"] is None or result["files_changed"]:
+            applied["changes"] = _apply_changes(console, args)
+            _note_applied(console, applied["changes"])
+        if result.get("artifacts"):
+            words += [word for one in patterns for word in ("--artifact", one)]
+            applied["artifacts"] = _apply_artifacts(console, args | {"after_run": True}, patterns)
+            _note_applied(console, applied["artifacts"])
+    except NodeError:
+        console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")
+        raise
+    return applied
+
+
+def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
+    if not console.as_json:
+        _list_files(console, found)
+        print_losses(console, found, found["files"][:SHOWN_MAX])
+        _warn_of_artifacts(console, found)
+        console.note(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
+
+
+def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> Any:
+    with stream(console.home, "apply.artifacts", {**args, "artifacts": list(patterns)}) as conversation:
+        for event, _ in conversation.events():
+            console.show_event(event)
+        return conversation.result
+
+
+def _print_artifacts(console: Console, found: Any) -> None:
+    _list_files(console, found)
+    print_set_aside(console, found)
+    _warn_of_artifacts(console, found)
+    if found["files"]:
+        console.text(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
+    else:
+        console.line("this work tree already has these files")
+
+
+def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
+    for note in found.get("notes", ()):
+        console.warn(shown(note))
+    if count := found.get("left_out"):
+        console.warn(f"left out: {counted(count, 'path')}, since links and unreadable folders are not sent")
+    for field, remark in (("newer", "written there after this task"), ("foreign", "built for another system")):
+        if paths := found.get(field):
+            more = f" and {len(paths) - 1} more" if paths[1:] else ""
+            console.warn(f"{remark}: {shown(paths[0])}{more}")
+
+
+def _apply_changes(console: Console, args: dict[str, Any]) -> Any:
     while True:
         plan: dict[str, Any] = {}
         try:
-            found = _ask(console, args, plan)
+            return _ask(console, args, plan)
         except NodeError as refusal:
             if refusal.reason != "needs_yes" or not _confirm(console, refusal, plan):
                 raise
             args["seen"] = plan["tree"]
-        else:
-            break
-    return console.show(found, _print_applied)
 
 
 def _print_applied(console: Console, found: Any) -> None:

@@ -7,7 +7,7 @@ import stat
 
 from node.base.system.disk import read_start
 
-_TOOL_FOLDERS = frozenset(
+TOOL_FOLDERS = frozenset(
     [
         "node_modules",
         "__pycache__",
@@ -92,7 +92,7 @@ _PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 def is_output_folder(path: str, *, ignored: bool) -> bool:
     """Return whether a folder without tracked files is a cache, an environment or the output of a build."""
     name = os.path.basename(path)
-    if name in _TOOL_FOLDERS or (
+    if name in TOOL_FOLDERS or (
         ignored
         and (name in _OUTPUT_FOLDERS or name.endswith((".egg-info", ".dSYM")) or name.startswith("cmake-build-"))
     ):

@@ -20,6 +20,9 @@ from node.base.system.open_at import open_file, open_folder, open_inner, read_fi
 from node.hooks.undo.store import list_copies
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
+from node.tasks.worker.workspace.discard import DISCARDED, output_in
+from node.tasks.worker.workspace.state import read_state
+from node.tasks.worker.workspace.tree import WORKSPACE
 
 README = """\
 `hivemesh init --purge` moved these out of HiveMesh's home, because they may exist nowhere else.
@@ -90,6 +93,13 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
         for folder in tasks
         if has_work(folder) or has_files(folder, "artifacts")
     ]
+    workspaces = [path for end in (".ws", DISCARDED) for path in home.repos_dir.glob(f"*/*{end}")]
+    workspaces += [folder / WORKSPACE for folder in tasks if has_files(folder, WORKSPACE)]
+    for path in filter(output_in, sorted(workspaces)):
+        state = read_state(path)
+        name = path.parent.name if path.name == WORKSPACE else path.stem
+        project = state.project if state and state.project else "a project"
+        found.append(OnlyCopy(path, f"output-{name}", f"output that tasks of {project} left in their workspace"))
     found += [
         OnlyCopy(path, f"work-tree-{number}-{path.name}", "a work tree")
         for number, path in enumerate(work_trees(home), 1)
@@ -143,6 +153,10 @@ def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> 
     """Move or copy an only copy to a path, and make it usable there; raises OSError."""
     if copy.name.startswith("task-"):
         _rescue_task(home, copy.path, transfer, target)
+    elif copy.name.startswith("output-"):
+        for name, path in output_in(copy.path).items():
+            (target / "files" / name).parent.mkdir(parents=True, exist_ok=True)
+            transfer(path, target / "files" / name)
     else:
         transfer(copy.path, target)
     if copy.name.startswith("undo-"):

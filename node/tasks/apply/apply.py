@@ -12,7 +12,7 @@ import dataclasses
 import json
 import os
 import shlex
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
@@ -32,7 +32,8 @@ from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
 from node.tasks.requester.import_result import WAITS, import_result
-from node.tasks.state.context import TaskContext
+from node.tasks.state.context import TaskContext, TaskLocks
+from node.tasks.state.left_output import pattern_of
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -94,6 +95,8 @@ class Results:
         self._context = context
         self.lock = trio.Lock()
         """Held while one result is shown or applied."""
+        self.fetching = TaskLocks()
+        """Held while files of a task are fetched, which may take too long for ``lock``."""
 
     async def load(self, key: Key, cwd: Path | None) -> Task:
         """Read a task with its result; a result that could not be imported before is imported now.
@@ -105,8 +108,20 @@ class Results:
         Raises:
             Usage: The task was requested elsewhere, has not ended, or changed nothing.
         """
+        task = await self.load_ended(key, cwd)
+        if task.result is None or not task.result.tip:
+            why = task.detail if task.result is None else "it changed nothing"
+            hint = f"see hivemesh show {task.text_id[:12]}"
+            if patterns := _output_patterns(task):
+                why = "it changed nothing that git tracks" if task.result else why
+                options = " ".join(f"--artifact {shlex.quote(one)}" for one in patterns)
+                hint = f"for its other files: hivemesh apply {task.text_id[:12]} {options}"
+            raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=hint)
+        return task
+
+    async def load_ended(self, key: Key, cwd: Path | None) -> Task:
+        """Read a task as :meth:`load` does, also if it changed nothing."""
         task = await self._read_task(key, cwd)
-        command = f"hivemesh show {task.text_id[:12]}"
         if key.side != REQUESTED:
             raise Usage(
                 "that task was requested on another machine, which has the result", hint="run the command there"
@@ -133,9 +148,6 @@ class Results:
             detail = ". ".join(filter(None, (detail.removesuffix(repeated).rstrip(" .;"), imported.note)))
             task = dataclasses.replace(task, result=imported.result or task.result, detail=detail)
             await self._context.store.put(task)
-        if task.result is None or not task.result.tip:
-            why = task.detail if task.result is None else "it changed nothing"
-            raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=f"see {command}")
         return task
 
     async def _read_task(self, key: Key, cwd: Path | None) -> Task:
@@ -149,7 +161,7 @@ class Results:
             return task
         moved = dataclasses.replace(task, origin=os.fsencode(here.top))
         await self._context.store.put(moved)
-        with _on_disk():
+        with on_disk():
             update_alternates(self._context.folder_of(key) / "sent", Path(os.fsdecode(task.origin)), here.top)
         return moved
 
@@ -163,10 +175,20 @@ class Results:
         assert task.spec.tree is not None
         return await list_changes(self._context.isolated_git, self.repository_of(task), task.spec.tree, task.result.tip)
 
+    async def files_in_git(self, task: Task) -> list[bytes]:
+        """List the files that a task with a result ended with, except ignored ones."""
+        back, commit = self.repository_of(task), (task.result and task.result.tip) or str(task.spec.tree)
+        args = ["ls-tree", "-r", "-z", "--name-only", commit]
+        return (await self._context.isolated_git.run(args, cwd=back, env={"GIT_DIR": str(back)})).split(b"\0")
+
+    async def known_run_later(self, task: Task, repository: Repository) -> tuple[str, ...]:
+        """List the files and directories of a work tree that are run whatever their names."""
+        merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
+        return await merge.find_run_later()
+
     async def find_run_later(self, task: Task, repository: Repository) -> list[str]:
         """List the files that a task changed and that programs run later without asking."""
-        merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
-        known = await merge.find_run_later()
+        known = await self.known_run_later(task, repository)
         return [
             path for change in await self.changes(task) if runs_later(os.fsencode(path := str(change["path"])), known)
         ]
@@ -226,7 +248,7 @@ class Results:
             )
         repository = await self.find(task, cwd if note is None else Path(note.top))
         try:
-            with _on_disk():
+            with on_disk():
                 return await self._plan(task, repository, note, undo=undo)
         except GitFailed as failed:
             raise Refused(
@@ -278,7 +300,7 @@ class Results:
         folder = self._context.folder_of(job.task.key)
         if self._note(job.task) is None:
             await remove_parts(folder, (FOLDER,), job.task.inode)
-        with _on_disk(), trio.CancelScope(shield=True):
+        with on_disk(), trio.CancelScope(shield=True):
             await trio.to_thread.run_sync(self._write, folder, job.note)
             written = await write_change(job.change, folder, self._context.undo_dir, f"apply {job.task.text_id[:12]}")
             if moved := written.stopped_at:
@@ -374,7 +396,7 @@ class Results:
     async def dismiss(self, task: Task) -> None:
         """Record that a result no longer waits; it can still be applied."""
         if self.waits(task):
-            with _on_disk():
+            with on_disk():
                 path = self._context.folder_of(task.key) / DISMISSED
                 await trio.to_thread.run_sync(lambda: replace_file(path, b"\n", durable=True))
 
@@ -391,8 +413,15 @@ class Results:
         replace_file(folder / NOTE, json.dumps(dataclasses.asdict(note)).encode(), durable=True)
 
 
+def _output_patterns(task: Task) -> Sequence[str]:
+    """Return patterns for a task's artifacts, or else for the largest output that it left."""
+    if task.result and task.result.artifacts:
+        return task.spec.artifacts
+    return [pattern_of(one, task.spec.folder) for one in task.left.tree.largest[:1]] if task.left else ()
+
+
 @contextmanager
-def _on_disk() -> Iterator[None]:
+def on_disk() -> Iterator[None]:
     """Convert disk errors in a block to an error with a hint for the user."""
     try:
         yield

@@ -210,7 +210,7 @@ def check_plan(
     if plan.conflicts:
         raise Refused(
             f"{'undoing the changes' if undo else 'the result'} conflicts with your work tree in "
-            f"{_named(plan.conflicts)}; nothing was changed",
+            f"{name_some(plan.conflicts)}; nothing was changed",
             reason="conflict",
             hint="resolve these files by hand, then run the command again"
             if undo
@@ -218,7 +218,7 @@ def check_plan(
         )
     if plan.later and not yes_executes:
         raise Refused(
-            f"the result changes files that programs run later without asking: {_named(plan.later)}",
+            f"the result changes files that programs run later without asking: {name_some(plan.later)}",
             reason="runs_later",
             hint=f"check these files first (hivemesh diff {task[:12]}), then add --yes-executes",
         )
@@ -230,6 +230,7 @@ def check_plan(
         )
 
 
-def _named(paths: tuple[bytes, ...]) -> str:
+def name_some(paths: tuple[bytes, ...]) -> str:
+    """Name the first of some files for a message, and count the others."""
     more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
     return ", ".join(escaped_exactly(os.fsdecode(path)) for path in paths[:NAMED_MAX]) + more

@@ -22,6 +22,7 @@ from __future__ import annotations
 import errno
 import os
 import time
+from contextlib import suppress
 
 from mesh.base.disk import sync_to_disk
 from node.base.system.open_at import open_fifo, open_file
@@ -129,6 +130,8 @@ class Executor:
                 outcome = "unprepared" if tree.outcome == "exited" else tree.outcome
                 self._finish(started_ms, outcome, error, tree)
                 return
+            with suppress(OSError):  # Its time tells the command's output from the setup's.
+                os.close(open_file(self._folder, "prepared", os.O_WRONLY | os.O_CREAT))
         tree = self._process_tree(self._job)
         error = (
             self._start_on_terminal(tree, self._job.tty_size)

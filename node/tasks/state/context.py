@@ -130,6 +130,7 @@ class TaskContext:
         orphans: Names of directories from before the start that are still to be cleaned up.
         renamed: Directories that have the name of their workspace, by their own names.
         set_aside: The latest sentences for ``status`` about work that a clean-up has set aside, with their times in ms.
+        discarding: Held while the output of a discarded workspace is set aside.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -164,6 +165,7 @@ class TaskContext:
     orphans: set[str] = field(default_factory=set)
     renamed: dict[str, Path] = field(default_factory=dict)
     set_aside: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=5))
+    discarding: trio.Lock = field(default_factory=trio.Lock)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 

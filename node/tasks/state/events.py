@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from node.base.messages.agents import AgentReport
+from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import AnswerRecord, TaskReport
 from node.tasks.policy import Verdict
 from node.tasks.state.result import ImportedResult
@@ -136,6 +137,7 @@ class Exited:
             and code.
         result_bytes: Size of the collected result.
         is_warm: It ran in the workspace of an earlier task.
+        left: Its files that are not in its result, or None.
     """
 
     outcome: str
@@ -149,6 +151,7 @@ class Exited:
     final_state: tuple[str, str, str] | None = None
     result_bytes: int = 0
     is_warm: bool = False
+    left: LeftOutput | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -138,6 +138,7 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         result=imported.result,
         answers=report.answers,
         is_warm=report.is_warm,
+        left=report.left,
         # The replies to a cancel and to a repeated offer have neither.
         caps=TaskCaps(report.is_sandboxed or task.caps.sandbox, timeout_s=report.limit_s or task.caps.timeout_s),
     )
@@ -340,7 +341,9 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
     over = dataclasses.replace(
         over, started_ms=started_ms, output_bytes=event.output_bytes, result_bytes=event.result_bytes
     )
-    return Transition(dataclasses.replace(over, agent=event.agent, is_warm=event.is_warm), (Action.SETTLE,))
+    return Transition(
+        dataclasses.replace(over, agent=event.agent, is_warm=event.is_warm, left=event.left), (Action.SETTLE,)
+    )
 
 
 _ENDED_BY_WORKER = {

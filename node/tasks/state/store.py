@@ -20,6 +20,7 @@ from mesh.base.names import NodeId, TaskId
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
 from node.base.messages.hold import Hold, HoldEnd
+from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.state.counts import (
     count_by_state,
@@ -132,6 +133,7 @@ class _Answers:
 
     records: AnswerRecords = ()
     is_warm: bool = field(default=False, metadata=LATER)
+    left: LeftOutput | None = field(default=None, metadata=LATER)
 
 
 _COLUMNS = (
@@ -171,7 +173,9 @@ def put_task(connection: Connection, task: Task) -> list[str]:
                 task.agent_depth,
                 task.agent_caller,
             ),
-            encode(_Answers(task.answers, task.is_warm)) if task.answers or task.is_warm else b"",
+            encode(_Answers(task.answers, task.is_warm, left=task.left))
+            if task.answers or task.left or task.is_warm
+            else b"",
             b"" if task.terminal is None else encode(task.terminal),
             *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
         ),
@@ -445,6 +449,7 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         agent_caller=agent_caller,
         answers=decoded.records,
         is_warm=decoded.is_warm,
+        left=decoded.left,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 

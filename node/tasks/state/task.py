@@ -19,8 +19,10 @@ from mesh.base.names import NodeId, TaskId, base32
 from mesh.base.printable import truncate
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
+from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
+from node.tasks.state.left_output import left_json
 from node.tasks.state.result import TaskResult, result_json
 
 REQUESTED = "requested"
@@ -109,6 +111,7 @@ class Task:
         terminal: Set from the opening of a terminal until its removal. For that time the task is neither scheduled nor
             deleted.
         is_warm: The finished task ran in the workspace of an earlier one.
+        left: Files of the finished task that are not in its result, or None.
     """
 
     key: Key
@@ -139,6 +142,7 @@ class Task:
     answers: tuple[AnswerRecord, ...] = ()
     terminal: TerminalState | None = None
     is_warm: bool = False
+    left: LeftOutput | None = None
 
     @property
     def final(self) -> bool:
@@ -237,6 +241,7 @@ def report_of(task: Task, ahead: int = 0) -> TaskReport:
         result_bytes=task.result_bytes,
         answers=task.answers,
         is_warm=task.is_warm,
+        left=task.left,
         notes=task.terminal.notes if task.terminal else "",
     )
 
@@ -301,6 +306,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         if (auto_setup := task.spec.auto_setup)
         else None,
         "workspace": None if task.spec.workspace and task.exit_code is None else "warm" if task.is_warm else "fresh",
+        **left_json(task.left, task.spec.folder),
         "cancel_requested": task.cancel_asked,
         "side": task.key.side,
         "requester": base32(task.key.requester),

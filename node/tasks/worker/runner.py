@@ -63,8 +63,10 @@ from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
-from node.tasks.worker.workspace.lifecycle import Workspaces, load_state
+from node.tasks.worker.workspace.discard import note_for_old_requester
+from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.stable_folder import move_back
+from node.tasks.worker.workspace.state import load_state
 from node.tasks.worker.workspace.tree import WORKSPACE
 
 if TYPE_CHECKING:
@@ -131,7 +133,7 @@ class TaskRunner:
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
-        self._workspaces = Workspaces(context)
+        self.workspaces = Workspaces(context)
         self._cleaning = TaskLocks()
         self._asking: set[Key] = set()
         self._warned: set[NodeId] = set()
@@ -156,7 +158,7 @@ class TaskRunner:
         what = f"task {base32(key.task)}"
         with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
-        self._workspaces.release(key)
+        self.workspaces.release(key)
         if failure.error is None:
             return
         with contained(what):
@@ -194,7 +196,7 @@ class TaskRunner:
         try:
             granted = await grant_access(context, task)
             setup = self._setups[key] = await self._check_out(context, task)
-            spare = not self._workspaces.is_wanted(task) and deserves_spare_tree(context, task)
+            spare = not self.workspaces.is_wanted(task) and deserves_spare_tree(context, task)
             folder = context.folder_of(key)
             task = context.store.get(key) or task
             if task.cancel_asked:
@@ -227,8 +229,8 @@ class TaskRunner:
 
     async def _check_out(self, context: TaskContext, task: Task) -> SetupState | None:
         """Prepare a task's tree and environment, and return the state of its setup if it has one."""
-        if self._workspaces.is_wanted(task):
-            return await self._workspaces.take(task)
+        if self.workspaces.is_wanted(task):
+            return await self.workspaces.take(task)
         if task.spec.tree is None:
             await prepare_environment(context, task)
             return None
@@ -481,7 +483,8 @@ class TaskRunner:
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
             move_back(self._context, task.key)
             note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
-            note += notes
+            left = await self.workspaces.finish(task, exit_)
+            note += note_for_old_requester(self._context, task, left) + notes
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"
             self._asking.discard(task.key)
@@ -489,6 +492,7 @@ class TaskRunner:
                 exited_event(exit_, note if is_interrupted else remark + note),
                 result_bytes=collected_bytes,
                 is_warm=bool(workspace and workspace.is_warm),
+                left=left,
             )
             exited = await with_agent_report(self._context, task, exited)
             if is_interrupted:
@@ -540,7 +544,7 @@ class TaskRunner:
         if task.spec.cluster:
             await self._follow_in_cluster(task)
             return
-        self._workspaces.resume(key)
+        self.workspaces.resume(key)
         folder = self._context.folder_of(task.key)
         if (
             task.spec.setup
@@ -578,7 +582,7 @@ class TaskRunner:
             # A task that never started is cleaned up twice, and the second time must not delete from its workspace.
             async with self._cleaning.hold(key):
                 if task is not None and task.spec.workspace is not None:
-                    await self._workspaces.put_back(task)
+                    await self.workspaces.put_back(task)
                 if (setup := self._setups.pop(key, None)) is not None:
                     save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
                 await remove_parts(

@@ -31,9 +31,10 @@ from node.tasks.state.set_aside import has_only_copies, keep_only_copies
 from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
 from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
+from node.tasks.worker.workspace.tree import WORKSPACE
 
 MARK = "uncollected"
-WORK = ("repo", "tree")
+WORK = ("repo", "tree", WORKSPACE)
 """Directories of a task that stay."""
 NAMED_MAX = 5
 """Number of files that the note for the user names; further ones are only counted."""
@@ -172,7 +173,8 @@ async def set_work_aside(
         loss = Loss(
             [str(real / name) for name in parts],
             {IGNORED} if only_ignored else DELETED,
-            ignored=await _list_ignored(context, real),
+            # In a workspace, an ignored folder such as out/ may hold the output of many runs.
+            ignored=() if has_files(folder, WORKSPACE) else await _list_ignored(context, real),
         )
         if not await has_only_copies(loss):
             return None

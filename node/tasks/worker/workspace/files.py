@@ -7,7 +7,6 @@ import stat
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
-from unicodedata import normalize
 
 from node.base.git.index import SUBMODULE_MODE, FileState
 from node.base.git.tree_check import is_git_name
@@ -123,59 +122,42 @@ def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
     return found
 
 
-def outdate_outputs(tree: Path, deleted: Iterable[str], sent: Collection[str]) -> None:
+def outdate_outputs(
+    tree: Path, deleted: Iterable[str], sent: Collection[str], save: Callable[[list[str]], None]
+) -> None:
     """Have ``make`` notice that sources were deleted, which it does not by itself.
 
     Output that is named after one of them is deleted. Other programs and libraries are backdated, so that they are
-    linked again; after the deletion of a header, object files are too.
+    linked again; after the deletion of a header, object files are too. ``save`` may move a file away first.
     """
     gone = [os.path.basename(path) for path in deleted if path.lower().endswith((*_SOURCES, *_HEADERS))]
     if not gone:
         return
     stems, has_header = {name.partition(".")[0] for name in gone}, any(name.endswith(_HEADERS) for name in gone)
     is_linked = not all(name.endswith(".py") for name in gone)
-    for at, path, name in _unsent_files(tree, "", sent, lambda names: _CACHE_TAG in names):
+    for at, path, name in _unsent_files(tree, sent):
         is_compiled = name.endswith(_COMPILED)
         if not (is_compiled or (is_linked and read_file(at, name, 4) in _LINKED)):
             continue
         if name.partition(".")[0] in stems:
-            os.unlink(name, dir_fd=at)
+            save([path])
+            with suppress(FileNotFoundError):
+                os.unlink(name, dir_fd=at)
             if name.endswith(".pyc"):  # Python would still import the folder of a deleted package.
                 delete_empty_folders(tree, [os.path.dirname(path)])
         elif has_header or not is_compiled:
             os.utime(name, (_LONG_AGO_S, _LONG_AGO_S), dir_fd=at, follow_symlinks=False)
 
 
-def delete_matches(tree: Path, start: str, patterns: Iterable[str], sent: Collection[str]) -> None:
-    """Delete the unsent files that match some patterns in git's syntax, which are relative to a folder of the tree."""
-    from query.indexing.ignore_files import parse_pattern_untrusted
-
-    for text in map(os.path.normpath, patterns):
-        if (pattern := parse_pattern_untrusted("/**" if text == "." else f"/{text}")) is None:
-            raise ValueError("an artifact's pattern is too long")
-        # As for git, only a name without wildcards stands for all files in a folder.
-        matches = pattern.matches if pattern.named == len(pattern.parts) else pattern.matches_whole
-        below = "/".join(filter(None, (start, *text.split("/")[:-1][: pattern.named])))
-        for at, path, name in _unsent_files(tree, below, sent):
-            if matches(tuple(normalize("NFC", path.removeprefix(start and f"{start}/")).split("/"))):
-                os.unlink(name, dir_fd=at)
-
-
-def _unsent_files(
-    tree: Path, below: str, sent: Collection[str], is_skipped: Callable[[list[str]], bool] = lambda names: False
-) -> Iterator[tuple[int, str, str]]:
-    """Yield open folder, path and name of each unsent file below a folder, except in installed dependencies."""
-    with (
-        opened_folder(tree) as top,
-        suppress(FileNotFoundError),
-        inner_place(top, os.fsencode(os.path.join(below, "any"))) as (start, _),
-    ):
-        for folder, folders, names, at in os.fwalk(dir_fd=start):
-            if is_skipped(names):
+def _unsent_files(tree: Path, sent: Collection[str]) -> Iterator[tuple[int, str, str]]:
+    """Yield open folder, path and name of each unsent file, except in installed dependencies and marked caches."""
+    with opened_folder(tree) as top:
+        for folder, folders, names, at in os.fwalk(dir_fd=top):
+            if _CACHE_TAG in names:
                 folders.clear()
                 continue
             folders[:] = set(folders).difference(DEPENDENCIES)
-            paths = ((os.path.join(below, folder[2:], name), name) for name in names)
+            paths = ((os.path.join(folder[2:], name), name) for name in names)
             yield from ((at, path, name) for path, name in paths if path not in sent and path != ".git")
 
 

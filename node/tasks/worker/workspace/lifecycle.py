@@ -2,7 +2,8 @@
 
 A workspace lies in ``repos/OWNER/NAME.ws``: the tree, the home's package caches, the node's index and a state file. It
 is taken and put back by one rename each, so after a crash it is either complete or missing, which costs only time.
-Nothing in it is synced to disk, so it is not used after a reboot.
+Nothing in it is synced to disk, so it is not used after a reboot. Whenever one is given up, ``discard`` sets its output
+aside.
 """
 
 from __future__ import annotations
@@ -14,7 +15,7 @@ import re
 import shutil
 import time
 from contextlib import suppress
-from dataclasses import asdict, dataclass, field
+from dataclasses import asdict
 from pathlib import Path
 
 import trio
@@ -25,16 +26,19 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
-from node.base.system.cache import remove_aside, set_aside
-from node.base.system.files import read_plain
+from node.base.messages.output import LeftOutput, LeftPath
+from node.base.system.cache import remove_aside
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.processes import boot_id
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS
-from node.tasks.launcher.executor_handle import ExitStatus, has_started, read_exit
+from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, read_exit
+from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import FOLDER_CHARS, Key, Task
 from node.tasks.worker.job import start_folder
+from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
 from node.tasks.worker.setup_cache import (
     SetupState,
@@ -47,15 +51,23 @@ from node.tasks.worker.setup_cache import (
     resume_setup,
     system_release,
 )
-from node.tasks.worker.uncollected import is_kept
+from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace import files
+from node.tasks.worker.workspace.discard import (
+    discard_dropped,
+    discard_kept,
+    discard_taken,
+    place_of,
+    save_discarded,
+    take_notes,
+)
+from node.tasks.worker.workspace.output import find_output, lost_in_home, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
+from node.tasks.worker.workspace.state import WorkspaceState, load_state, not_output, read_state
 from node.tasks.worker.workspace.tree import WORKSPACE, KeptTree, UnusableWorkspace
 
 WORKSPACES_MAX = 32
 """Workspaces that a machine keeps; beyond that, the least recently used one is deleted."""
-STATE_BYTES_MAX = 64 << 20
-"""Size of a workspace's state, which lists the files that its last task changed; a larger one is not used."""
 _CACHES = (
     *(f"{top}/{name}" for top in (".cache", "Library/Caches") for name in ("go-build", "ccache", "pip", "uv", "zig")),
     ".npm/_cacache",
@@ -64,56 +76,10 @@ _CACHES = (
 _AGENTS_OWN = (GATE, QUESTIONS, *(agent.folder for agent in KNOWN.values()))
 _BUILD_OUTPUT = re.compile(r"\.(o|a|so|obj|class)$|(^|/)(node_modules|target|build)/")
 _KILLED_CODE = 137
+_POLL_S = 0.02
 _FAULTS = (UnusableWorkspace, OSError, ValueError, RecursionError, MeshError)
 
 _log = logging.getLogger(__name__)
-
-
-@dataclass(slots=True)
-class WorkspaceState:
-    """What the node knows about a workspace.
-
-    Attributes:
-        name: Name of its tasks' folder.
-        boot: The start of the machine during which it was made.
-        tools: Hash of the system and the toolchains that built its files.
-        setup: Cache key of the setup that has finished in it, or is about to run; else empty.
-        repeats_installs: That setup wrote into the tree, or failed in part.
-        installed: Folders of the tree that hold dependencies.
-        carried: Setting ``tasks.carry`` at the task's start.
-        clock_ns: Wall clock minus steady clock at the task's start.
-        taken_ns: Steady clock at the task's start.
-        ended_ns: A time after the last write of its last task.
-        altered: Sent files that this task changed.
-        is_warm: The present task got it from an earlier one.
-        note: Sentences for the user of the present task, or while it is kept, of the next.
-    """
-
-    name: str
-    boot: str
-    tools: str = ""
-    setup: str = ""
-    repeats_installs: bool = True
-    installed: list[str] = field(default_factory=list)
-    carried: list[str] = field(default_factory=list)
-    clock_ns: int = 0
-    taken_ns: int = 0
-    ended_ns: int = 0
-    altered: list[str] = field(default_factory=list)
-    is_warm: bool = False
-    note: str = ""
-
-
-def load_state(folder: Path) -> WorkspaceState | None:
-    """Read the state of the workspace in a task's folder; None if it has none."""
-    return _read_state(folder / WORKSPACE)
-
-
-def _read_state(workspace: Path) -> WorkspaceState | None:
-    try:
-        return WorkspaceState(**json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
-    except (ValueError, TypeError):
-        return None
 
 
 def _save_state(folder: Path, state: WorkspaceState) -> None:
@@ -131,6 +97,7 @@ class Workspaces:
         self._context = context
         self._taken: dict[Key, str] = {}
         self._replaced: set[Key] = set()
+        self._written: dict[Key, set[str]] = {}
         self._released = trio.Event()
 
     def is_wanted(self, task: Task) -> bool:
@@ -157,13 +124,16 @@ class Workspaces:
                 _log.info("the workspace of task %s is not used: %s", task.text_id, fault)
                 why = str(fault) if isinstance(fault, UnusableWorkspace) else "the kept one could not be updated"
                 note = f"the task got a new checkout, since {why}. "
+                discard_taken(self._context, tree.folder, "unusable")
                 await _empty(tree.folder)
+        await save_discarded(self._context)
         if state is None:
             await tree.check_out()
             setup = await restore_setup(self._context, task)
             state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
         state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
+        state.project, state.last_task, state.returned = task.spec.project, task.text_id, _artifacts(task, tree)
         if is_behind:
             state.note += "another task was using the workspace, so this one did not get the latest build output. "
         with suppress(FileNotFoundError):
@@ -178,18 +148,72 @@ class Workspaces:
         if (state := load_state(self._context.folder_of(key))) is not None:
             self._taken[key] = state.name
 
+    async def finish(self, task: Task, exit_: ExitStatus) -> LeftOutput | None:
+        """List what an ended task leaves behind, and the output that was set aside; None if there is neither."""
+        tree = self._tree(task)
+        if not self.is_wanted(task) or (state := load_state(tree.folder)) is None:
+            return None
+        left: list[LeftPath] = []
+        lost: list[LeftPath] = []
+        try:
+            if has_started(tree.folder):
+                left = await self._find_written(task, tree)
+                kept = {*_home_caches(tree), *_AGENTS_OWN}
+                lost = await run_sync(lost_in_home, tree.folder / "home", kept, tree.started_ns())
+        except _FAULTS as fault:
+            _log.warning("the output of task %s cannot be listed: %s", task.text_id, fault)
+        if not _has_ended_cleanly(exit_):
+            self._discard(tree.folder, "killed")
+            await save_discarded(self._context)
+        names = {state.name, *(self._name(task, number) for number in range(self._context.settings.slots))}
+        copies = take_notes(self._context, names)
+        return LeftOutput(bounded(left), bounded(lost), copies) if left or lost or copies else None
+
+    async def _find_written(self, task: Task, tree: KeptTree) -> list[LeftPath]:
+        """List the ignored output that a task's command wrote, and that its result lacks."""
+        made = read_made(tree.folder)
+        sent = (await run_sync(not_output, tree.folder / WORKSPACE)).union(made[0] if made else ())
+        sizes = sizes_since(await run_sync(find_output, tree.path, sent), tree.started_ns())
+        if not sizes:
+            return []
+        written = self._written[task.key] = await tree.ignored_by_task(sizes)
+        is_returned = matcher(() if is_kept(tree.folder) else _artifacts(task, tree))
+        return await run_sync(
+            lambda: group_files({path: sizes[path] for path in written if not is_returned(path)}, folders_of(sent))
+        )
+
+    def _discard(self, folder: Path, reason: str) -> None:
+        """Discard the workspace that is still in a task's folder, unless it stays there with uncollected work."""
+        try:
+            if not is_kept(folder):
+                discard_taken(self._context, folder, reason)
+        except OSError as error:
+            self._context.tell_set_aside(f"the output in {folder} cannot be set aside, and stays: {error.strerror}")
+            with suppress(OSError):
+                (folder / MARK).touch()
+
+    async def wait_at_rest(self, name: str) -> None:
+        """Wait while a workspace is being taken or put back."""
+        while any(  # noqa: ASYNC110 - a file lock wakes nobody
+            taken == name and not has_executor(self._context.folder_of(key)) for key, taken in self._taken.items()
+        ):
+            await trio.sleep(_POLL_S)
+        await save_discarded(self._context)
+
     async def put_back(self, task: Task) -> None:
         """Keep the workspace of a task whose executor has ended, unless its files may be incomplete or are needed."""
         tree = self._tree(task)
         state, exit_ = load_state(tree.folder), read_exit(tree.folder, task.inode)
         try:
             if state and exit_ and _has_ended_cleanly(exit_) and not is_kept(tree.folder):
-                await self._pack(tree, state, exit_)
+                await self._pack(tree, state, exit_, self._written.get(task.key, set()))
+                discard_dropped(self._context, tree.folder, "changed")
                 if task.key not in self._replaced:
-                    set_aside(self._place(state.name))
+                    discard_kept(self._place(state.name), "unusable")
                     (tree.folder / WORKSPACE).rename(self._place(state.name))
         except _FAULTS as fault:
             _log.info("the workspace of task %s is not kept: %s", task.text_id, fault)
+        self._discard(tree.folder, "fresh" if task.key in self._replaced else "unusable")
         self.release(task.key)
         with suppress(OSError):
             await self._make_room()
@@ -198,6 +222,7 @@ class Workspaces:
         """Let the next task have the workspace of this one."""
         self._taken.pop(key, None)
         self._replaced.discard(key)
+        self._written.pop(key, None)
         self._released.set()
         self._released = trio.Event()
 
@@ -206,7 +231,7 @@ class Workspaces:
         return KeptTree(context.isolated_git, context.folder_of(task.key), str(task.spec.tree), context.settings.keep)
 
     def _place(self, name: str) -> Path:
-        return self._context.mirrors.folder / base32(self._context.directory.me.owner) / f"{name}.ws"
+        return place_of(self._context, name)
 
     def _name(self, task: Task, number: int) -> str:
         """Name one of the workspaces that a task may use; tasks at the same time have different numbers."""
@@ -235,8 +260,8 @@ class Workspaces:
         if is_fresh:
             self._replaced |= {key for key, taken in self._taken.items() if taken in names}
             for one in names:
-                set_aside(self._place(one))
-        states = {one: _read_state(self._place(one) if one in free else tasks / one / WORKSPACE) for one in names}
+                discard_kept(self._place(one), "fresh")
+        states = {one: read_state(self._place(one) if one in free else tasks / one / WORKSPACE) for one in names}
         order = {one: state.taken_ns if state and state.boot == boot_id() else 0 for one, state in states.items()}
         name = max(free, key=order.__getitem__)
         move_in(self._context, task.key, name)
@@ -247,15 +272,24 @@ class Workspaces:
         folder, own = tree.folder, tree.folder / WORKSPACE
         self._place(name).rename(own)
         state = load_state(folder)
-        if state is None or not state.boot or state.boot != boot_id():
+        if state is None:
+            raise UnusableWorkspace("the kept one was incomplete")
+        if not state.boot or state.boot != boot_id():
             raise UnusableWorkspace("that machine was restarted")
         for part in ("tree", "home"):
             (own / part).rename(folder / part)
-        if await tree.update(state.altered, state.ended_ns):
+        others = (*state.sent_too, *state.installed)
+        if await tree.update(state.altered, state.ended_ns, others):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
-        if task.spec.artifacts:  # A build that fails must not return the last one's files.
-            start = start_folder(tree.path, task.spec.folder).relative_to(tree.path)
-            await tree.delete_matches(task.spec.artifacts, "/".join(start.parts))
+        discard_dropped(self._context, folder, "changed")
+        # A build that fails must not return the last one's files. With --as-me, the collect step goes by their times.
+        if task.spec.artifacts and not task.spec.access.as_me:
+            patterns = _artifacts(task, tree)
+            await tree.delete_matches(patterns, others)
+            was_fetched = (self._context.folder / state.last_task[:FOLDER_CHARS] / FETCHED).exists()
+            discard_dropped(
+                self._context, folder, "returned" if was_fetched and patterns == state.returned else "artifact"
+            )
         state.is_warm = True
         return state, await self._resume_setup(task, tree, state)
 
@@ -286,14 +320,14 @@ class Workspaces:
         state.installed = []
         return SetupState(None, False, await restart_setup(self._context, task, project), key)
 
-    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus) -> None:
+    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus, written: set[str]) -> None:
         """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
         folder, own = tree.folder, tree.folder / WORKSPACE
         # The clock may have been set back while the task ran.
         state.ended_ns = max(tree.now_ns(), time.monotonic_ns() + state.clock_ns)
         if state.carried:
             await run_sync(lambda: files.delete_paths(tree.path, set(state.carried).difference(tree.sent_files())))
-        state.altered, others, deleted = await tree.clean()
+        state.altered, others, deleted = await tree.clean(written)
         built = next(filter(_BUILD_OUTPUT.search, deleted), "")
         state.note = built and f"build output such as {escaped_exactly(built)[:80]} is only kept if .gitignore has it. "
         if (made := read_made(folder)) is not None:
@@ -306,23 +340,35 @@ class Workspaces:
         state.installed = sorted(
             {*state.installed, *(one for one in others if os.path.basename(one) in files.DEPENDENCIES)}
         )
-        named = (*tree.keep, *(name for installer in INSTALLERS.values() for name in installer.kept))
-        caches = {name[2:] for name in named if name.startswith("~/") and name.split("/")[1] not in _AGENTS_OWN}
         (own / "home").mkdir(mode=0o700)
-        await run_sync(files.move_folders, folder / "home", own / "home", {*caches, *_CACHES})
+        await run_sync(files.move_folders, folder / "home", own / "home", _home_caches(tree))
         tree.path.rename(own / "tree")
         _save_state(folder, state)
 
     async def _make_room(self) -> None:
         """Delete the oldest workspaces while there are too many, or the disk is nearly full."""
         mirrors = self._context.mirrors
+        await save_discarded(self._context)
         await remove_aside(mirrors.folder)
         kept = sorted(mirrors.folders(".ws"), key=os.path.getmtime, reverse=True)
         while kept and (
             len(kept) > WORKSPACES_MAX or self._context.free_bytes(mirrors.folder) < 2 * DISK_FREE_BYTES_MIN
         ):
-            set_aside(kept.pop())
+            discard_kept(kept.pop(), "evicted")
+            await save_discarded(self._context)
             await remove_aside(mirrors.folder)
+
+
+def _home_caches(tree: KeptTree) -> set[str]:
+    """Return the folders of a task's home that last."""
+    named = (*tree.keep, *(name for installer in INSTALLERS.values() for name in installer.kept))
+    caches = {name[2:] for name in named if name.startswith("~/") and name.split("/")[1] not in _AGENTS_OWN}
+    return {*caches, *_CACHES}
+
+
+def _artifacts(task: Task, tree: KeptTree) -> list[str]:
+    """Return a task's ``--artifact`` patterns, from the top of its tree."""
+    return from_top(task.spec.artifacts, bytes(start_folder(tree.path, task.spec.folder).relative_to(tree.path)))
 
 
 def _tools(project: ProjectEnvironment) -> str:

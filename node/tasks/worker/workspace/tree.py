@@ -1,7 +1,7 @@
 """Makes a used tree exact again: the files of a commit, plus those that the commit's rules ignore.
 
-Git works here only with a repository and an index that no task has seen, and only after the folders that it reads were
-cleaned. Unchanged files keep their times. Written ones are newer than everything that the last task built.
+Git works here only with a repository and an index that no task has seen, and changes files only after their folders
+were cleaned. Unchanged files keep their times. Written ones are newer than everything that the last task built.
 """
 
 from __future__ import annotations
@@ -11,7 +11,9 @@ import shutil
 import stat
 import time
 from collections.abc import Collection, Iterable, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -22,10 +24,18 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.index import FileState, read_index
 from node.base.git.unpack import check_out
 from node.base.system.processes import LINUX
+from node.tasks.state.left_output import folders_of, parents
 from node.tasks.worker.workspace import files
+from node.tasks.worker.workspace.output import find_matches, find_output, move_files
 
 WORKSPACE = "workspace"
 """Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
+DROPPED = "dropped"
+"""Folder in it whose ``files`` has the output that was taken out of the tree, until that is set aside."""
+READY = f"{WORKSPACE}/ready"
+"""File in a task's folder that is older than all that the task writes, and not older than anything else in its tree."""
+IGNORED_S_MAX = 10.0
+"""Longest time in which git reads the ignore rules that a task left; after it, all new files count as output."""
 SECOND_NS = 1_000_000_000
 CLOCK_WAIT_NS_MAX = 2 * SECOND_NS
 """Longest wait for the clock to pass the end of a workspace's last task; if it is further behind, the task gets a new
@@ -79,10 +89,34 @@ class KeptTree:
 
     async def wait_until_changes_show(self) -> None:
         """Wait until changing a checked-out file would give it another time: at most one tick of the disk's clock."""
-        await self._wait_past((self.repository / "index").stat().st_mtime_ns)
+        (self.folder / READY).touch()
+        await self._wait_past((self.folder / READY).stat().st_mtime_ns)
 
-    async def clean(self) -> tuple[list[str], list[str], list[str]]:
+    def started_ns(self) -> int:
+        """Return a time before the first write of the task's command, and after those of its setup."""
+        with suppress(FileNotFoundError):
+            return (self.folder / "prepared").stat().st_mtime_ns - 1
+        return (self.folder / READY).stat().st_mtime_ns
+
+    async def ignored_by_task(self, paths: Collection[str]) -> set[str]:
+        """Return the files that the rules in the tree ignore before it is cleaned, so that its result lacks them."""
+        with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):  # A task's .gitignore may be a pipe.
+            return {path.removeprefix("./") for path in await self._ignored(paths)}
+        return set(paths)
+
+    def _drop(self, output: Collection[str], paths: Iterable[str]) -> None:
+        """Move the output among some files that are about to be deleted to DROPPED."""
+        if moved := [path for path in paths if path in output]:
+            move_files(self.path, self.folder / WORKSPACE / DROPPED / "files", moved)
+
+    def _output(self, not_output: Iterable[str]) -> Collection[str]:
+        return find_output(self.path, {*self.sent_files(), *not_output})
+
+    async def clean(self, output: Collection[str] = ()) -> tuple[list[str], list[str], list[str]]:
         """Delete everything but untouched and ignored files, once the task's processes have ended.
+
+        Args:
+            output: Files that go to DROPPED instead.
 
         Returns:
             The sent files that are missing now, the paths that were beside them, and the unsent files that were
@@ -93,14 +127,17 @@ class KeptTree:
         if any(stat.S_ISLNK(sent[path].mode) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.
-        return altered, others, [] if _has_name(altered, ".gitignore") else await self._delete_unignored(others, sent)
+        if _has_name(altered, ".gitignore"):
+            return altered, others, []
+        return altered, others, await self._delete_unignored(others, sent, output)
 
-    async def update(self, altered: Sequence[str], ended_ns: int) -> list[str]:
+    async def update(self, altered: Sequence[str], ended_ns: int, not_output: Iterable[str] = ()) -> list[str]:
         """Bring a cleaned tree to the commit, and return the sent files that this deleted.
 
         Args:
             altered: The missing files, from :meth:`clean`.
             ended_ns: Time of that cleaning.
+            not_output: Unsent files and folders that may be deleted; other output that has to go moves to DROPPED.
 
         Raises:
             UnusableWorkspace, OSError, ValueError, MeshError: The tree must not be used.
@@ -108,22 +145,28 @@ class KeptTree:
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
         changes = await self._changes()
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
+        may_delete = added or deleted or altered or _has_name(changes, ".gitignore")
+        output = await run_sync(self._output, not_output) if may_delete else ()
         if added:
+            await run_sync(lambda: self._drop(output, _in_the_way(output, set(added))))
             await run_sync(lambda: files.delete_altered(self.path, self.sent_files(), added))
         await self._write([path for path in {*changes, *altered} if changes.get(path) != "D"], ended_ns)
-        if added or deleted or altered or _has_name(changes, ".gitignore"):
+        if may_delete:
             link, sent = (self.path / ".git").read_bytes(), await run_sync(self.sent_files)
             missing, others = await run_sync(files.delete_altered, self.path, sent)
             if missing:
                 raise UnusableWorkspace("its files were changed from outside")
-            await run_sync(files.outdate_outputs, self.path, deleted, sent)
-            await self._delete_unignored(others, sent)
+            await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
+            await self._delete_unignored(others, sent, output)
             (self.path / ".git").write_bytes(link)
         return deleted
 
-    async def delete_matches(self, patterns: Iterable[str], start: str) -> None:
-        """Delete the unsent files that match some patterns, which are relative to a folder of the tree."""
-        await run_sync(lambda: files.delete_matches(self.path, start, patterns, self.sent_files()))
+    async def delete_matches(self, patterns: Sequence[str], not_output: Iterable[str] = ()) -> None:
+        """Delete the unsent files that match patterns from the top of the tree; output moves to DROPPED instead."""
+        matches = await run_sync(lambda: list(find_matches(self.path, patterns, self.sent_files())))
+        if matches:
+            await run_sync(lambda: self._drop(self._output(not_output), matches))
+            await run_sync(files.delete_paths, self.path, matches)
 
     async def _changes(self) -> dict[str, str]:
         """Return git's letter for each file in which the commit differs from the last one."""
@@ -177,7 +220,7 @@ class KeptTree:
                 raise UnusableWorkspace("the clock was set back")
             await trio.sleep(behind_ns / SECOND_NS + 0.001)
 
-    async def _delete_unignored(self, paths: list[str], sent: Collection[str]) -> list[str]:
+    async def _delete_unignored(self, paths: list[str], sent: Collection[str], output: Collection[str]) -> list[str]:
         """Delete what the sent rules do not ignore, level by level, and return the files.
 
         ``git clean`` would obey the ``.gitignore`` files that the task made.
@@ -186,11 +229,12 @@ class KeptTree:
         seen: list[str] = []
         for _ in range(UNIGNORED_DEPTH_MAX):
             if not paths:
-                await run_sync(files.outdate_outputs, self.path, deleted, sent)
+                await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
                 await run_sync(files.delete_empty_folders, self.path, set(seen).difference(deleted))
                 return deleted
             ignored = await self._ignored(paths)
             unignored = [path for path in paths if f"./{path}" not in ignored]
+            await run_sync(self._drop, output, unignored)
             gone, paths = await run_sync(files.delete_or_list, self.path, unignored, self.keep)
             deleted += gone
             seen += unignored
@@ -208,6 +252,12 @@ class KeptTree:
             if failed.code != 1:
                 raise
             return set()
+
+
+def _in_the_way(paths: Iterable[str], added: set[str]) -> list[str]:
+    """Return the files that git would delete in order to write some new ones."""
+    taken = added | folders_of(added)
+    return [path for path in paths if path in taken or not added.isdisjoint(parents(path))]
 
 
 def _split(listed: bytes) -> list[str]:

@@ -17,6 +17,7 @@ import trio
 
 from node.base.git.bare import make_bare
 from node.base.git.command import Git
+from node.tasks.state.artifact_patterns import from_top
 from node.tasks.worker.workspace.tree import SECOND_NS, KeptTree, UnusableWorkspace
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
@@ -178,7 +179,7 @@ async def test_an_artifacts_pattern_spares_sent_files_and_dependencies(tmp_path:
     tree, stay = runs.folder / "tree", ("app/node_modules/x/package.json", "app/out/a.o", "other.json")
     write(tree, dict.fromkeys((*stay, "app/out/.git/a.json", "app/dist/deep/a", "app/b.o"), ""))
     os.mkfifo(tree / "app/out/.git/HEAD")
-    await runs.tree().delete_matches(["**/*.json", "./dist/", "*.o"], "app")
+    await runs.tree().delete_matches(from_top(["**/*.json", "./dist/", "*.o"], b"app"))
     assert [one for one in runs.paths() if (tree / one).is_file()] == sorted((*stay, ".git", "app/sent.json"))
 
 

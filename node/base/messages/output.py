@@ -1,0 +1,110 @@
+"""Messages about the files that a task leaves in its kept workspace, and about fetching them."""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Range, Registry, Size
+from node.base.messages.transfer import ARTIFACTS_MAX
+
+OUTPUT_REVISION = 5
+"""First presence revision of machines that know these messages."""
+NAMED_MAX = 8
+"""Entries of each list in a report."""
+NAME_BYTES_MAX = 256
+"""Bytes of a path in a report; a longer one is only counted."""
+PATH_BYTES_MAX = 4_096
+"""Bytes of the path of a fetched file; one with a longer path is left out, and counted."""
+FILES_MAX = 100_000
+"""Files that one ``apply --artifact`` fetches; more are refused."""
+CHUNK_BYTES_MAX = 56 * 1024
+"""Bytes of a file in one message."""
+
+_Number = Annotated[int, Range(0, (1 << 63) - 1)]
+_Word = Annotated[str, Size(0, 32)]
+
+
+@dataclass(frozen=True, slots=True)
+class LeftPath:
+    """A file, or with a slash at its end a folder, with the number and size of the files that are meant."""
+
+    path: Annotated[bytes, Size(1, NAME_BYTES_MAX)]
+    files: _Number
+    size_bytes: _Number
+
+
+@dataclass(frozen=True, slots=True)
+class LeftPaths:
+    """The largest of some paths, and the number of the others."""
+
+    largest: Annotated[tuple[LeftPath, ...], Count(NAMED_MAX)] = ()
+    more: _Number = 0
+
+
+@dataclass(frozen=True, slots=True)
+class OutputCopy:
+    """Output that was taken out of a workspace.
+
+    Attributes:
+        id: Id for ``undo`` on the worker.
+        reason: Code of the cause.
+        task: Id of the last task that ran with these files; empty if unknown.
+    """
+
+    id: _Word
+    reason: _Word
+    task: _Word
+    paths: LeftPaths
+
+
+@dataclass(frozen=True, slots=True)
+class LeftOutput:
+    """The part of a task's report about files that are not in its result.
+
+    Attributes:
+        tree: Ignored files that it wrote, which can be fetched.
+        home: Files that it wrote in its temporary home, which are deleted.
+        set_aside: Copies that no earlier task of the workspace has reported.
+    """
+
+    tree: LeftPaths
+    home: LeftPaths
+    set_aside: Annotated[tuple[OutputCopy, ...], Count(NAMED_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class WantFiles:
+    """Request for the files in a task's workspace that match patterns, which begin at the top of the tree."""
+
+    task: Annotated[bytes, Size(16, 16)]
+    attempt: Annotated[int, Range(1, 100)]
+    patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class FileStart:
+    """Start of a file, whose chunks follow; ``is_newer`` if it was written after the task's end."""
+
+    path: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
+    size_bytes: _Number
+    is_executable: bool
+    is_newer: bool
+
+
+@dataclass(frozen=True, slots=True)
+class FileChunk:
+    """The next bytes of a file."""
+
+    data: Annotated[bytes, Size(1, CHUNK_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class FilesEnd:
+    """Last reply, with the number of matches that cannot be sent, such as links. With a fault, no file counts."""
+
+    left_out: _Number
+    fault: Annotated[str, Size(0, 400)] = ""
+
+
+OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd})

@@ -1,0 +1,56 @@
+"""Names the files that a task left on its worker, lost there, or had set aside."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from shlex import quote
+from typing import Any
+
+from node.cli.console import shown, size
+
+SHOWN_MAX = 3
+"""Paths in one line; JSON has more."""
+_CAUSES = {
+    "artifact": "since --artifact starts without old files",
+    "returned": "since --artifact starts without old files",
+    "fresh": "because of --fresh",
+    "changed": "since it does not fit the sent files or their .gitignore",
+    "unusable": "since the workspace was replaced",
+    "killed": "since a killed task may leave half-written files",
+    "evicted": "since the workspace was old or space was short",
+}
+
+
+def output_lines(task: Mapping[str, Any]) -> list[str]:
+    """Return a line for each kind of such files, with the command that gets or keeps them."""
+    machine, lines = shown(task.get("name")), []
+    for copy in task.get("output_set_aside") or ():
+        cause = _CAUSES.get(copy["reason"], shown(copy["reason"]))
+        lines.append(f"set aside on {machine}, {cause}: {_some(copy)}")
+        lines.append(f"  to put it back, on {machine}: hivemesh undo {shown(copy['id'])}")
+    if lost := task.get("lost_in_home"):
+        lines.append(f"deleted with the task's temporary home: {_some(lost, '~/')}")
+        folders = [one["path"].rstrip("/") for one in lost["paths"] if one["path"].endswith("/")]
+        if folders:
+            lines.append(
+                f"  to keep it, on {machine}: hivemesh config add tasks.keep {shown(quote('~/' + folders[0]))}"
+            )
+        elif not task.get("agent"):
+            lines.append("  to use your real home there, add --as-me")
+    if left := task.get("left"):
+        options = " ".join(_option(one["pattern"]) for one in left["paths"][:SHOWN_MAX]) or _option(".")
+        lines.append(f"left on {machine}: {_some(left)}; hivemesh apply {shown(task['task'])[:12]} {options}")
+    return lines
+
+
+def _option(pattern: str) -> str:
+    return f"--artifact {shown(quote(pattern))}"
+
+
+def _some(found: Mapping[str, Any], prefix: str = "") -> str:
+    paths = found.get("paths", [])
+    named = ", ".join(f"{prefix}{shown(one['path'])} ({size(one['bytes'])}B)" for one in paths[:SHOWN_MAX])
+    more = len(paths[SHOWN_MAX:]) + found.get("more", 0)
+    if not named:
+        return "files with long names"
+    return f"{named} and {more} more" if more else named

@@ -1,0 +1,174 @@
+"""``apply --artifact``: writes files of a task into the work tree, from its result or from its workspace.
+
+Git does not know these files, so nothing is merged: a file that differs is set aside for ``undo``, and replaced.
+"""
+
+from __future__ import annotations
+
+import filecmp
+import os
+import stat
+import sys
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from unicodedata import normalize
+
+from trio.to_thread import run_sync
+
+from mesh.base.errors import Refused, Unreachable, Usage
+from node.base.system.disk import read_start
+from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss
+from node.hooks.undo.store import Copy
+from node.tasks.apply.plan import name_some, runs_later
+from node.tasks.apply.receive_files import Received, receive_files
+from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.requester.validate import checked_patterns
+from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
+from node.tasks.state.set_aside import keep_only_copies
+from node.tasks.state.task import Task
+from node.tasks.worker.workspace.files import DEPENDENCIES
+from node.tasks.worker.workspace.output import list_files
+
+_ELF, _MACH_O = b"\x7fELF", b"\xcf\xfa\xed\xfe"
+_ELF_MACHINE = slice(18, 20)
+
+
+@dataclass(frozen=True, slots=True)
+class ArtifactPlan:
+    """The files that ``apply --artifact`` is about to write.
+
+    Attributes:
+        seen: State of each in the work tree; None for a new one.
+        later: Those that a program runs later without asking.
+        foreign: Programs and libraries for another system or processor.
+    """
+
+    seen: dict[bytes, FileStamp | None]
+    later: tuple[bytes, ...]
+    foreign: tuple[bytes, ...]
+
+
+async def gather_artifacts(
+    context: TaskContext, task: Task, typed: Sequence[str], scratch: Path, *, may_fetch: bool
+) -> tuple[Received, list[str]]:
+    """Get the files that match patterns, which begin in the task's folder; returns them with notes for the user.
+
+    Raises:
+        Usage: A pattern is invalid, or nothing matches.
+        MeshError, OSError: As for :func:`receive_files`.
+    """
+    if not typed or "" in typed:
+        raise Usage("--artifact needs a path or pattern", hint="such as --artifact 'dist/*.whl'")
+    patterns, notes = checked_patterns(from_top(typed, task.spec.folder)), []
+    folder = context.folder_of(task.key) / "artifacts"
+    try:
+        matches, was_asked = matcher(patterns), matcher(from_top(task.spec.artifacts, task.spec.folder))
+    except ValueError as error:
+        raise Usage(str(error)) from None
+    returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
+    missing = [one for one in patterns if not (was_asked(one) and any(map(matcher([one]), returned)))]
+    received = Received()
+    if missing and task.spec.workspace and may_fetch:
+        try:
+            received = await receive_files(context, task, missing, scratch)
+        except (Unreachable, Refused) as error:
+            if not returned:
+                raise
+            notes.append(f"only the files in the task's result were taken: {error.message}")
+    of_result = {os.fsencode(path): folder / path for path in returned}
+    received.files |= of_result
+    received.newer = [path for path in received.newer if path not in of_result]
+    unmatched = [one for one in missing if not any(map(matcher([one]), map(os.fsdecode, received.files)))]
+    notes += [f"no file of that task matches {one!r}" for one in unmatched]
+    if not received.files:
+        raise Usage(notes[0], hint=_why_nothing(task, received, may_fetch=may_fetch))
+    return received, notes
+
+
+def _why_nothing(task: Task, received: Received, *, may_fetch: bool) -> str:
+    if not task.spec.workspace:
+        return "it kept no workspace; run it again with --artifact or --warm"
+    if not may_fetch:
+        return "an agent gets no files from the workspace of a person's task"
+    if received.left_out:
+        return "links and unreadable folders are not sent; name the files themselves"
+    if task.spec.folder:
+        return "patterns begin in the folder in which the task was started"
+    return f"to see what it left: hivemesh show {task.text_id[:12]}"
+
+
+def plan_artifacts(
+    top: Path, files: Mapping[bytes, Path], run_later: Collection[str], *, case_sensitive: bool
+) -> ArtifactPlan:
+    """Compare files with the work tree; call it in a thread.
+
+    Raises:
+        Refused: Reason ``conflict``, if a link or folder is in the way, or two of the files would be one.
+    """
+    names = [os.fsdecode(path) for path in files]
+    if not case_sensitive:
+        names = [normalize("NFC", name).casefold() for name in names]
+    if len(set(names) - folders_of(names)) < len(names):
+        raise Refused("two of the files have the same name on this disk", reason="conflict", hint="name only one")
+    seen, obstacles = {}, set()
+    with WorkTree(top) as tree:
+        for path, source in sorted(files.items()):
+            stamp = tree.stamp(path)
+            if stamp is None:
+                obstacles.add(tree.obstacle(path, ()))
+            elif not stat.S_ISREG(stamp.mode):
+                obstacles.add(path)
+            elif _is_same(source, top / os.fsdecode(path), stamp):
+                continue
+            seen[path] = stamp
+    if in_the_way := tuple(sorted(obstacles - {b""})):
+        message = f"a link, folder or file is in the way: {name_some(in_the_way)}; nothing was changed"
+        raise Refused(message, reason="conflict", hint="move it away, then run the command again")
+    later = tuple(path for path in seen if runs_later(path, run_later) or _is_imported(path))
+    own = read_start(os.path.realpath(sys.executable), _ELF_MACHINE.stop) or b""
+    return ArtifactPlan(seen, later, tuple(path for path in seen if _is_foreign(files[path], own)))
+
+
+def _is_same(source: Path, local: Path, stamp: FileStamp) -> bool:
+    return not (source.stat().st_mode ^ stamp.mode) & stat.S_IXUSR and filecmp.cmp(source, local, shallow=False)
+
+
+def _is_imported(path: bytes) -> bool:
+    """Check whether a file lies among installed code, where no diff would show it."""
+    return not {*DEPENDENCIES, "site-packages"}.isdisjoint(os.fsdecode(path).casefold().split("/"))
+
+
+def _is_foreign(file: Path, own: bytes) -> bool:
+    """Check whether a file is machine code of another kind than a program of this machine, which starts as ``own``."""
+    start = read_start(str(file), _ELF_MACHINE.stop) or b""
+    if start.startswith(_ELF):
+        return not own.startswith(_ELF) or start[_ELF_MACHINE] != own[_ELF_MACHINE]
+    return start.startswith(_MACH_O) and own.startswith(_ELF)
+
+
+async def write_artifacts(
+    undo_dir: Path, top: Path, files: Mapping[bytes, Path], plan: ArtifactPlan, what: str
+) -> Copy | None:
+    """Write the planned files, and return the copy of those that they replace.
+
+    Raises:
+        Refused: Those cannot be set aside, or one was changed meanwhile.
+        OSError: The disk failed; the same command continues.
+    """
+    replaced = [os.path.join(top, os.fsdecode(path)) for path, stamp in plan.seen.items() if stamp]
+    copy = await keep_only_copies(undo_dir, Loss(replaced, DELETED | {BUILD_OUTPUT}), what) if replaced else None
+
+    def write() -> None:
+        with WorkTree(top) as tree:
+            for path, stamp in plan.seen.items():
+                tree.put(path, files[path], stamp)
+
+    try:
+        await run_sync(write)
+    except FileChanged as changed:
+        message = f"{name_some((changed.path,))} was changed meanwhile and is left as it is; earlier files are done"
+        raise Refused(message, reason="moved", hint="to continue, run the command again") from None
+    return copy

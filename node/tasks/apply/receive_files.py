@@ -1,0 +1,101 @@
+"""Receives files from a task's workspace into a private folder. All that the worker says is untrusted."""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.printable import one_line
+from node.base.git.tree_check import is_git_name
+from node.base.messages.output import FILES_MAX, OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart, WantFiles
+from node.base.peers.asking import open_request
+from node.base.peers.channels import Conversation, expected
+from node.base.peers.purposes import PURPOSE_OUTPUT
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+
+MESSAGE_S = 120.0
+"""Longest wait for the worker's next message."""
+
+
+@dataclass(slots=True)
+class Received:
+    """Files that are ready to be written to a work tree.
+
+    Attributes:
+        files: Their private copies, by path in the tree.
+        newer: Those that were written after the task's end.
+        left_out: Number of matches that the worker cannot send, such as links.
+    """
+
+    files: dict[bytes, Path] = field(default_factory=dict)
+    newer: list[bytes] = field(default_factory=list)
+    left_out: int = 0
+
+
+def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
+    """Raise PeerFault unless a path was asked for, and stays in the tree and out of every ``.git``."""
+    is_plain = not any(part in (b"", b".", b"..") or b"\0" in part or is_git_name(part) for part in path.split(b"/"))
+    if not (is_plain and matches(os.fsdecode(path))):
+        raise PeerFault("the worker sent a file that was not asked for; nothing was changed")
+
+
+async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str], folder: Path) -> Received:
+    """Fetch the files that match patterns from the top of the tree.
+
+    Raises:
+        Unreachable, PeerFault, OSError: The worker or the disk failed.
+        Refused: The worker is too old or cannot send them, or the disk is too full.
+    """
+    worker = context.directory.member(task.worker)
+    if worker is None:
+        raise Unreachable("the machine that ran the task has left the fleet")
+    request = WantFiles(task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)))
+    received, matches, total_bytes = Received(), matcher(patterns), 0
+    lack = "that cannot send files from a workspace"
+    async with open_request(
+        context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, lack=lack, bulk=True
+    ) as conversation:
+        while not isinstance(message := await _next(conversation, worker.name), FilesEnd):
+            start = expected(FileStart, message)
+            check_path(start.path, matches)
+            if start.path in received.files or len(received.files) >= FILES_MAX:
+                raise PeerFault("the worker sent too many files; nothing was changed")
+            total_bytes += start.size_bytes
+            # Each file is written twice: here, and in the work tree.
+            if context.free_bytes(folder) < start.size_bytes + total_bytes + DISK_FREE_BYTES_MIN:
+                hint = "free twice their size, or name fewer files"
+                raise Refused("the disk is too full for these files", reason="disk_full", hint=hint)
+            copy = received.files[start.path] = folder / str(len(received.files))
+            await _receive_file(conversation, worker.name, start, copy)
+            if start.is_newer:
+                received.newer.append(start.path)
+    received.left_out = message.left_out
+    return received
+
+
+async def _receive_file(conversation: Conversation, worker: str, start: FileStart, copy: Path) -> None:
+    left_bytes = start.size_bytes
+    async with await trio.open_file(copy, "xb") as file:
+        os.fchmod(file.fileno(), 0o700 if start.is_executable else 0o600)
+        while left_bytes:
+            data = expected(FileChunk, await _next(conversation, worker)).data
+            if (left_bytes := left_bytes - len(data)) < 0:
+                raise PeerFault("the worker sent more than it announced; nothing was changed")
+            await file.write(data)
+
+
+async def _next(conversation: Conversation, worker: str) -> object:
+    with trio.fail_after(MESSAGE_S):
+        message = await conversation.receive(f"{worker} broke off; nothing was changed")
+    if isinstance(message, FilesEnd) and message.fault:
+        raise Refused(f"{worker} cannot send the files: {one_line(message.fault, 400)}", reason="no_result")
+    return message

@@ -1,0 +1,70 @@
+"""Summaries of the files that a task left on its worker, and their JSON."""
+
+from __future__ import annotations
+
+import os
+import posixpath
+from collections import defaultdict
+from collections.abc import Container, Iterable, Iterator, Mapping
+
+from node.base.messages.output import NAME_BYTES_MAX, NAMED_MAX, LeftOutput, LeftPath, LeftPaths
+from node.tasks.state.artifact_patterns import literal
+from node.tasks.state.result import COUNT_MAX
+
+
+def parents(path: str) -> Iterator[str]:
+    """Yield the folders above a relative path, the innermost first."""
+    while path := path.rpartition("/")[0]:
+        yield path
+
+
+def folders_of(paths: Iterable[str]) -> set[str]:
+    """Return all folders above some relative paths."""
+    direct = {path.rpartition("/")[0] for path in paths}
+    return {folder for one in direct for folder in parents(f"{one}/")}
+
+
+def group_files(sizes: Mapping[str, int], shared: Container[str]) -> list[LeftPath]:
+    """Group files by their outermost folder that is not ``shared`` with other things; the largest group is first."""
+    groups = defaultdict[str, list[int]](list)
+    for path, size in sizes.items():
+        own = [folder for folder in parents(path) if folder not in shared]
+        groups[f"{own[-1]}/" if own else path].append(size)
+    found = [LeftPath(os.fsencode(path), len(each), min(sum(each), COUNT_MAX)) for path, each in groups.items()]
+    return sorted(found, key=lambda one: (-one.size_bytes, one.path))
+
+
+def bounded(groups: list[LeftPath]) -> LeftPaths:
+    """Take the first groups that fit into a report, and count the others."""
+    named = [one for one in groups if len(one.path) <= NAME_BYTES_MAX][:NAMED_MAX]
+    return LeftPaths(tuple(named), len(groups) - len(named))
+
+
+def pattern_of(left: LeftPath, start: bytes) -> str:
+    """Return the ``--artifact`` pattern for a path, from the folder in which the task started."""
+    relative = os.fsdecode(posixpath.relpath(b"/" + left.path.replace(b"\0", b""), b"/" + start))
+    pattern = "".join(char if char.isprintable() else "?" for char in literal(relative))
+    return f"./{pattern}" if pattern.startswith("-") else pattern
+
+
+def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
+    """Return the fields of a task's JSON (docs/reference/json.md); ``folder`` is where its command started."""
+    left = left or LeftOutput(LeftPaths(), LeftPaths(), ())
+    return {
+        "left": _paths_json(left.tree, folder),
+        "lost_in_home": _paths_json(left.home),
+        "output_set_aside": [
+            {"id": one.id, "reason": one.reason, "task": one.task or None, **(_paths_json(one.paths) or {})}
+            for one in left.set_aside
+        ],
+    }
+
+
+def _paths_json(paths: LeftPaths, start: bytes | None = None) -> dict[str, object] | None:
+    rows = []
+    for one in paths.largest:
+        row = {"path": one.path.decode(errors="replace"), "files": one.files, "bytes": one.size_bytes}
+        if start is not None:
+            row["pattern"] = pattern_of(one, start)
+        rows.append(row)
+    return {"paths": rows, "more": paths.more} if rows or paths.more else None

@@ -1,0 +1,171 @@
+"""Discards workspaces, and sets their output aside for ``undo``. Nothing else may delete a workspace.
+
+One rename makes a workspace ``NAME.REASON.RANDOM.out``. Its output then moves to the store, and only after that is the
+rest deleted; the hourly clean-up finishes what a crash or an error has left. A file ``NAME.COPY.note`` waits for the
+workspace's next task, which names the copy to its user.
+"""
+
+from __future__ import annotations
+
+import errno
+import logging
+import os
+import secrets
+import shutil
+import stat
+from collections.abc import Container
+from contextlib import suppress
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
+from node.base.messages.output import NAMED_MAX, OUTPUT_REVISION, LeftOutput, OutputCopy
+from node.base.system.cache import set_aside
+from node.hooks.undo.save import adopt
+from node.hooks.undo.store import KEPT_MS, list_copies
+from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import bounded, folders_of, group_files
+from node.tasks.state.task import Task
+from node.tasks.worker.workspace.output import find_output, list_files, move_files, sizes_since
+from node.tasks.worker.workspace.stable_folder import workspace_name
+from node.tasks.worker.workspace.state import not_output, read_state
+from node.tasks.worker.workspace.tree import DROPPED, WORKSPACE
+
+DISCARDED = ".out"
+REASONS = {
+    "artifact": "run --artifact",
+    "returned": "run --artifact, again",
+    "fresh": "run --fresh",
+    "changed": "the update of a workspace",
+    "unusable": "a new checkout for a workspace",
+    "killed": "a task that was killed",
+    "evicted": "the clean-up of workspaces",
+}
+"""Causes for which output is set aside, with their words in the list of ``undo``."""
+_NOTE_BYTES_MAX = 8_192
+
+_log = logging.getLogger(__name__)
+
+
+def place_of(context: TaskContext, name: str) -> Path:
+    """Return the path at which a workspace is kept."""
+    return context.mirrors.folder / base32(context.directory.me.owner) / f"{name}.ws"
+
+
+def _discarded(place: Path, reason: str) -> Path:
+    return place.with_suffix(f".{reason}.{secrets.token_hex(8)}{DISCARDED}")
+
+
+def discard_kept(place: Path, reason: str) -> None:
+    """Discard a workspace that no task uses, if there is one; :func:`save_discarded` does the rest."""
+    with suppress(FileNotFoundError):
+        place.rename(_discarded(place, reason))
+
+
+def discard_taken(context: TaskContext, folder: Path, reason: str) -> None:
+    """Discard the workspace in a task's folder, if it has one, at any step of its taking or putting back."""
+    own = folder / WORKSPACE
+    if folder.is_symlink() or own.is_symlink() or not own.is_dir():
+        return
+    if not os.path.lexists(own / "tree"):
+        with suppress(FileNotFoundError):
+            (folder / "tree").rename(own / "tree")
+    place = place_of(context, workspace_name(folder) or folder.name)
+    place.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+    own.rename(_discarded(place, reason))
+
+
+def discard_dropped(context: TaskContext, folder: Path, reason: str) -> None:
+    """Discard the single files that were taken out of the tree in a task's folder."""
+    own = folder / WORKSPACE
+    if (own / DROPPED).exists():
+        (target := _discarded(place_of(context, workspace_name(folder)), reason)).mkdir(mode=0o700)
+        shutil.copy(own / "state", target)
+        (own / DROPPED).rename(target / DROPPED)
+
+
+async def save_discarded(context: TaskContext) -> None:
+    """Set aside the output of all discarded workspaces; one whose output cannot be saved stays, and is named."""
+    for folder in context.mirrors.folders(DISCARDED):
+        async with context.discarding:
+            try:
+                copy = await run_sync(_save, context, folder)
+                set_aside(folder)
+            except OSError as error:
+                context.tell_set_aside(
+                    f"the output of tasks in {folder} cannot be set aside: {error.strerror}; "
+                    "save what you need from it, then delete it"
+                )
+                continue
+        if copy is not None and copy.reason == "evicted":  # No task may ever come to name it.
+            context.tell_set_aside(sentence_of(copy))
+        elif copy is not None:
+            _log.info("%s", sentence_of(copy))
+
+
+def sentence_of(copy: OutputCopy) -> str:
+    """Describe a copy, with the command that puts it back."""
+    first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
+    return f"output in a workspace{first} was set aside; to bring it back, on the worker: hivemesh undo {copy.id}"
+
+
+def note_for_old_requester(context: TaskContext, task: Task, left: LeftOutput | None) -> str:
+    """Name the copies in words, if the task's requester ignores that part of a report."""
+    requester = context.directory.member(task.key.requester)
+    if left is None or requester is None or requester.revision is None or requester.revision >= OUTPUT_REVISION:
+        return ""
+    return "".join(f"{sentence_of(copy)}. " for copy in left.set_aside)
+
+
+def output_in(workspace: Path) -> dict[str, Path]:
+    """Find the output of a kept or discarded workspace, by its paths in the tree; raises OSError."""
+    tree, dropped = workspace / "tree", workspace / DROPPED / "files"
+    found = {path: tree / path for path in find_output(tree, not_output(workspace))}
+    return found | {path: dropped / path for path in list_files(dropped, lambda path, name: False)}
+
+
+def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
+    name, _, rest = folder.name.partition(".")
+    reason, state, files = rest.partition(".")[0], read_state(folder), folder / DROPPED / "files"
+    sent = not_output(folder).union(context.settings.carry)
+    if found := find_output(folder / "tree", sent):
+        move_files(folder / "tree", files, found)
+    found = list_files(files, lambda path, name: False)
+    if any(stat.S_ISDIR(one.st_mode) for one in found.values()):
+        raise OSError(errno.EACCES, "a folder cannot be read, or is too deep")
+    if not (sizes := sizes_since(found)):
+        return None
+    store, path, what = str(context.undo_dir), str(folder.with_name(f"{name}.ws") / "tree"), REASONS.get(reason, reason)
+    if reason == "returned":
+        # The requester has these files, so a loop of builds need not fill the disk with them.
+        for earlier in list_copies(store):
+            if (earlier.path, earlier.what) == (path, what):
+                shutil.rmtree(earlier.folder, ignore_errors=True)
+    id_ = adopt(store, str(files.parent), found, path=path, what=what, project=state.project if state else None)
+    # Without the index, single files are named in full: their folder may have others that stay.
+    shared = folders_of(sent if (folder / "git").exists() else sizes)
+    copy = OutputCopy(id_, reason, state.last_task if state else "", bounded(group_files(sizes, shared)))
+    folder.with_name(f"{name}.{id_}.note").write_bytes(encode(copy))
+    return copy
+
+
+def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy, ...]:
+    """Return the copies from some workspaces that no task has named yet; those beyond NAMED_MAX wait for the next."""
+    copies = []
+    notes = [one for one in context.mirrors.folder.glob("*/*.note") if one.name.partition(".")[0] in names]
+    for note in notes[:NAMED_MAX]:
+        with suppress(OSError, Malformed):
+            data = note.read_bytes()
+            note.unlink()
+            copies.append(decode_untrusted(OutputCopy, data, bytes_max=_NOTE_BYTES_MAX))
+    return tuple(copies)
+
+
+def delete_old_notes(context: TaskContext) -> None:
+    """Delete the notes whose copies have expired."""
+    for note in context.mirrors.folder.glob("*/*.note"):
+        if note.stat().st_mtime * 1000 < context.now_ms() - KEPT_MS:
+            note.unlink()

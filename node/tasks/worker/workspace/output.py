@@ -1,0 +1,134 @@
+"""Finds the output in a task's tree: files that were not sent, and are neither dependencies nor caches.
+
+The tree is untrusted, so no link is followed. Call these in a thread.
+"""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections import defaultdict
+from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from contextlib import suppress
+from pathlib import Path
+
+from node.base.messages.output import LeftPath
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import open_inner
+from node.hooks.undo.build_output import TOOL_FOLDERS
+from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.left_output import folders_of, group_files
+from node.tasks.worker.workspace.files import DEPENDENCIES
+
+DEPTH_MAX = 100
+"""Folders within each other that are searched."""
+HOME_BYTES_MIN = 5_000_000
+"""Size from which the loss of a hidden folder in a task's home is named; nearly every tool leaves a smaller one."""
+_NOT_OUTPUT = frozenset({*DEPENDENCIES, *TOOL_FOLDERS, ".pixi", ".eggs", "CMakeFiles", "autom4te.cache"})
+_INTERMEDIATE = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".coverage", ".eslintcache", ".DS_Store")
+_MARKERS = frozenset({"CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"})
+_SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")
+_DOWNLOADS = (b"huggingface/", b"torch/", b"whisper/", b"ms-playwright/", b".keras/", b".ollama/")
+
+Found = dict[str, os.stat_result]
+
+
+def list_files(top: Path, is_skipped: Callable[[str, str], bool], markers: Container[str] = ()) -> Found:
+    """List the files and links below a folder, by relative path; nothing if it is missing or no real folder.
+
+    A folder that cannot be read, or is too deep, is listed itself.
+
+    Args:
+        top: The folder.
+        is_skipped: Gets path and name of each file and folder.
+        markers: Names that make the inner folder which has them be skipped.
+    """
+
+    def walk(at: int, prefix: str) -> Iterator[tuple[str, os.stat_result]]:
+        names = os.listdir(at)
+        if prefix and any(name in markers for name in names):
+            return
+        for name in names:
+            if is_skipped(path := prefix + name, name):
+                continue
+            with suppress(FileNotFoundError):
+                found = os.lstat(name, dir_fd=at)
+                if (
+                    stat.S_ISDIR(found.st_mode)
+                    and path.count("/") < DEPTH_MAX
+                    and os.access(name, os.R_OK | os.X_OK, dir_fd=at)
+                ):
+                    inner = open_inner(at, name)
+                    try:
+                        yield from walk(inner, f"{path}/")
+                    finally:
+                        os.close(inner)
+                elif stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
+                    yield path, found
+
+    if top.is_symlink() or not top.is_dir():
+        return {}
+    with opened_folder(top) as start:
+        return dict(walk(start, ""))
+
+
+def find_output(tree: Path, sent: Container[str]) -> Found:
+    """List the output in a tree; ``sent`` has the files and whole folders that were sent or installed."""
+
+    def is_skipped(path: str, name: str) -> bool:
+        if name == ".git":  # A repository in an ignored folder may have commits of its own.
+            return path == name
+        return path in sent or name in _NOT_OUTPUT or name.endswith(_INTERMEDIATE)
+
+    return list_files(tree, is_skipped, _MARKERS)
+
+
+def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> Found:
+    """List the unsent files that match patterns from the top of a tree; in dependencies only if one names them."""
+    found = {}
+    by_spared = defaultdict[frozenset[str], list[str]](list)
+    for one in patterns:
+        by_spared[frozenset(DEPENDENCIES).difference(one.split("/")[:-1])].append(one)
+    for spared, some in by_spared.items():
+
+        def is_skipped(path: str, name: str, spared: frozenset[str] = spared) -> bool:
+            return path in sent or name in spared or name == ".git"
+
+        matches = matcher(some)
+        found |= {path: one for path, one in list_files(tree, is_skipped).items() if matches(path)}
+    return found
+
+
+def sizes_since(found: Found, since_ns: int = 0) -> dict[str, int]:
+    """Return the sizes of the regular files that were written or moved after some time."""
+    return {
+        path: one.st_size for path, one in found.items() if stat.S_ISREG(one.st_mode) and one.st_ctime_ns > since_ns
+    }
+
+
+def lost_in_home(home: Path, kept: Collection[str], since_ns: int) -> list[LeftPath]:
+    """List what a task wrote in its home, outside the ``kept`` folders, that a person would miss."""
+    written = sizes_since(list_files(home, lambda path, _: path in kept), since_ns)
+    return [
+        one
+        for one in group_files(written, {*_SHARED_IN_HOME, *folders_of(kept)})
+        if one.size_bytes >= HOME_BYTES_MIN
+        or one.path.endswith(_DOWNLOADS)
+        or not one.path.startswith((b".", b"Library/", b"go/"))
+    ]
+
+
+def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
+    """Move files to the same place below another folder; one that is there already stays."""
+    target.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with opened_folder(source) as here, opened_folder(target) as there:
+        for path in map(os.fsencode, paths):
+            with inner_place(here, path) as (at, name), inner_place(there, path, make=True) as (to, _):
+                if not os.fstat(at).st_mode & stat.S_IWUSR:
+                    os.fchmod(at, stat.S_IRWXU)
+                if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
+                    os.chmod(name, stat.S_IRWXU, dir_fd=at)
+                try:
+                    os.lstat(name, dir_fd=to)
+                except FileNotFoundError:
+                    os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)

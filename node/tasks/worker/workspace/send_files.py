@@ -1,0 +1,126 @@
+"""Sends files from a task's workspace to its requester, for ``apply --artifact``."""
+
+from __future__ import annotations
+
+import os
+import stat
+from contextlib import ExitStack
+from dataclasses import dataclass
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.errors import Refused
+from mesh.base.names import TaskId
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
+from mesh.base.printable import escaped_exactly, truncate
+from node.base.git.tree_check import is_git_name
+from node.base.messages.output import (
+    CHUNK_BYTES_MAX,
+    FILES_MAX,
+    OUTPUT_MESSAGES,
+    PATH_BYTES_MAX,
+    FileChunk,
+    FilesEnd,
+    FileStart,
+    WantFiles,
+)
+from node.base.peers.channels import Conversation, expected
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import open_file
+from node.hooks.undo.store import list_copies
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.worker.uncollected import is_kept
+from node.tasks.worker.workspace.discard import place_of
+from node.tasks.worker.workspace.lifecycle import Workspaces
+from node.tasks.worker.workspace.output import find_matches
+from node.tasks.worker.workspace.stable_folder import workspace_name
+from node.tasks.worker.workspace.state import sent_paths
+from node.tasks.worker.workspace.tree import WORKSPACE
+
+_READ_BYTES = 16 * CHUNK_BYTES_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class FileSender:
+    """Answers requests for the files that a task left."""
+
+    context: TaskContext
+    workspaces: Workspaces
+
+    async def serve(self, incoming: Incoming) -> None:
+        """Send the matching files to the machine that requested the task."""
+        message = OUTPUT_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+        request, conversation = expected(WantFiles, message), Conversation(incoming.channel, OUTPUT_MESSAGES)
+        try:
+            end = FilesEnd(await self._send_all(conversation, request))
+        except Refused as refused:
+            end = FilesEnd(0, truncate(refused.message, 400))
+        except OSError as error:
+            end = FilesEnd(0, f"its files cannot be read: {error.strerror}")
+        except ValueError:
+            end = FilesEnd(0, "a pattern is invalid")
+        await conversation.send(end)
+
+    async def _send_all(self, conversation: Conversation, request: WantFiles) -> int:
+        """Send the files, and return the number of matches that were left out."""
+        context = self.context
+        task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
+        if task is None or not task.final or not (name := workspace_name(context.folder_of(task.key))):
+            raise Refused("it knows no workspace of that task; see hivemesh undo there", reason="no_result")
+        await self.workspaces.wait_at_rest(name)
+        with ExitStack() as stack:
+            found = await run_sync(self._find, stack, task, name, list(map(os.fsdecode, request.patterns)))
+            if len(found) > FILES_MAX:
+                raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
+            # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
+            trusts_links = task.spec.access.as_me or not context.probe.found.is_seatbelt
+            left_out = 0
+            for path, (top, listed) in sorted(found.items()):
+                is_plain = stat.S_ISREG(listed.st_mode) and (trusts_links or listed.st_nlink == 1)
+                if is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
+                    await _send_file(conversation, top, path, listed, task)
+                else:
+                    left_out += 1
+            return left_out
+
+    def _find(
+        self, stack: ExitStack, task: Task, name: str, patterns: list[str]
+    ) -> dict[bytes, tuple[int, os.stat_result]]:
+        """Return open tree and state of each match. Of several versions, the one nearest to the task counts."""
+        found: dict[bytes, tuple[int, os.stat_result]] = {}
+        for tree, sent in self._trees(task, name):
+            matches = find_matches(tree, patterns, sent.union(self.context.settings.carry))
+            if new := [path for path in matches if os.fsencode(path) not in found]:
+                top = stack.enter_context(opened_folder(tree))  # The next task may rename it.
+                found |= {os.fsencode(path): (top, matches[path]) for path in new}
+        return found
+
+    def _trees(self, task: Task, name: str) -> list[tuple[Path, set[str]]]:
+        """List the places that may have a task's files, the oldest first, each with the paths that were sent to it."""
+        context = self.context
+        own, place, in_use = context.folder_of(task.key), place_of(context, name), context.folder / name
+        if is_kept(own):
+            return [(own / "tree", sent_paths(own / WORKSPACE))]
+        trees = [
+            (Path(copy.folder, "files"), set[str]())
+            for copy in reversed(list_copies(str(context.undo_dir)))
+            if copy.path == str(place / "tree") and copy.at_ms >= (task.started_ms or task.ended_ms or 0)
+        ]
+        return [*trees, (place / "tree", sent_paths(place)), (in_use / "tree", sent_paths(in_use / WORKSPACE))]
+
+
+async def _send_file(conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task) -> None:
+    changed = Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
+    with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
+        if not os.path.samestat(listed, os.fstat(file.fileno())):
+            raise changed
+        is_newer = listed.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
+        await conversation.send(FileStart(path, listed.st_size, bool(listed.st_mode & stat.S_IXUSR), is_newer))
+        left_bytes = listed.st_size
+        while left_bytes and (data := await run_sync(file.read, min(left_bytes, _READ_BYTES))):
+            await conversation.send_bytes(FileChunk, data, CHUNK_BYTES_MAX)
+            left_bytes -= len(data)
+        if left_bytes or os.fstat(file.fileno()).st_mtime_ns != listed.st_mtime_ns:
+            raise changed

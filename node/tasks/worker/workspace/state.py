@@ -1,0 +1,88 @@
+"""The state file of a workspace."""
+
+from __future__ import annotations
+
+import json
+from contextlib import suppress
+from dataclasses import dataclass, field
+from pathlib import Path
+
+from node.base.git.index import SUBMODULE_MODE, read_index
+from node.base.system.files import read_plain
+from node.tasks.worker.workspace.tree import WORKSPACE
+
+STATE_BYTES_MAX = 64 << 20
+"""Size of a workspace's state, which lists the files that its last task changed; a larger one is not used."""
+
+
+@dataclass(slots=True)
+class WorkspaceState:
+    """What the node knows about a workspace.
+
+    Attributes:
+        name: Name of its tasks' folder.
+        boot: The start of the machine during which it was made.
+        tools: Hash of the system and the toolchains that built its files.
+        setup: Cache key of the setup that has finished in it, or is about to run; else empty.
+        repeats_installs: That setup wrote into the tree, or failed in part.
+        installed: Folders of the tree that hold dependencies.
+        carried: Setting ``tasks.carry`` at the task's start.
+        clock_ns: Wall clock minus steady clock at the task's start.
+        taken_ns: Steady clock at the task's start.
+        ended_ns: A time after the last write of its last task.
+        altered: Sent files that this task changed.
+        is_warm: The present task got it from an earlier one.
+        note: Sentences for the user of the present task, or while it is kept, of the next.
+        sent_too: Files and whole folders that were sent in addition to the commit's. They are never output.
+        project: Name of the project, for the list of ``undo``.
+        last_task: Id of the last task that got it ready.
+        returned: That task's ``--artifact`` patterns, from the top of the tree.
+    """
+
+    name: str
+    boot: str
+    tools: str = ""
+    setup: str = ""
+    repeats_installs: bool = True
+    installed: list[str] = field(default_factory=list)
+    carried: list[str] = field(default_factory=list)
+    clock_ns: int = 0
+    taken_ns: int = 0
+    ended_ns: int = 0
+    altered: list[str] = field(default_factory=list)
+    is_warm: bool = False
+    note: str = ""
+    sent_too: list[str] = field(default_factory=list)
+    project: str = ""
+    last_task: str = ""
+    returned: list[str] = field(default_factory=list)
+
+
+def load_state(folder: Path) -> WorkspaceState | None:
+    """Read the state of the workspace in a task's folder; None if it has none."""
+    return read_state(folder / WORKSPACE)
+
+
+def read_state(workspace: Path) -> WorkspaceState | None:
+    """Read the state of a workspace; None if it is missing or damaged."""
+    try:
+        return WorkspaceState(**json.loads(read_plain(workspace / "state", STATE_BYTES_MAX) or b"{}"))
+    except (ValueError, TypeError):
+        return None
+
+
+def sent_paths(workspace: Path) -> set[str]:
+    """Return the files and whole folders that were put into a workspace's tree, as far as a crash left that known."""
+    state = read_state(workspace)
+    paths = {*state.carried, *state.sent_too} if state else set()
+    with suppress(OSError, ValueError):
+        id_bytes = 32 if b"sha256" in (workspace / "git" / "config").read_bytes() else 20
+        index = read_index(workspace / "git" / "index", id_bytes=id_bytes)
+        paths.update(path for path, one in index.items() if one.mode != SUBMODULE_MODE)
+    return paths
+
+
+def not_output(workspace: Path) -> set[str]:
+    """Return :func:`sent_paths`, and the folders that the setup installed."""
+    state = read_state(workspace)
+    return sent_paths(workspace).union(state.installed if state else ())
