@@ -37,12 +37,16 @@ class Windows:
             command, input=stdin, env=environ, capture_output=True, check=True, timeout=NEAR_S
         ).stdout.decode(errors="replace")
 
-    def open(self, words: list[str], environ: dict[str, str], size: tuple[int, int] = (80, 24)) -> Window:
+    def open(
+        self, words: list[str], environ: dict[str, str], size: tuple[int, int] = (80, 24), *, typed: bool = False
+    ) -> Window:
         """Run a command in a new window; afterwards the window prints the exit code and records its further input."""
         self._count += 1
         window = Window(self, f"window{self._count}")
         variables = [f"{key}={value}" for key, value in environ.items() if key not in ("TMUX", "TERM")]
         command = shlex.join(["env", "-i", "TERM=xterm-256color", *variables, *words])
+        if typed:  # With job control, as at an interactive shell.
+            command = f"set -m; {command}"
         script = self.folder / f"{window.name}.sh"
         script.write_text(
             f"tmux wait-for {window.name}; echo before; {command}; echo exit=$?; exec cat >{window.input_file}"

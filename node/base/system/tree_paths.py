@@ -7,7 +7,7 @@ import re
 
 _START = rb"(?:(?<![\w./~-])|(?<=file://)|(?<=[\d\[]m)|(?<=\[K)|(?<=-[IL]))"
 """Start of a path, also directly after a colour or a compiler's option."""
-_UNFINISHED = re.compile(rb"/\S*\Z")
+_UNFINISHED = re.compile(rb"(?<!\S)[^\s/]*/\S*\Z")
 _BUFFER_BYTES_MIN = 1024
 """A piece of this size may come from a full buffer, which ends anywhere."""
 

@@ -25,6 +25,8 @@ from node.jobs.profile.remote import parse_copy_untrusted
 from node.jobs.work.lacks import find_lack_untrusted
 from node.tasks.environment.detect import READ, list_folders, plan_installs_untrusted
 from node.tasks.environment.pins import find_pin_untrusted
+from node.tasks.environment.services import service_ports_untrusted
+from node.tasks.state.failure_clues import find_clues_untrusted
 from node.tasks.worker.server import is_valid_auto_setup
 from tests.fakes import ci_files
 from tests.fuzz.target import Target
@@ -77,6 +79,12 @@ PROFILE_TARGETS: dict[str, Target] = {
     "node.tasks.environment.detect.plan_installs_untrusted": Target(_installs, (ci_files.PACKAGE.encode(), _PROJECT)),
     "node.tasks.environment.pins.find_pin_untrusted": Target(
         _pins, (b"v22.1\n", b"lts/jod", b"python 3.12\n", b'[tools]\nnode = ["20"]')
+    ),
+    "node.tasks.environment.services.service_ports_untrusted": Target(
+        service_ports_untrusted, (b"URL=redis://localhost:6380\nDB_PORT=5433\n", b"image: postgres:17\n")
+    ),
+    "node.tasks.state.failure_clues.find_clues_untrusted": Target(
+        find_clues_untrusted, (b"cat: a/b: No such file\nKeyError: 'TOKEN'\nECONNREFUSED 127.0.0.1:5432\n",)
     ),
     "node.jobs.profile.detect.ci.parse_ci_untrusted": Target(lambda data: parse_ci_untrusted("ci.yml", data), _CI),
     "node.jobs.profile.detect.candidates.find_candidates_untrusted": Target(

@@ -1,0 +1,204 @@
+"""Access of a person's task, and of an agent's in the same clone, to the worker: by flags and by the clone's answer."""
+
+from __future__ import annotations
+
+import json
+import shutil
+import socket
+import subprocess
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.process.nodes import Node, Ran, git, open_network, repository, until
+from tests.process.windows import open_windows
+
+pytestmark = pytest.mark.skipif(
+    not (shutil.which("tmux") and shutil.which("bwrap")), reason="needs tmux and bubblewrap"
+)
+AGENT = {"CLAUDECODE": "1"}
+PROBE = """\
+import os, socket, sys
+def works(act):
+    try:
+        act()
+    except (OSError, KeyError):
+        return False
+    return True
+tries = dict(
+    home=lambda: open({home!r} + "/data.csv"),
+    port=lambda: socket.create_connection(("127.0.0.1", {port})),
+    other_port=lambda: socket.create_connection(("127.0.0.1", {other_port})),
+    socket=lambda: socket.socket(socket.AF_UNIX).connect({home!r} + "/s"),
+    variable=lambda: os.environ["SDK_ROOT"],
+    env=lambda: open(".env"),
+)
+print(*(name for name, act in tries.items() if works(act)))
+"""
+WORKER = {"home", "port", "other_port", "socket", "variable"}
+
+
+@dataclass
+class Scene:
+    laptop: Node
+    mini: Node
+    port: int
+    other_port: int
+
+    def clone(self, name: str) -> Path:
+        shop = repository(self.laptop, name)
+        (shop / "probe.py").write_text(
+            PROBE.format(home=str(self.mini.user), port=self.port, other_port=self.other_port)
+        )
+        (shop / ".gitignore").write_text(".env\n.venv\nout/\n")
+        (shop / ".env").write_text(f"DATABASE_URL=postgres://ana:x@localhost:{self.port}/shop\n")
+        git(self.laptop, shop, "add", "-A")
+        git(self.laptop, shop, "commit", "-qm", "probe")
+        return shop
+
+    def run(self, shop: Path, *words: str, code: int = 0, **environ: str) -> Ran:
+        return self.laptop.run("run", "mini", *words, cwd=shop, code=code, **environ)
+
+    def reached(self, shop: Path, *options: str, **environ: str) -> set[str]:
+        return set(self.run(shop, *options, "--", "/usr/bin/python3", "probe.py", **environ).out.split())
+
+    def answer(self, shop: Path, key: bytes) -> str:
+        """Type a clone's first run, answer its question, and return the screen."""
+        with open_windows() as windows:
+            words = ["env", "-C", str(shop), *self.laptop.words("run", "mini", "--", "pwd")]
+            window = windows.open(words, self.laptop.environ, typed=True)
+            window.wait("[y/m/N]")
+            window.send(key + b"\r")
+            window.wait("exit=0")
+            return window.screen("-J")
+
+
+@pytest.fixture(scope="module")
+def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
+    with (
+        open_network(tmp_path_factory.mktemp("access")) as network,
+        socket.create_server(("127.0.0.1", 0)) as database,
+        socket.create_server(("127.0.0.1", 0)) as other,
+        socket.socket(socket.AF_UNIX) as docker,
+    ):
+        laptop, mini = network.node("laptop"), network.node("mini")
+        docker.bind(str(mini.user / "s"))
+        docker.listen()
+        mini.settings = '[terminals]\nallow = "mine"\n'
+        mini.environ |= {"SHELL": "/bin/bash", "PATH": "/usr/bin:/bin"}
+        (mini.user / "data.csv").write_text("rows\n")
+        (mini.user / ".bash_profile").write_text(". ~/sdk.sh\n")
+        (mini.user / "sdk.sh").write_text("export SDK_ROOT=/opt/one\n")
+        network.pair(laptop.up(), mini.up("--runs", "mine"))
+        yield Scene(laptop, mini, database.getsockname()[1], other.getsockname()[1])
+
+
+def test_each_flag_gives_just_what_it_names_and_no_agent_can_give_it(scene: Scene):
+    shop = scene.clone("flags")
+    assert scene.reached(shop) == set()
+    for flags, reached in ((["--reach", str(scene.port)], {"port"}), (["--as-me"], WORKER)):
+        assert scene.reached(shop, *flags) == reached
+        task = scene.laptop.ask("task", "list")[0]["task"]
+        assert "only a person" in scene.laptop.run("task", "retry", task, code=5, **AGENT).err
+        assert "within an agent's session" in scene.run(shop, *flags, "--", "true", code=125, **AGENT).err
+    own_port = scene.mini.ask("status")["listen"][0].rpartition(":")[2]
+    assert "HiveMesh's own" in scene.run(shop, "--reach", own_port, "--", "true", code=125).err
+
+
+def test_as_me_has_the_present_variables_and_the_limits_of_a_login_shell(scene: Scene):
+    shop, line = scene.clone("login"), 'echo "$HOME $SDK_ROOT $OPENAI_API_KEY" | tr k K; ulimit -d -f -t'
+    for value in ("two", "three"):
+        (scene.mini.user / "sdk.sh").write_text(f"export SDK_ROOT=/opt/{value}\n")
+        in_place = subprocess.check_output(["bash", "-lc", line], env={**scene.mini.environ, "OPENAI_API_KEY": "sk-12"})
+        ran = scene.run(shop, "--as-me", "--env", "OPENAI_API_KEY", "--", "bash", "-c", line, OPENAI_API_KEY="sk-12")
+        assert ran.out == in_place.decode()
+
+
+def test_as_me_shares_neither_workspace_nor_setup_with_other_tasks(scene: Scene):
+    shop = scene.clone("apart")
+    (shop / ".hivemesh").mkdir()
+    (shop / ".hivemesh/setup").write_text('mkdir .venv; echo "${SDK_ROOT:+mine}" >.venv/by\n')
+    count = ("--yes", "--", "sh", "-c", "printf x >>.venv/runs; cat .venv/by .venv/runs")
+    seen = [scene.run(shop, flag, *count).out for flag in ("--as-me", "--warm", "--as-me", "--warm")]
+    assert seen == ["mine\nx", "\nx", "mine\nxx", "\nxx"]
+
+
+@pytest.mark.parametrize(("key", "reached"), [(b"y", {"env", "port"}), (b"m", {"env", *WORKER})])
+def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached: set[str]):
+    shop = scene.clone(f"answer-{key.decode()}")
+    screen = scene.answer(shop, key)
+    assert ".env (ignored" in screen
+    assert f"port {scene.port}" in screen
+    assert str(shop) in screen.split(), "on a terminal, pwd shows the local path"
+    assert scene.reached(shop) == reached
+    assert scene.reached(shop, **AGENT) == set()
+    assert scene.reached(shop, "--ref", "HEAD") == set()
+    assert scene.reached(shop, "--isolated") == set()
+    (shop / "a.txt").write_text("edited\n")
+    assert scene.run(shop, "--", "git", "status", "-sb").out.strip() == git(scene.laptop, shop, "status", "-sb").strip()
+
+
+def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
+    words = ["env", "-C", str(scene.clone("script")), *scene.laptop.words("run", "mini", "--", "false")]
+    with open_windows() as windows:
+        for is_first in (True, False):
+            window = windows.open(words, scene.laptop.environ)
+            window.wait("exit=1")
+            assert ("--as-me" in window.screen()) == is_first
+
+
+def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
+    shop = scene.clone("hints")
+    (shop / "out").mkdir()
+    (shop / "out/rows.csv").write_text("1\n")
+    connect = f"exec 3<>/dev/tcp/127.0.0.1/{scene.port} || {{ echo port {scene.port}: Connection refused; exit 1; }}"
+    for line, cause, flags in (
+        (connect, f"port {scene.port} listens", f"--reach {scene.port}"),
+        ("cat ~/data.csv", "~/data.csv exists", "--as-me"),
+        (f"cat {scene.mini.user}/data.csv", "data.csv exists", "--as-me"),
+        ("set -u; (echo $SDK_ROOT) || exit 1", "SDK_ROOT is set", "--as-me"),
+        ("cat $PWD/out/rows.csv", "out/rows.csv was not sent", "--with out/rows.csv"),
+        ("set -u; . .env 2>&-; (: $DATABASE_URL) || exit 1", "which sets DATABASE_URL", "--with .env"),
+    ):
+        last = scene.run(shop, "--", "bash", "-c", line, code=1).err.splitlines()[-1]
+        assert cause in last
+        assert f"add {flags}" in last
+        scene.run(shop, *flags.split(), "--", "bash", "-c", line)
+    for line, environ in (("cat ~/absent out/absent", {}), ("cat ~/data.csv", AGENT)):
+        assert scene.run(shop, "--", "sh", "-c", line, code=1, **environ).err.endswith("with exit code 1\n")
+
+
+def test_a_shortened_time_limit_is_announced_and_as_me_has_none(scene: Scene):
+    home = scene.laptop.user
+    for options in ((), ("--detach",)):
+        assert "after 4h, not 12h" in scene.run(home, "--timeout", "12h", *options, "--", "sleep", "0.3").err
+    task = json.loads(scene.run(home, "--json", "--timeout", "12h", "--as-me", "--", "true").out.splitlines()[-1])
+    assert (task["limit_s"], scene.laptop.ask("task", "list")[1]["limit_s"]) == (12 * 3600, 4 * 3600)
+
+
+def test_leading_assignments_work_as_in_a_shell(scene: Scene):
+    home = scene.laptop.user
+    assert scene.run(home, "--", "NODE_ENV=a b", "TZ=UTC", "printenv", "NODE_ENV", "TZ", **AGENT).out == "a b\nUTC\n"
+    assert "LD_PRELOAD cannot be set" in scene.run(home, "--", "LD_PRELOAD=x", "true", code=125).err
+
+
+def test_an_own_task_may_reserve_terabytes_and_has_a_short_temporary_folder(scene: Scene):
+    assert scene.run(scene.laptop.user, "--", "sh", "-c", "ulimit -d; echo $TMPDIR").out == "unlimited\n/tmp\n"
+
+
+def test_without_the_right_to_a_shell_a_flag_waits_or_is_refused_and_a_stored_port_is_left_out(scene: Scene):
+    shop, mini = scene.clone("rights"), scene.mini
+    scene.answer(shop, b"y")
+    try:
+        mini.run("config", "set", "terminals.allow", "off")
+        assert "right to open a shell" in scene.run(shop, "--as-me", "--", "true", code=125).err
+        mini.run("config", "set", "terminals.allow", "ask")
+        ran = scene.run(shop, "--", "/usr/bin/python3", "probe.py")
+        assert (ran.out, f"cannot reach port {scene.port}" in ran.err) == ("env\n", True)
+        task = scene.run(shop, "--as-me", "--detach", "--", "true").out.strip()
+        assert "AS YOU" in until("mini asks", lambda: mini.ask("inbox"))[0]["what"]
+    finally:
+        mini.run("config", "set", "terminals.allow", "mine")
+    scene.laptop.run("wait", task)
