@@ -473,6 +473,11 @@ def _print_result(task: Mapping[str, Any], console: Console) -> None:
         console.note(shown(task["detail"]))
     for command in _next_commands(task, found):
         console.note(command)
+    if task.get("left") or task.get("lost_in_home") or task.get("output_set_aside"):
+        from node.cli.tasks.left_output import output_lines
+
+        for line in output_lines(task):
+            console.note(line)
 
 
 def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:

@@ -35,6 +35,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--as-me", action="store_true", help="run as ssh would: with your home, variables and services, and no sandbox"
     )
     add_options(parser)
+    parser.add_argument(
+        "--apply",
+        action="store_true",
+        help="if the command succeeds, put its changes and artifacts into your work tree",
+    )
     parser.set_defaults(act=_run)
 
 
@@ -132,6 +137,8 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
         from node.tasks.requester.validate import checked_command
 
         checked_command(words)
+    if arguments.apply and (arguments.detach or arguments.no_tree):
+        raise Usage("--apply goes with neither --detach nor --no-tree", hint="leave out one of them")
     if arguments.tty:
         from node.cli.tasks.remote_tty import check_terminal
 
@@ -197,7 +204,24 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
 
         parse_duration_s(arguments.timeout)
         args["timeout"] = arguments.timeout
+    if getattr(arguments, "apply", False):
+        task = with_questions(lambda: _submit(console, operation, args), args, arguments, console)
+        return _end_and_apply(task, console, arguments.artifact)
     return with_questions(lambda: begin(console, operation, args), args, arguments, console)
+
+
+def _end_and_apply(task: Any, console: Console, patterns: list[str]) -> int:
+    from node.cli.tasks.diff_and_apply import apply_after_run
+
+    if task["state"] != "done" or not task["tree"]:
+        if task["result"] and any(task["result"].values()):
+            console.note("nothing was applied")
+        return end({**task, "applied": None}, console, tree=True)
+    if console.as_json:
+        return end({**task, "applied": apply_after_run(console, task, patterns)}, console)
+    code = end({**task, "result": None}, console)  # Without the advice to apply it.
+    apply_after_run(console, task, patterns)
+    return code
 
 
 def _access_arguments(arguments: argparse.Namespace, console: Console) -> dict[str, object]:
@@ -239,15 +263,19 @@ def begin(console: Console, operation: str, args: dict[str, object]) -> int:
     Returns:
         The exit code.
     """
-    if operation == "run_with_tty":
-        from node.cli.tasks.remote_tty import follow_tty
-
-        return end(follow_tty(console, args | live_argument(console)), console, tree=args.get("tree"))
-    with stream(console.home, operation, args | live_argument(console)) as conversation:
-        task = follow(conversation, console, cancels=True, sends_input=operation == "run_with_input")
+    task = _submit(console, operation, args)
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
     return console.show(task, lambda *_: console.line(shown(task["task"])))
+
+
+def _submit(console: Console, operation: str, args: dict[str, object]) -> Any:
+    if operation == "run_with_tty":
+        from node.cli.tasks.remote_tty import follow_tty
+
+        return follow_tty(console, args | live_argument(console))
+    with stream(console.home, operation, args | live_argument(console)) as conversation:
+        return follow(conversation, console, cancels=True, sends_input=operation == "run_with_input")
 
 
 def live_argument(console: Console) -> dict[str, object]:

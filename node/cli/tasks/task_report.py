@@ -10,6 +10,7 @@ from typing import Any
 from node.base.operations.protocol import NOTE
 from node.cli.console import age, counted, size
 from node.cli.table import Column
+from node.cli.tasks.left_output import output_lines
 from node.cli.tasks.status_line import UNHEARD_S, elapsed
 
 WHAT_CHARS_MAX = 300
@@ -161,6 +162,7 @@ def details(
         ("ref", str((task.get("result") or {}).get("ref") or "")),
         ("applied in", str(task.get("applied_in") or "")),
         ("artifacts", str(task.get("artifacts_in") or "")),
+        *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
         ("timeout", elapsed(task.get("limit_s") or task["timeout_s"]) if task.get("timeout_s") else ""),
         ("access", _access(task)),
     ]

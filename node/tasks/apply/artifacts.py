@@ -69,7 +69,8 @@ async def gather_artifacts(
     except ValueError as error:
         raise Usage(str(error)) from None
     returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
-    missing = [one for one in patterns if not (was_asked(one) and any(map(matcher([one]), returned)))]
+    is_whole = not task.spec.access.as_me  # Its result has only the files that it wrote.
+    missing = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), returned)))]
     received = Received()
     if missing and task.spec.workspace and may_fetch:
         try:

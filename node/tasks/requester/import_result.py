@@ -84,7 +84,7 @@ async def import_result(context: TaskContext, task: Task, report: str = "") -> I
         return ImportedResult(None, "the downloaded result is no longer in the task's directory")
     try:
         head = read_result_head_untrusted(os.pread(result, HEAD_BYTES_MAX, 0), id_chars=len(task.spec.tree or 40 * "0"))
-        note = note_of(head, task.spec.artifacts, named=NAMED_LEFT_OUT in report)
+        note = note_of(head, task.spec.artifacts, named=NAMED_LEFT_OUT in report, only_new=task.spec.access.as_me)
         if head.fault or not (head.tip or head.unmerged or head.artifacts):
             return ImportedResult(None if head.fault else TaskResult(), note)
         return await _Import(context, task, head, note).take(result)

@@ -149,19 +149,23 @@ _VALIDATORS: dict[str, Callable[[str, int], bool]] = {
 }
 
 
-def note_of(head: ResultHeader, artifacts: tuple[str, ...], *, named: bool = False) -> str:
+def note_of(head: ResultHeader, artifacts: tuple[str, ...], *, named: bool = False, only_new: bool = False) -> str:
     """Build the note for the user about an incomplete or missing result.
 
     Args:
         head: Header of the result.
         artifacts: Requested artifact patterns.
         named: The worker's report names what was left out.
+        only_new: Only files that the task wrote count as artifacts.
     """
     if head.fault:
         return f"the changes could not be collected: {_FAULTS[head.fault]}"
     notes = [] if named else [_LEFT[word] for word in sorted(head.left)]
+    subject = "no file that this task wrote" if only_new else "no file"
     notes += [
-        f"no file matches the artifact {artifacts[place - 1]!r}" for place in head.unmatched if place <= len(artifacts)
+        f"{subject} matches the artifact {artifacts[place - 1]!r}"
+        for place in head.unmatched
+        if place <= len(artifacts)
     ]
     return "; ".join(notes)
 

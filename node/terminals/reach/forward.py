@@ -11,10 +11,10 @@ from contextlib import suppress
 import trio
 
 from mesh.base.errors import MeshError, Unreachable
+from mesh.base.names import NodeId
 from mesh.base.ports import Channel
 from node.base.messages.reach import PIECE_BYTES_MAX, Accepted, Connect, Piece
 from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
-from node.terminals.terminal import Terminal
 
 CONNECTIONS_MAX = 64
 """Connections of all ports that this machine forwards; further ones wait. A link has room for twice as many channels.
@@ -79,15 +79,16 @@ class Forwarder:
         self._room = trio.Semaphore(CONNECTIONS_MAX)
         self._bulk = 0
 
-    async def check(self, terminal: Terminal, port: int) -> None:
-        """Ask the terminal's machine whether a port may be forwarded; raises its refusal."""
-        async with self._requests.open(terminal.node, Connect(terminal.id, port, check_only=True)) as channel:
+    async def check(self, node: NodeId, id_: str, port: int) -> None:
+        """Ask the machine of a terminal or task whether a port may be forwarded; raises its refusal."""
+        async with self._requests.open(node, Connect(id_, port, check_only=True)) as channel:
             await receive(channel, Accepted)
 
     async def run(
         self,
         listeners: Sequence[trio.SocketListener],
-        terminal: Terminal,
+        node: NodeId,
+        id_: str,
         port: int,
         report: Callable[[MeshError | None], None],
     ) -> None:
@@ -95,7 +96,8 @@ class Forwarder:
 
         Args:
             listeners: The local port.
-            terminal: Terminal on whose loopback the server listens.
+            node: Machine of the server.
+            id_: Terminal or task on whose loopback the server listens.
             port: Port of the server.
             report: Called for each connection with the reason why it could not be made, or None.
         """
@@ -108,11 +110,7 @@ class Forwarder:
                 try:
                     with suppress(OSError), trio.move_on_after(PAUSE_S):
                         nursery.start_soon(
-                            self._forward,
-                            await listener.accept(),
-                            Connect(terminal.id, port, check_only=False),
-                            terminal,
-                            report,
+                            self._forward, await listener.accept(), Connect(id_, port, check_only=False), node, report
                         )
                         started = True
                 finally:
@@ -125,16 +123,12 @@ class Forwarder:
                 nursery.start_soon(accept, listener)
 
     async def _forward(
-        self,
-        stream: trio.SocketStream,
-        request: Connect,
-        terminal: Terminal,
-        report: Callable[[MeshError | None], None],
+        self, stream: trio.SocketStream, request: Connect, node: NodeId, report: Callable[[MeshError | None], None]
     ) -> None:
         bulk, accepted = self._bulk < BULK_MAX, False
         self._bulk += bulk
         try:
-            async with reset_unless_spliced(stream), self._requests.open(terminal.node, request, bulk=bulk) as channel:
+            async with reset_unless_spliced(stream), self._requests.open(node, request, bulk=bulk) as channel:
                 await receive(channel, Accepted)
                 accepted = True
                 report(None)

@@ -27,11 +27,14 @@ from node.base.messages.reach import (
 )
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
+from node.base.peers.asking import too_old
 from node.base.peers.machine_names import title
 from node.sessions.feature import FLEET, WATCHER
 from node.sessions.fleet.filter import FleetRow
 from node.sessions.show import detail
 from node.sessions.transcripts import store
+from node.tasks.feature import TASKS
+from node.tasks.state.task import Task
 from node.terminals.feature import PANES, TERMINALS
 from node.terminals.panes import SESSION_PREFIX, outside_terminal
 from node.terminals.reach import loopback
@@ -39,6 +42,7 @@ from node.terminals.reach.commands import resume_words
 from node.terminals.reach.forward import Forwarder
 from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
 from node.terminals.reach.server import ReachServer
+from node.terminals.reach.task_ports import TASK_PORTS_REVISION, TASK_PREFIX, wait_for_task
 from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
 
 FINAL_REFUSALS = ("ended", "not_named", "policy", "role", "version")
@@ -152,11 +156,20 @@ class ReachHandlers:
         """Forward a local port until the caller disconnects; returns at once if the server is on this machine's
         loopback anyway.
         """
-        terminal, port = self._running(call), call.integer("port", low=1, high=65535)
-        local_port = call.optional_integer("local_port", low=0, high=65535)
-        await self.forwarder.check(terminal, port)
-        facts = self._names(terminal) | {"port": port}
-        if self.node.get(TERMINALS).is_here(terminal) and not terminal.sandboxed and local_port in (None, port):
+        found, port = self._with_ports(call), call.integer("port", low=1, high=65535)
+        local_port, context = call.optional_integer("local_port", low=0, high=65535), self.node.get(TASKS).context
+        if isinstance(found, Task):
+            node, id_, is_direct = (
+                found.worker,
+                TASK_PREFIX + found.text_id,
+                not context.for_task(found.spec).has_mounts,
+            )
+            facts = await self._wait_until_running(call, found) | {"port": port}
+        else:
+            node, id_, is_direct = found.node, found.id, not found.sandboxed
+            facts = self._names(found) | {"port": port}
+        await self.forwarder.check(node, id_, port)
+        if node == context.me and is_direct and local_port in (None, port):
             return facts | {"local_port": port}
         listeners = loopback.listen(port if local_port is None else local_port, or_any=local_port is None)
         post, outcomes = trio.open_memory_channel[MeshError | None](16)
@@ -169,7 +182,9 @@ class ReachHandlers:
             for listener in listeners:
                 stack.enter_context(listener.socket)
             async with open_plain_nursery() as nursery:
-                nursery.start_soon(self.forwarder.run, listeners, terminal, port, report)
+                nursery.start_soon(self.forwarder.run, listeners, node, id_, port, report)
+                if isinstance(found, Task):
+                    nursery.start_soon(wait_for_task, context, found)
                 await call.event({"kind": "port", **facts, "local_port": listeners[0].socket.getsockname()[1]})
                 told = ""
                 while True:
@@ -181,6 +196,36 @@ class ReachHandlers:
                     if error and error.message != told:
                         await call.event({"kind": "note", "text": error.message})
                     told = error.message if error else ""
+
+    def _with_ports(self, call: Call) -> Terminal | Task:
+        tasks = self.node.get(TASKS)
+        try:
+            found = self._find(call)
+        except NoSuchTerminal:
+            text = encodable(call.text("terminal", bytes_max=512))
+            prefix = text.strip().rpartition(":")[2]
+            if not tasks.context.store.find(prefix):
+                message = f"there is no task, terminal or session {text[:80]!r}"
+                raise NoSuchTerminal(message, hint="see hivemesh task list, or hivemesh fleet --all") from None
+            return tasks.task(prefix)
+        if not isinstance(found, Terminal) and found["task"]:
+            return tasks.task(found["task"])
+        return self._running(call)
+
+    async def _wait_until_running(self, call: Call, task: Task) -> dict[str, object]:
+        """Wait for the start of a task whose ports can be reached, and return its names."""
+        context, name = self.node.get(TASKS).context, self.node.get(TERMINALS).machine_name(task.worker)
+        worker = context.directory.member(task.worker)
+        if task.spec.cluster:
+            raise Usage("the ports of a task in a cluster cannot be reached")
+        if worker is not None and not worker.mine:
+            raise Refused(f"{name} is another person's machine, whose ports stay closed", reason="role")
+        if worker is not None and worker.revision is not None and worker.revision < TASK_PORTS_REVISION:
+            raise too_old(name, "that cannot forward the ports of a task")
+        if task.state != "running" and not task.final:
+            await call.event({"kind": "note", "text": "waiting for the task to start"})
+        await wait_for_task(context, task, lambda now: now.state == "running")
+        return {"node": base32(task.worker), "name": name, "terminal": None, "session": None}
 
     async def put(self, call: Call) -> object:
         """Send the caller's data as a file, and return its path there once it is on disk."""
@@ -231,7 +276,7 @@ class ReachHandlers:
             return found
         if found["task"]:
             raise Usage(
-                "a delegated agent takes no files and has no ports",
+                "a delegated agent takes no files",
                 hint="open a terminal instead: hivemesh terminal new MACHINE --agent AGENT",
             )
         if found["status"] == "ended":

@@ -75,7 +75,7 @@ def open_network(holder: tuple[int, int] | None) -> Iterator[int | None]:
             if start_time(holder[0]) != holder[1]:
                 raise ProcessLookupError
         except OSError:
-            raise Refused("the sandbox of that terminal does not run now", reason="ended") from None
+            raise Refused("its sandbox does not run now", reason="ended") from None
         yield None if os.path.samestat(os.fstat(fd), os.stat("/proc/self/ns/net")) else fd
 
 

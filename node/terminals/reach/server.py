@@ -18,10 +18,12 @@ from mesh.base.ports import Channel, Incoming
 from node.base.messages.reach import Accepted, Connect, FileStored, FindSession, Piece, PutFile, SessionPlace
 from node.base.system.open_at import open_inner
 from node.tasks.launcher.executor_handle import read_main_process
+from node.tasks.state.task import Task
 from node.terminals.panes import Panes
 from node.terminals.reach import loopback, uploads
 from node.terminals.reach.forward import reset_unless_spliced, splice
 from node.terminals.reach.remote import declined, open_plain_nursery, parse_untrusted, receive, send
+from node.terminals.reach.task_ports import TASK_PREFIX, check_shared_port, running_task, sandbox_process
 from node.terminals.rights import TYPE
 from node.terminals.terminal import Terminal
 
@@ -95,16 +97,23 @@ class ReachServer:
             raise Refused(f"{terminal.name} is still starting", reason="starting", hint="try again in a moment")
         return terminal
 
+    def _check_ports(self, id_: str, peer: NodeId) -> Terminal | Task:
+        if not id_.startswith(TASK_PREFIX):
+            return self._check(id_, peer)
+        self.panes.terminals.check_machine(peer)
+        return running_task(self.panes.terminals.context, id_, peer)
+
     async def _connect(self, channel: Channel, request: Connect) -> None:
-        terminals, terminal = self.panes.terminals, self._check(request.terminal, channel.peer)
-        holder = (
-            read_main_process(terminals.folder(terminal.id), terminals.task(terminal.id).inode)
-            if terminal.sandboxed
-            else None
-        )
+        terminals, found, holder = self.panes.terminals, self._check_ports(request.terminal, channel.peer), None
+        if isinstance(found, Task):
+            holder = sandbox_process(terminals.context, found)
+        elif found.sandboxed:
+            holder = read_main_process(terminals.folder(found.id), terminals.task(found.id).inode)
         async with self._connecting:
             with loopback.open_network(holder) as network:
                 loopback.check_port(request.port, network)
+                if isinstance(found, Task) and network is None and not request.check_only:
+                    await check_shared_port(terminals.context, found, request.port, channel.peer, terminals.access())
                 stream = None if request.check_only else await loopback.connect(request.port, network)
         if stream is None:
             await send(channel, Accepted())
@@ -116,10 +125,10 @@ class ReachServer:
             nursery.cancel_scope.cancel()
 
     async def _run_checks(self, id_: str, peer: NodeId) -> None:
-        """Raise when a machine has lost its right, or the terminal has ended."""
+        """Raise when a machine has lost its right, or the terminal or task has ended."""
         while True:
             changed = self.panes.terminals.changed()
-            self._check(id_, peer)
+            self._check_ports(id_, peer)
             with trio.move_on_after(RECHECK_S):
                 await changed.wait()
 
