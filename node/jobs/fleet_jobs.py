@@ -14,7 +14,8 @@ import msgspec
 import trio
 
 from mesh.base.codec import Malformed
-from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
 from node.base.features import Node
@@ -97,7 +98,7 @@ class FleetJobs:
         """Return the id of the job of this machine that a call names, if its caller may read it."""
         id_ = self.here.find(prefix := job_prefix(call))
         if id_ is None:
-            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+            raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
         call.check_read(self.here.ports.store.summary(id_).get("project"), "this job")
         return id_
 
@@ -142,19 +143,15 @@ class FleetJobs:
             origin = self.here.origin_of(id_)
             return id_, self._member(origin.given_to) if origin and origin.given_to else None
         unheard = [] if prefix in self._homes else (await self.ask_all(FIND, {"job": prefix}))[1]
-        found = sorted(id_ for id_ in self._homes if id_.startswith(prefix))
-        if len(found) > 1:
-            raise Usage(
-                f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found[:5])}",
-                hint="type more characters of the id",
-            )
+        found = find_by_id("jobs", prefix, self._homes)
         if not found and unheard:
             raise Unreachable(
                 f"no machine that answered has the job {prefix[:40]!r}; unreachable: {', '.join(unheard)}",
+                reason=NOT_FOUND,
                 hint="try again when it is awake; see hivemesh machine list",
             )
         if not found:
-            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+            raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
         node, project = self._homes[found[0]]
         call.check_read(project, "this job")
         return found[0], self._member(node)
@@ -197,7 +194,7 @@ class FleetJobs:
         """Return a job of a repository here; the branch of one that was given away is fetched first."""
         id_ = self.here.find(prefix.lower().replace("-", "").strip())
         if id_ is None:
-            raise Usage(f"no job {prefix[:40]!r}", hint="see hivemesh job list --all")
+            raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
         with self.here.using(id_) as run:
             job, origin = run.job, run.origin
         return Found(

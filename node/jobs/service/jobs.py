@@ -16,6 +16,7 @@ import trio
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import base32
 from node.base.agents.catalog import KEEPS_BUDGET
 from node.base.journal.journal import Journal
@@ -194,12 +195,7 @@ class Jobs:
 
     def find(self, prefix: str) -> str | None:
         """Return the id of the one job here with a prefix, or None; raises Usage for several."""
-        found = self.ports.store.find(prefix) if prefix else []
-        if len(found) > 1:
-            raise Usage(
-                f"{prefix[:40]!r} matches several jobs: {', '.join(one[:12] for one in found)}",
-                hint="type more characters of the id",
-            )
+        found = find_by_id("jobs", prefix, self.ports.store.find(prefix))
         return found[0] if found else None
 
     def origin_of(self, id_: str) -> Origin | None:

@@ -36,6 +36,10 @@ class NoJobs(Usage):
     """The other machine has no jobs, or is too old for them."""
 
 
+class _UnreachableFromThere(Unreachable):
+    """The other machine answered that it cannot reach a third."""
+
+
 class Error(Struct, frozen=True):
     """The error of an operation."""
 
@@ -113,7 +117,7 @@ async def receive_reply(channel: Channel, name: str, on_event: OnEvent | None = 
     message, hint = f"on {name}: {one_line(error.message, SENTENCE_CHARS)}", one_line(error.hint, SENTENCE_CHARS)
     if error.exit == 5:
         raise Refused(message, reason=one_line(error.reason, 32), hint=hint)
-    kinds: dict[int, type[MeshError]] = {2: Usage, 4: Unreachable}
+    kinds: dict[int, type[MeshError]] = {2: Usage, 4: _UnreachableFromThere}
     raise kinds.get(error.exit, PeerFault)(message, hint=hint)
 
 
@@ -140,7 +144,7 @@ async def open_call(
     except Unreachable as error:
         if why_missing(error) == "too_old":
             raise NoJobs(f"{member.name} is too old for jobs", hint=f"hivemesh machine update {member.name}") from None
-        if error.message.startswith(f"on {member.name}: "):
+        if isinstance(error, _UnreachableFromThere):
             raise
         raise Unreachable(
             f"{member.name}, the machine of this job, is unreachable: {error.message}",
