@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 import re
 
-_START = rb"(?:(?<![\w./~-])|(?<=file://)|(?<=[\d\[]m)|(?<=\[K)|(?<=-[IL]))"
+_START = rb"(?:(?<![\w./~-])|(?<=//)|(?<=[\d\[]m)|(?<=\[K)|(?<=-[IL]))"
 """Start of a path, also directly after a colour or a compiler's option."""
-_UNFINISHED = re.compile(rb"(?<!\S)[^\s/]*/\S*\Z")
+_UNFINISHED = re.compile(rb"(?<!\S)[^\s/\x1b]*[/\x1b]\S*\Z")
 _BUFFER_BYTES_MIN = 1024
 """A piece of this size may come from a full buffer, which ends anywhere."""
 

@@ -145,13 +145,17 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     if not (task.spec.setup or project.installs):
         return None
     key = await trio.to_thread.run_sync(cache_key, context, task, project)
+    if (
+        task.spec.access.as_me
+    ):  # It must neither run what a sandboxed task has cached, nor cache what it alone may read.
+        return SetupState(None, False, await restart_setup(context, task, project), key)
     mirror, sources = context.mirror_of(task), await _list_sources(context, task)
     SetupRecord(sources).save(folder / "kept")
     if mirror is None:
         return SetupState(None, False, key=key)
     step = task.spec.step
     shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
-    if step is not None and not step.shares_setup:
+    if task.spec.access.isolated or (step is not None and not step.shares_setup):
         of_commit = base32(digest(f"{key} {task.spec.tree}".encode(), person=b"hivemesh-setup")[:16])
         own = mirror.folder.with_name(f"{mirror.name}-{of_commit}.env")
     entry = own if (own / "files").is_dir() else shared

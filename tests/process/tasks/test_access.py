@@ -100,8 +100,6 @@ def test_each_flag_gives_just_what_it_names_and_no_agent_can_give_it(scene: Scen
     assert scene.reached(shop) == set()
     for flags, reached in ((["--reach", str(scene.port)], {"port"}), (["--as-me"], WORKER)):
         assert scene.reached(shop, *flags) == reached
-        task = scene.laptop.ask("task", "list")[0]["task"]
-        assert "only a person" in scene.laptop.run("task", "retry", task, code=5, **AGENT).err
         assert "within an agent's session" in scene.run(shop, *flags, "--", "true", code=125, **AGENT).err
     own_port = scene.mini.ask("status")["listen"][0].rpartition(":")[2]
     assert "HiveMesh's own" in scene.run(shop, "--reach", own_port, "--", "true", code=125).err

@@ -25,7 +25,8 @@ async def main(folder):
     shop = make(folder / "shop", {{"a": "a"}})
     async with pair(folder, terminals="mine") as two:
         for gpu in (False, True):
-            print((await two.run(shop, "sh", "-c", LOOK, access=Access(gpu=gpu)))[1].split())
+            task, output = await two.run(shop, "sh", "-c", LOOK, access=Access(gpu=gpu))
+            print(task.detail or output.split())
 
 trio.run(main, pathlib.Path(sys.argv[1]))
 """
