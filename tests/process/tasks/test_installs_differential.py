@@ -1,0 +1,127 @@
+"""After random edits of a project with local packages, each run has the result of a clean install and a run in place.
+
+Every difference fails: these projects give HiveMesh no reason to announce one.
+"""
+
+from __future__ import annotations
+
+import os
+import random
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.effort import soak_only
+from tests.fakes.local_packages import node_files, python_files
+from tests.fakes.trees import write
+from tests.process.nodes import Node, open_network, repository
+
+pytestmark = pytest.mark.skipif(not (shutil.which("uv") and shutil.which("npm")), reason="needs uv and npm")
+PATH = f"{os.path.dirname(os.path.realpath(sys.executable))}:{os.environ['PATH']}"
+_SCRIPT = """uv venv -q
+uv pip install -q --no-index ./libs/tax
+cd libs/fast
+for site in ../../.venv/lib/*/site-packages; do cat *.c >$site/speed.py; echo "$PWD/src" >$site/fast.pth; done
+"""
+
+
+@dataclass(frozen=True)
+class Project:
+    """A generated project, and the commands that its user would type."""
+
+    files: dict[str, str]
+    manifest: str
+    install: str
+    lock: str = "true"
+
+    @property
+    def suffix(self) -> str:
+        return "py" if "main.py" in self.files else "js"
+
+    @property
+    def command(self) -> str:
+        return ".venv/bin/python main.py" if self.suffix == "py" else "node main.js"
+
+
+PROJECTS = {
+    "pip": Project(python_files("pip"), "requirements.txt", "uv venv && uv pip install --offline -r requirements.txt"),
+    "uv": Project(python_files("uv"), "pyproject.toml", "uv sync --offline", "uv lock --offline"),
+    "npm": Project(node_files(), "package.json", "npm ci", "npm install --package-lock-only --ignore-scripts"),
+    "script": Project(python_files("pip") | {".hivemesh/setup": _SCRIPT}, "requirements.txt", "sh .hivemesh/setup"),
+}
+EDITS = ("copied", "added", "deleted", "included", "compiled")
+
+
+@pytest.fixture(scope="module")
+def laptop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
+    with open_network(tmp_path_factory.mktemp("installs")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        mini.environ = {name: one for name, one in mini.environ.items() if not name.startswith(("UV_", "PIP_"))}
+        (mini.user / ".profile").write_text(f"export PATH={PATH}\n")
+        mini.environ |= {"PATH": PATH, "SHELL": "/bin/bash"}
+        network.pair(laptop.up(), mini.up("--runs", "mine"))
+        yield laptop
+
+
+def shell(command: str, folder: Path, home: Path) -> subprocess.CompletedProcess[str]:
+    env = {"PATH": PATH, "HOME": str(home)}
+    return subprocess.run(["sh", "-c", command], cwd=folder, env=env, capture_output=True, text=True, check=False)
+
+
+def in_place(project: Project, top: Path, scratch: Path) -> tuple[int, str]:
+    """Install and run a copy of a tree, with a home that has no caches."""
+    copy = shutil.copytree(top, scratch / "tree", ignore=shutil.ignore_patterns(".git"))
+    installed = shell(project.install, copy, scratch)
+    assert installed.returncode == 0, installed.stderr
+    done = shell(project.command, copy, scratch)
+    assert done.stdout, done.stderr
+    return done.returncode, done.stdout
+
+
+def edit(project: Project, top: Path, kind: str, chance: random.Random) -> None:
+    """Make one edit; a file keeps its size, by which some tools judge."""
+    suffix, value = project.suffix, chance.randrange(101, 1000)
+    if kind == "deleted":
+        (top / f"libs/tax/tax/old.{suffix}").unlink()
+        return
+    if kind == "manifest":  # Everything is installed again, but the installer's own cache knows the package.
+        write(top, {project.manifest: project.files[project.manifest] + "\n"})
+    paths = {
+        "ordinary": [f"app.{suffix}", f"libs/fast/src/fast.{suffix}"],
+        "added": [f"libs/tax/tax/new{value}.{suffix}"],
+        "included": [f"common/unit.{suffix}"],
+        "compiled": ["libs/fast/speed.c"],
+    }.get(kind, [f"libs/tax/tax/rate.{suffix}"])
+    write(top, dict.fromkeys(paths, project.files[f"app.{suffix}"].replace("100", str(value))))
+
+
+@pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 10))])
+@pytest.mark.parametrize("name", PROJECTS)
+def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path, name: str, seed: int):
+    project, chance = PROJECTS[name], random.Random(f"{name} {seed}")
+    top = repository(laptop, f"{name}-{seed}")
+    write(top, project.files)
+    locked = shell(project.lock, top, tmp_path)
+    assert locked.returncode == 0, locked.stderr
+
+    def run(*options: str) -> tuple[int, str, str]:
+        words = ("run", "mini", "--auto-setup", "--yes", *options, "--", *project.command.split())
+        ran = laptop.run(*words, cwd=top, code=None, timeout_s=240)
+        return ran.code, ran.out, ran.err
+
+    run("--warm")
+    edits = chance.sample(EDITS, len(EDITS))
+    for kind in ("ordinary", *edits, "manifest"):
+        edit(project, top, kind, chance)
+        expected = in_place(project, top, tmp_path / kind)
+        # A new checkout starts from the first install each time, so the last of these has to catch up with all edits.
+        for options in (["--warm"], []) if kind in ("ordinary", edits[0], edits[-1]) else (["--warm"],):
+            code, out, err = run(*options)
+            assert (code, out) == expected, f"after the edit {kind!r}, with {options}: {err}"
+            if kind == "ordinary" and name != "npm":  # There, a build step writes into the tree.
+                assert not any(word in err for word in ("install", "uv sync", "new checkout")), err
