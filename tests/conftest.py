@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
 
-from tests import effort
+from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
 from tests.process import preloaded
 

@@ -8,6 +8,7 @@ import atexit
 import os
 import shlex
 import shutil
+import sys
 import tempfile
 from pathlib import Path
 
@@ -59,6 +60,7 @@ def hide_settings() -> None:
     for name in list(os.environ):
         if name in REMOVED or (name.startswith(("GIT_", "ANTHREX_")) and not name.startswith("GIT_SSL")):
             del os.environ[name]
+    sys.dont_write_bytecode = False
     os.umask(0o022)
     if GIT_FOLDER not in os.environ and (git := shutil.which("git")):
         # A script and not a variable: the product and many tests give git an environment of their own, with only PATH

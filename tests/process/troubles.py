@@ -111,7 +111,7 @@ def rows(node: Node) -> list[Row]:
 
 def rows_of_node(node: Node) -> list[Row]:
     """The checks of the node alone, without a process for each look."""
-    time.sleep(0.2)  # Each look makes a sandbox.
+    time.sleep(1)  # Each look runs every check and makes a sandbox, which would keep a core busy.
     with suppress(MeshError):
         return call(find_home(str(node.home), {}), "doctor")
     return []

@@ -5,19 +5,17 @@ Everything else that it needs comes from the environment of the tests, so nothin
 
 from __future__ import annotations
 
-import atexit
-import functools
 import os
 import shutil
 import subprocess
 import sys
 import sysconfig
-import tempfile
 import venv
 from pathlib import Path
 
 import pytest
 
+from tests.once import made_once
 from tests.process.nodes import ROOT, Node
 
 
@@ -51,14 +49,19 @@ def _skip_where_it_cannot_run(wheel: Path) -> None:
 
 
 def build(folder: Path) -> Path:
-    """Make the wheel of this checkout."""
+    """Put the wheel of this checkout into a folder. It is built once in a run."""
+    (wheel,) = made_once("wheel", _build).glob("*.whl")
+    folder.mkdir(parents=True, exist_ok=True)
+    return Path(shutil.copy(wheel, folder))
+
+
+def _build(folder: Path) -> None:
     subprocess.run(
         [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)],
         cwd=ROOT,
         check=True,
         capture_output=True,
     )
-    return next(folder.glob("*.whl"))
 
 
 class Installation:
@@ -84,14 +87,15 @@ class Installation:
         ours = dict.fromkeys((sysconfig.get_path("purelib"), sysconfig.get_path("platlib")))
         (self.packages / "tests.pth").write_text("".join(f"{place}\n" for place in ours))
         if may_copy and compiles and wheel in RELEASED:
-            self._copy(_installed_once(wheel))
+            self._copy(made_once(wheel.stem, lambda original: Installation(original, wheel, may_copy=False)), folder)
         else:
             self.install(wheel)
 
-    def _copy(self, original: Installation) -> None:
-        shutil.copytree(original.packages, self.packages, dirs_exist_ok=True)
-        self.program.write_text(original.program.read_text().replace(str(original._python), str(self._python)))
-        shutil.copymode(original.program, self.program)
+    def _copy(self, original: Path, folder: Path) -> None:
+        shutil.copytree(original / self.packages.relative_to(folder), self.packages, dirs_exist_ok=True)
+        program = original / self.program.relative_to(folder)
+        self.program.write_text(program.read_text().replace(str(original), str(folder)))
+        shutil.copymode(program, self.program)
 
     def install(self, wheel: Path) -> None:
         """Install this version over the one that is there."""
@@ -114,10 +118,3 @@ class Installation:
         node.program = (str(self.program),)
         node.environ.pop("PYTHONPATH", None)
         return node
-
-
-@functools.cache
-def _installed_once(wheel: Path) -> Installation:
-    folder = Path(tempfile.mkdtemp(prefix="hivemesh-released-"))
-    atexit.register(shutil.rmtree, folder, ignore_errors=True)
-    return Installation(folder, wheel, may_copy=False)

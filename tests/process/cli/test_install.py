@@ -22,6 +22,7 @@ import pytest
 
 from node.base.system.program import command_line
 from tests.process.nodes import ROOT, Network, Node, open_network, repository
+from tests.released.installation import build
 
 CANARIES = ("node/__init__.py", "mesh/__init__.py", "hive/__init__.py", "query.py", "json.py", "socket.py", "trio.py")
 PROGRAMS = ("git", "sh", "env", "bwrap", "nice", "cp", "cat", "python3", "gcc", "systemd-inhibit", "notify-send")
@@ -93,17 +94,6 @@ def packages_of(python: Path) -> Path:
     return next(python.parents[1].glob("lib/python*/site-packages"))
 
 
-def build_wheel(folder: Path) -> Path:
-    """Build a wheel of this tree, without a network."""
-    subprocess.run(
-        [sys.executable, "-m", "hatchling", "build", "-t", "wheel", "-d", str(folder)],
-        cwd=ROOT,
-        check=True,
-        capture_output=True,
-    )
-    return next(folder.glob("*.whl"))
-
-
 @pytest.fixture(scope="module")
 def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     """Install a wheel beside nothing but a path to what it depends on; gives the console script."""
@@ -113,7 +103,7 @@ def program(tmp_path_factory: pytest.TempPathFactory) -> Path:
     dependencies = {sysconfig.get_path("purelib"), sysconfig.get_path("platlib")}
     (packages_of(python) / "dependencies.pth").write_text("\n".join(dependencies))
     pip = (sys.executable, "-m", "pip", "--python", str(python), "install", "--quiet", "--no-index", "--no-deps")
-    subprocess.run([*pip, str(build_wheel(folder))], cwd=folder, check=True)
+    subprocess.run([*pip, str(build(folder))], cwd=folder, check=True)
     return python.with_name("hivemesh")
 
 

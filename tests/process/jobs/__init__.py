@@ -52,6 +52,7 @@ from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.launcher.kill import kill_processes
 from node.tasks.state.store import SCHEMA, TaskStore
 from node.tasks.state.task import WORKED, folder_name
+from tests.effort import soak_only
 from tests.fakes import scripted_agent
 from tests.fakes.agents import PLACES, needs
 from tests.fakes.models import Models, _Talk, _text
@@ -64,8 +65,10 @@ WRITER, REVIEWER, VERIFIER, PLANNER = (
     "You plan a job",
 )
 NAMES = ("laptop", "mini", "tower")
-KINDS = ["light", pytest.param("real", marks=needs("claude", "codex"))]
-"""Parameters of a test or fixture that runs with both kinds of agents; see :func:`of_kind`."""
+KINDS = ["light", *soak_only(pytest.param("real", marks=needs("claude", "codex")))]
+"""Parameters of a test or fixture whose subject is the job, so only ``--soak`` repeats it with real agents; see
+:func:`of_kind`.
+"""
 _STEP = re.compile(r"^(DO|WRITE|LETTER|COMMIT|HOLD|SAY|COST|CONTEXT|QUOTA|FAIL|TOOL|MCP) (.*)$", re.M)
 _MARK = "\n\n$HOME is "
 

@@ -11,9 +11,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.process.cli.test_install import build_wheel, run_with_a_tree
+from tests.process.cli.test_install import run_with_a_tree
 from tests.process.nodes import ROOT, Node, open_network, until
 from tests.process.ssh_host import SshHost
+from tests.released.installation import build
 from tests.released.updates import open_pair, status, variant
 
 
@@ -118,7 +119,7 @@ def test_the_whole_product_runs_however_it_was_installed(how: str, tmp_path: Pat
     (tmp_path / "python").symlink_to(sys.base_prefix)
     subprocess.run([tmp_path / "python/bin/python3", "-m", "venv", "--copies", tmp_path / "venv"], check=True)
     programs = tmp_path / "venv/bin"
-    places = {"python": programs / "python", "root": ROOT, "wheel": build_wheel(tmp_path) if how == "wheel" else ""}
+    places = {"python": programs / "python", "root": ROOT, "wheel": build(tmp_path) if how == "wheel" else ""}
     folders = {"UV_TOOL_DIR": "uv", "UV_TOOL_BIN_DIR": "venv/bin", "PIPX_HOME": "pipx", "PIPX_BIN_DIR": "venv/bin"}
     environ = os.environ | {name: str(tmp_path / folder) for name, folder in folders.items()}
     subprocess.run([word.format(**places) for word in INSTALL[how]], cwd=tmp_path, env=environ, check=True)
