@@ -17,10 +17,14 @@ from pathlib import Path
 
 import pytest
 from hypothesis import HealthCheck, is_hypothesis_test, settings
+from hypothesis.internal.conjecture import providers
 
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
 from tests.process import preloaded
+from tests.shards.plugin import record
+
+pytest_plugins = ["tests.shards.plugin"]
 
 TESTS = Path(__file__).parent
 
@@ -130,6 +134,10 @@ def _chosen_paths(options: argparse.Namespace) -> list[str]:
 
 def pytest_configure(config: pytest.Config) -> None:
     effort.is_soak = config.option.soak
+    if not config.option.soak:
+        # Each worker would parse the whole source for constants to try as examples, which takes it over ten seconds.
+        # Hypothesis has no setting for this.
+        providers.is_local_module_file = lambda path: False
     if config.args_source is pytest.Config.ArgsSource.TESTPATHS:
         config.args = _chosen_paths(config.option)
     preloaded.is_on = sys.platform == "linux"
@@ -162,8 +170,8 @@ def pytest_make_collect_report(
 
 def pytest_collection_finish() -> None:
     """Keep the collected tests out of later garbage collections, each of which would stall a running test."""
-    gc.collect()
     gc.freeze()
+    gc.set_threshold(10_000)
     gc.enable()
 
 
@@ -208,8 +216,10 @@ def _forbidden_skips(config: pytest.Config) -> list[str]:
 
 
 def pytest_sessionfinish(session: pytest.Session) -> None:
-    if session.exitstatus == pytest.ExitCode.OK and _forbidden_skips(session.config):
-        session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    for reason in _forbidden_skips(session.config):
+        record(session.config, "problem", text=f"an unlisted skip: {reason}")
+        if session.exitstatus == pytest.ExitCode.OK:
+            session.exitstatus = pytest.ExitCode.TESTS_FAILED
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

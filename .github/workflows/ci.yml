@@ -1,0 +1,67 @@
+name: CI
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+
+permissions:
+  contents: read
+
+concurrency:
+  group: ${{ github.workflow }}-${{ github.ref }}
+  cancel-in-progress: true
+
+jobs:
+  linux:
+    name: ${{ matrix.shard == 'quick' && 'checkers and quick run' || format('shard {0}', matrix.shard) }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    # .ci/run installs Debian's packages, and the tests make network namespaces and sandboxes as root.
+    container:
+      image: node:20-bookworm
+      options: --privileged --init
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14, 15, 16]
+        include:
+          - shard: quick
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: mamba-org/setup-micromamba@v2
+        with:
+          init-shell: none
+      - run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update -qq
+          apt-get install -y -qq python3-venv
+      - if: matrix.shard == 'quick'
+        run: .ci/run --quick
+      - if: matrix.shard != 'quick'
+        run: .ci/run --shards ${{ matrix.shard }}
+
+  quick:
+    name: demo and quick run (${{ matrix.os }}, Python ${{ matrix.python }})
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 40
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [ubuntu-24.04, macos-latest]
+        python: ["3.11", "3.x"]
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: actions/setup-python@v6
+        with:
+          python-version: ${{ matrix.python }}
+          check-latest: true
+      - run: |
+          python3 -m venv .venv
+          .venv/bin/python -m pip install --quiet --editable ".[dev]" --constraint tests/constraints.txt
+      - run: .venv/bin/hivemesh demo
+      - run: .venv/bin/python -m pytest -q -n 3 --dist loadfile
