@@ -328,6 +328,18 @@ def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: 
         assert laptop.fault(*words, code=code)["reason"] == "version"
 
 
+def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored_answer(fleet: Fleet) -> None:
+    laptop, shop = fleet.laptop, repository(fleet.laptop, "answered-with-m")
+    until("they are linked", lambda: laptop.sees(fleet.mini))
+    for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--keep-dirty"):
+        assert laptop.fault("run", "mini", flag, "--", "true", cwd=shop, code=125)["reason"] == "version"
+    notes: list[Any] = []
+    asked = {"node": "mini", "argv": ["A=1", "printenv", "A"], "cwd": str(shop), "tree": True}
+    asked |= {"may_install": True, "always_as_me": True}
+    task: Any = call(find_home(str(laptop.home), {}), "run", asked, timeout_s=None, on_event=notes.append)
+    assert (task["state"], task["as_me"], "without this clone's usual --as-me" in str(notes)) == ("done", False, True)
+
+
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
     laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
     until("they are linked", lambda: laptop.sees(mini))

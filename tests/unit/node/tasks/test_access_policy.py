@@ -1,0 +1,57 @@
+"""Rights for a task's access, on the worker and in a clone's stored answer."""
+
+import itertools
+from dataclasses import replace
+
+import pytest
+
+from node.base.config.policy_rules import read_line
+from node.base.config.run_settings import RunSettings
+from node.base.messages.access import Access
+from node.base.messages.agents import AgentSpec
+from node.tasks.policy import Allow, Ask, Deny, decide
+from node.tasks.requester.clone_answer import CloneOptions, applicable_options
+from tests.unit.node.tasks.test_policy import SPEC, member
+
+OPEN = RunSettings(runs="mine", terminals="mine", policy=(read_line("allow role=member"),))
+AS_ME = replace(SPEC, access=Access(as_me=True))
+
+
+@pytest.mark.parametrize("access", [Access(as_me=True), Access(gpu=True), Access(ports=(5432,))])
+def test_only_the_owner_in_person_gets_it_and_no_policy_line_replaces_the_right_to_a_shell(access):
+    passed = {}
+    for case in itertools.product(("mine", "ask", "off"), (True, False), (True, False), ("", "hpc")):
+        terminals, mine, by_agent, cluster = case
+        settings, spec = replace(OPEN, terminals=terminals), replace(SPEC, access=access, cluster=cluster)
+        verdict = decide(settings, member("mini"), member("laptop", mine=mine), spec, sandbox=True, by_agent=by_agent)
+        if not isinstance(verdict, Deny):
+            passed[case] = verdict
+    assert passed == {("mine", True, False, ""): Allow(), ("ask", True, False, ""): Ask()}
+
+
+@pytest.mark.parametrize(
+    ("settings", "spec", "has_sandbox", "reason"),
+    [
+        (replace(OPEN, sandbox="require"), AS_ME, True, "sandbox"),
+        (replace(OPEN, policy=(read_line("allow role=member sandbox=required"),)), AS_ME, True, "sandbox"),
+        (OPEN, replace(AS_ME, agent=AgentSpec("claude", "go")), True, "kind"),
+        (OPEN, replace(SPEC, access=Access(isolated=True)), False, "sandbox"),
+        (replace(OPEN, network="off"), replace(SPEC, access=Access(ports=(5432,))), True, "network"),
+    ],
+)
+def test_refusals(settings, spec, has_sandbox, reason):
+    assert decide(settings, member("mini"), member("laptop"), spec, sandbox=has_sandbox).reason == reason
+
+
+def test_stored_options_stay_with_ones_own_machines_and_as_me_with_commands():
+    stored = CloneOptions(keep_dirty=True, as_me=True, paths=(b".env",), ports=(5432,))
+
+    def given(worker, **changes):
+        usual = {"by_agent": False, "is_command": True, "ref": "", "cluster": "", "isolated": False}
+        options, notes = applicable_options(stored, worker, **(usual | changes))
+        return " ".join(options.flags()), len(notes)
+
+    assert given(member("mini")) == ("--as-me --keep-dirty --with", 0)
+    assert given(member("mini"), is_command=False) == ("--keep-dirty --with --reach", 0)
+    assert given(member("mini", mine=False)) == given(member("mini"), cluster="hpc") == ("--keep-dirty", 1)
+    assert given(replace(member("mini"), revision=4)) == ("", 1)
