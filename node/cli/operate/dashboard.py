@@ -95,7 +95,8 @@ def _open(console: Console, opener: str, url: str) -> bool:
 
 
 def _dashboard(arguments: argparse.Namespace, console: Console) -> int:
-    if console.on_terminal and console.may_ask() and not console.home.identity_dir.exists() and not agents_behind_me():
+    is_new = not console.home.identity_dir.exists()
+    if is_new and console.on_terminal and console.may_ask() and console.is_typed() and not agents_behind_me():
         from node.cli.node.service import start_node
         from node.cli.setup.first_start import offer_setup
 
