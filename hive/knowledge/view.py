@@ -16,7 +16,7 @@ from hive.knowledge.explain import is_inflated
 from hive.knowledge.lessons import Contribution, Lesson, Viewpoint, fold
 from hive.knowledge.trust import UNNAMED, Trust
 from hive.knowledge.wildcard_index import WildcardIndex
-from mesh.base.errors import Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Usage
 from mesh.base.names import NodeId, OwnerId, base32
 from mesh.base.ports import Member
 
@@ -135,12 +135,15 @@ class View:
         found = self.starting_with(prefix)
         if not found:
             raise Usage(
-                f"no lesson has an id that starts with {prefix[:40]!r}", hint="list them with: hivemesh lesson list"
+                f"no lesson has an id that starts with {prefix[:40]!r}",
+                reason=NOT_FOUND,
+                hint="list them with: hivemesh lesson list",
             )
         if len(found) > 1:
             some = ", ".join(base32(lesson.key)[:12] for lesson in found)
             raise Usage(
                 f"several lessons have an id that starts with {prefix[:40]!r}: {some}",
+                reason=AMBIGUOUS,
                 hint="give more characters of the id",
             )
         return found[0]

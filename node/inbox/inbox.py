@@ -17,7 +17,8 @@ import trio
 from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.crypto import Context, SigningKey, verify
-from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, OurFault, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Member, Records
 from node.base.journal.journal import Journal
@@ -193,14 +194,16 @@ class Inbox:
             Usage: No request or several requests match.
         """
         prefix = text.lower().replace("-", "").strip()
-        found = [item for item in self.items() if prefix and item.text_id.startswith(prefix)]
-        found = found or [item for item in self._listed.values() if prefix and item.text_id.startswith(prefix)]
-        if len(found) != 1:
-            what = "there is no open request" if not found else "several open requests start with"
+        found = find_by_id("open requests", prefix, self.items(), lambda item: item.text_id)
+        found = found or find_by_id("requests", prefix, self._listed.values(), lambda item: item.text_id)
+        if not found:
             raise Usage(
-                f"{what} {text[:40]!r}",
-                hint="see hivemesh inbox" if found else "it may have been answered or have expired; see hivemesh inbox",
+                f"there is no open request {text[:40]!r}",
+                reason=NOT_FOUND,
+                hint="it may have been answered or have expired; see hivemesh inbox",
             )
+        if len(found) > 1:  # A machine can publish the id of another's request, to catch its answer.
+            raise Usage(f"several machines have a request {text[:40]!r}", reason=AMBIGUOUS, hint="see hivemesh inbox")
         return found[0]
 
     def item_json(self, item: InboxItem) -> dict[str, object]:

@@ -12,7 +12,8 @@ import trio
 
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from mesh.base.codec import Struct
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
@@ -37,6 +38,7 @@ from node.base.messages.sessions import (
     SessionRequest,
     TurnPart,
 )
+from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.terminal_names import terminal_row
 from node.base.operations.unheard import unheard_note
@@ -267,15 +269,10 @@ class SessionHandlers:
         user's own.
         """
         prefix = call.text("session")
-        rows = [row for row in (await self.fleet.shared.sessions())[0] if prefix and row["session"].startswith(prefix)]
-        rows = [row for row in rows if row["session"] == prefix] or rows
-        if rows:
+        shared = (await self.fleet.shared.sessions())[0]
+        if prefix and any(row["session"].startswith(prefix) for row in shared):
             call.check_read(None, "another person's session")
-        if len({row["session"] for row in rows}) > 1:
-            raise Usage(
-                f"several shared sessions have an id that starts with {prefix[:40]!r}",
-                hint="give more characters of the id",
-            )
+        rows = find_by_id("shared sessions", prefix, shared, lambda row: row["session"], exact_wins=True)
         return min(rows, key=lambda row: row["status"] == "ended", default=None)
 
     def _rows(self) -> list[FleetRow]:
@@ -302,18 +299,15 @@ class SessionHandlers:
             machines, lambda one: ask_machine(self.channels, one, AskKnown(text), KnownSession), wait_s=LOOKUP_S
         )
         found = [(known, machine) for machine, all_known in answers.got for known in all_known]
-        takes_prefix = len(text) >= LOOKUP_CHARS_MIN and not call.flag("exact")
-        found = [one for one in found if one[0].session == text] or [
-            one for one in found if takes_prefix and one[0].session.startswith(text)
-        ]
+        if call.flag("exact"):
+            found = [one for one in found if one[0].session == text]
+        found = find_by_id(
+            "sessions", text, found, lambda one: one[0].session, chars_min=LOOKUP_CHARS_MIN, exact_wins=True
+        )
         if not found:
             if note := unheard_note([one.name for one in answers.unheard], "older sessions"):
                 unknown.hint = f"{note}; {unknown.hint}" if unknown.hint else note
             raise unknown
-        if len({known.session for known, _ in found}) > 1:
-            raise Usage(
-                f"several sessions have an id that starts with {text[:40]!r}", hint="give more characters of the id"
-            )
         known, machine = max(found, key=lambda one: one[0].last_ms)
         return _Target(known.agent, known.session, known.project, machine, None, known)
 
@@ -331,10 +325,7 @@ class SessionHandlers:
         session, stored = self.conversations.find(text, (row["session"] for row in rows if row["session"]))
         if is_exact and session != text:
             raise _NoLongerThere("this session no longer exists")
-        same = (row for row in rows if row["session"] == session)
-        row = min(
-            same, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node)), default=None
-        )
+        row = best_row((row for row in rows if row["session"] == session), me.node)
         if row is None:
             assert stored is not None, "a session that was found is listed or stored"
             project = self.conversations.stored_project(stored.agent, session)
@@ -388,6 +379,7 @@ def no_session(row: dict[str, Any]) -> Usage:
     if row["agent"] in AGENTS and row["status"] != "ended":
         return Usage(
             f"the agent in the terminal {name} has no session yet",
+            reason=NOT_FOUND,
             hint=f"type its first prompt there: hivemesh terminal attach {id_}",
         )
     return Usage(f"no agent runs in the terminal {name}", hint=f"to see it: hivemesh terminal screen {id_}")

@@ -11,7 +11,7 @@ from typing import Any
 
 import trio
 
-from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Records
 from mesh.records.kinds import EXPULSION, LEAVING, TERMINAL
@@ -253,7 +253,8 @@ class OrderHandlers:
                 and named != terminal.name
                 and not terminal.id.startswith(named)
             ):
-                raise Usage(f"no task {named!r} on this machine")  # The command then waits for the session's turn.
+                # The command then waits for the session's turn.
+                raise Usage(f"no task {named!r} on this machine", reason=NOT_FOUND)
             if call.operation == "logs":
                 raise Usage(
                     f"{terminal.name} is a terminal, and has no log",

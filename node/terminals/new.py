@@ -10,13 +10,15 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import BAD_NAME, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
 from node.base.git.repository import find_repository
 from node.base.messages.agents import LOGIN_REVISION
 from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
+from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.protocol import PROMPT_BYTES_MAX
@@ -115,18 +117,13 @@ class NewHandler:
         if len(spec.resume) < PREFIX_CHARS_MIN:
             raise Usage(
                 f"--resume needs at least {PREFIX_CHARS_MIN} characters of a session's id",
+                reason=BAD_NAME,
                 hint="see hivemesh fleet --all",
             )
-        rows = [
-            row
-            for row in self.sessions()
-            if row["session"].startswith(spec.resume) and (node is None or row["node"] == base32(node))
-        ]
-        if len({row["session"] for row in rows}) > 1:
-            raise Usage(f"{spec.resume[:40]!r} matches several sessions", hint="type more characters of the id")
-        if not rows:
+        rows = [row for row in self.sessions() if node is None or row["node"] == base32(node)]
+        row = best_row(find_by_id("sessions", spec.resume, rows, lambda row: row["session"]), self.replica.me.node)
+        if row is None:
             return replace(spec, agent=agent or ("claude" if spec.agent == SHELL else spec.agent)), node
-        row = min(rows, key=lambda one: one["node"] != base32(self.replica.me.node))
         return replace(spec, resume=row["session"], agent=agent or row["agent"]), NodeId(unbase32(row["node"]))
 
     async def _open_here(self, call: Call, spec: TerminalSpec, cwd: str | None) -> Terminal:

@@ -6,8 +6,10 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass
+from functools import partial
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import AMBIGUOUS, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId
 from node.terminals.service import Terminals
 from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
@@ -59,23 +61,22 @@ class Panes:
         machine, _, typed = text.strip().rpartition(":")
         node = self.terminals.find_machine(machine).node if machine else None
         prefix = typed.casefold().removeprefix(SESSION_PREFIX)
-        found = [
-            one
-            for one in self.outside()
-            if node in (None, one.node)
-            and len(prefix) >= PREFIX_CHARS_MIN
-            and one.session.casefold().startswith(prefix)
-        ]
+        outside = [one for one in self.outside() if node in (None, one.node)]
+        find_outside = partial(
+            find_by_id, "sessions", prefix, outside, lambda one: one.session.casefold(), chars_min=PREFIX_CHARS_MIN
+        )
         try:
             terminal = self.terminals.find(text)
         except NoSuchTerminal:
-            if not found:
+            if not (found := find_outside()):
                 raise
         else:
-            if terminal.alive or not found:
+            if terminal.alive or not (found := find_outside()):
                 return terminal
         if len(found) > 1:
-            raise Usage(f"{text[:80]!r} matches {len(found)} sessions", hint="type more characters of the id")
+            raise Usage(
+                f"{text[:80]!r} runs in {len(found)} panes", reason=AMBIGUOUS, hint="name its machine: MACHINE:ID"
+            )
         return found[0]
 
     def check(self, act: str, id_: str, peer: NodeId) -> Terminal:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import AMBIGUOUS, Refused, Usage
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
@@ -148,7 +148,7 @@ class Terminals:
             raise NoSuchTerminal(f"there is no terminal {text[:80]!r}", hint="see hivemesh fleet --all")
         if len(found) > 1:
             names = ", ".join(f"{self.machine_name(one.node)}:{one.name}" for one in found[:6])
-            raise Usage(f"{text[:80]!r} matches {len(found)} terminals", hint=f"use one of: {names}")
+            raise Usage(f"{text[:80]!r} matches {len(found)} terminals", reason=AMBIGUOUS, hint=f"use one of: {names}")
         if agent is not None and not self.opened_by(found[0], agent):
             raise Refused(
                 "an agent can use only the terminals that it opened", reason="agent_caller", hint=RUN_IT_YOURSELF

@@ -190,7 +190,7 @@ class Failed:
 
     Attributes:
         family: ``refused``, ``usage``, ``unreachable`` or ``failed``.
-        reason: Code of a refusal.
+        reason: The error's code, or empty.
     """
 
     family: Annotated[str, Size(1, 16)]

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterable
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import AMBIGUOUS, Usage
 
 PREFIX_CHARS_MIN = 8
 """Characters of a terminal's id that find it here; a shorter text is left to the ids of sessions."""
@@ -29,5 +29,5 @@ def terminal_row(rows: Iterable[dict[str, Any]], text: str) -> dict[str, Any] | 
     ]
     if len({row["terminal"] for row in found}) > 1:
         names = ", ".join(f"{row['name']}:{row['terminal_name']}" for row in found[:6])
-        raise Usage(f"{text[:80]!r} matches several terminals", hint=f"use one of: {names}")
+        raise Usage(f"{text[:80]!r} matches several terminals", reason=AMBIGUOUS, hint=f"use one of: {names}")
     return min(found, key=lambda row: row["status"] == "ended", default=None)

@@ -7,7 +7,8 @@ import os
 import time
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import OurFault, Usage
+from mesh.base.errors import NOT_FOUND, OurFault, Usage
+from mesh.base.ids import find_by_id
 from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
 from node.base.operations.operation import Operation
 from node.cli.console import Console, age, counted, shown
@@ -124,11 +125,10 @@ def _find(typed: str, console: Console) -> Copy:
     start = typed.strip().lower()
     if len(start) < ID_CHARS_MIN:
         raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="hivemesh undo lists them")
-    found = [copy for copy in list_copies(console.home.undo_dir, with_routine=True) if copy.id.startswith(start)]
-    if len(found) != 1:
+    found = find_by_id("copies", start, list_copies(console.home.undo_dir, with_routine=True), lambda copy: copy.id)
+    if not found:
         raise Usage(
-            f"{'several copies begin' if found else 'no copy on this machine begins'} with {typed[:40]!r}",
-            hint="hivemesh undo lists them",
+            f"no copy on this machine begins with {typed[:40]!r}", reason=NOT_FOUND, hint="hivemesh undo lists them"
         )
     return found[0]
 

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 import trio
 
 from hive.redaction.redact import redact
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import AMBIGUOUS, Refused, Usage
 from mesh.base.ports import Incoming
 from mesh.base.printable import escaped
 from node.base.messages.claims import CLAIM_MESSAGES, ClaimsRequest
@@ -100,7 +100,7 @@ class ClaimHandlers:
             if one.key[1].startswith(text) or self._roles.party(*one.key).role == text
         ]
         if len(found) > 1:
-            raise Usage(f"several sessions begin with {escaped(text)}", hint="hivemesh fleet")
+            raise Usage(f"several sessions begin with {escaped(text)}", reason=AMBIGUOUS, hint="hivemesh fleet")
         if not found:
             await call.event(
                 {

@@ -10,7 +10,8 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from mesh.base.errors import OurFault, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, OurFault, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.printable import escaped
 from node.base.journal.journal import Journal
 from node.base.operations.caller import ProcessKey
@@ -266,14 +267,9 @@ class Claims:
             Unreachable: Its machine, or its keeper, does not answer.
         """
         claims = [claim] if (claim := self.table.get(text)) else (await self.listed())[0]
-        found = [
-            claim for claim in claims if len(text) >= ID_CHARS_MIN and claim.id.startswith(text) and may_see(claim)
-        ]
-        if len(found) != 1:
-            raise Usage(
-                f"{'several claims begin with' if found else 'there is no claim'} {escaped(text[:32])}",
-                hint="hivemesh claim list",
-            )
+        found = find_by_id("claims", text, filter(may_see, claims), lambda claim: claim.id, chars_min=ID_CHARS_MIN)
+        if not found:
+            raise Usage(f"there is no claim {escaped(text[:32])}", reason=NOT_FOUND, hint="hivemesh claim list")
         claim, is_person = found[0], who.party.kind == "person"
         if claim.mode == "exclusive":
             await (await self.around.load_exclusive()).free(claim, None if is_person else who.key)

@@ -7,7 +7,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from typing import Literal
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import BAD_NAME, NOT_FOUND, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import project_from
 from mesh.base.printable import one_line
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR
@@ -128,7 +129,7 @@ def parse_role_untrusted(text: str) -> Address:
             f"a role begins with a letter and has at most {ROLE_CHARS_MAX} letters, digits, - and _, "
             "like impl or impl@shop"
         )
-        raise Usage(f"{one_line(text, 40)!r} is no role", hint=hint)
+        raise Usage(f"{one_line(text, 40)!r} is no role", reason=BAD_NAME, hint=hint)
     return Address(role.lower(), project if project.isascii() else project_from(project))
 
 
@@ -161,17 +162,14 @@ def resolve_untrusted(text: str, sessions: Sequence[Holder], near: str = "", rep
     """
     text = text.strip()
     found = {one.session for one in sessions if text and one.session == text}
-    if not found and len(text) >= PREFIX_CHARS_MIN and not any(one.role == text for one in sessions):
-        found = {one.session for one in sessions if one.session.startswith(text)}
-    if len(found) > 1:
-        raise Usage(
-            f"several sessions have an id that starts with {one_line(text, 40)!r}",
-            hint="give more characters of the id",
-        )
+    if not found and not any(one.role == text for one in sessions):
+        found = set(find_by_id("sessions", text, (one.session for one in sessions), chars_min=PREFIX_CHARS_MIN))
     if found:
         return Address(session=found.pop())
     if _SESSION.fullmatch(text) or (text[:1].isdigit() and "@" not in text):
-        raise Usage(f"no session has an id that starts with {one_line(text, 40)!r}", hint="see hivemesh fleet")
+        raise Usage(
+            f"no session has an id that starts with {one_line(text, 40)!r}", reason=NOT_FOUND, hint="see hivemesh fleet"
+        )
     address = parse_role_untrusted(text)
     if address.reserved:
         return Address(address.role)

@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.base.printable import one_line
@@ -251,7 +251,11 @@ class RoleHandlers:
             return self._machine(row["node"]), BindOrder(address.role, address.project, "", row["terminal"])
         session = self.roles.resolve(named).session
         if not session:
-            raise Usage(f"no session has an id that starts with {one_line(named, 40)!r}", hint="see hivemesh fleet")
+            raise Usage(
+                f"no session has an id that starts with {one_line(named, 40)!r}",
+                reason=NOT_FOUND,
+                hint="see hivemesh fleet",
+            )
         holder = next(iter(self.roles.holders(Address(session=session))), None)
         if holder is None or holder.task == holder.session:
             raise Usage(

@@ -12,7 +12,6 @@ from mesh.base.errors import OurFault, Refused, Usage
 from node.base.agents.catalog import GATE
 from node.base.features import Node
 from node.base.operations.call import Call, OnEvent
-from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.system.open_at import open_file, open_inner
 from node.coordination.tools.submissions import Submission
 from node.tasks.feature import TASKS
@@ -135,7 +134,7 @@ class Results:
         try:
             found = await self._run("job.apply" if one.kind == "job" else "apply", one, call, yes=True)
         except Refused as refused:
-            if refused.reason not in ("runs_later", "gate") and refused.hint != RUN_IT_YOURSELF:
+            if refused.reason not in ("runs_later", "gate", "agent_caller"):
                 raise
             raise Refused(refused.message, reason=refused.reason, hint=hint) from None
         return {"id": one.id, "applied_in": found["top"], **_files(found["files"])}

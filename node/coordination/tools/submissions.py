@@ -8,7 +8,7 @@ from typing import Literal
 
 import msgspec
 
-from mesh.base.errors import Usage
+from mesh.base.errors import AMBIGUOUS, Usage
 from node.base.operations.caller import CallingAgent
 from node.base.storage.state_file import StateFile
 from node.coordination.roles.proven_caller import Party
@@ -89,7 +89,7 @@ class Submissions:
             if prefix and (one.id.startswith(prefix) or one.target.startswith(prefix))
         ]
         if len(found) > 1:
-            raise Usage(f"{text[:40]!r} matches several tasks", hint="give the whole id")
+            raise Usage(f"{text[:40]!r} matches several tasks", reason=AMBIGUOUS, hint="give the whole id")
         return found[0] if found else None
 
     async def put(self, one: Submission) -> Submission:

@@ -9,7 +9,8 @@ from typing import Any
 from hive.knowledge.curator import Curator
 from hive.unit import APPROVE, PERMISSION
 from mesh.base.clock import rfc3339
-from mesh.base.errors import Usage
+from mesh.base.errors import NOT_FOUND, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import typed_project
 from node.base.agents.transcript import encodable
 from node.base.config.live import LiveSettings
@@ -128,15 +129,15 @@ class GateHandlers:
         rows = self._rows(call)
         chosen: dict[str, dict[str, Any]] = {}
         for start in call.texts("ids", count_max=LINES_MAX, bytes_max=128):
-            found = [
-                row
-                for row in rows
-                if start and (row["id"].startswith(start.lower()) or start == row["kind"] == "starter")
-            ]
-            if not found or (len(found) > 1 and start != "starter"):
-                many = "several accepted lines have" if found else "no accepted line has"
+            if start == "starter":
+                found = [row for row in rows if row["kind"] == "starter"]
+            else:
+                found = find_by_id("accepted lines", start.lower(), rows, lambda row: row["id"])
+            if not found:
                 raise Usage(
-                    f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh rule list --accepted"
+                    f"no accepted line has an id that starts with {start[:40]!r}",
+                    reason=NOT_FOUND,
+                    hint="list them: hivemesh rule list --accepted",
                 )
             chosen |= {row["id"]: row for row in found}
         await self.gate.remove([line for line in self.gate.lines.listed() if line.id in chosen])

@@ -9,7 +9,7 @@ from typing import Any
 import trio
 
 from hive.unit import LESSON
-from mesh.base.errors import Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Usage
 from mesh.base.names import typed_project
 from mesh.base.printable import escaped
 from node.base.journal.events import ITEMS_MAX
@@ -61,7 +61,11 @@ class ReviewHandlers:
         rows = await trio.to_thread.run_sync(find_decisions, self.journal.path, escaped(start).lower()) if start else []
         if len(rows) != 1:
             many = "several decisions have" if rows else "no decision has"
-            raise Usage(f"{many} an id that starts with {start[:40]!r}", hint="list them: hivemesh rule log")
+            raise Usage(
+                f"{many} an id that starts with {start[:40]!r}",
+                reason=AMBIGUOUS if rows else NOT_FOUND,
+                hint="list them: hivemesh rule log",
+            )
         one = folded(*rows[0])
         if one["forgotten"]:
             raise Usage("the call of this decision was forgotten, so it can teach nothing")

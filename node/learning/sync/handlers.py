@@ -11,7 +11,8 @@ from typing import Any
 import trio
 
 from hive.knowledge.curator import Curator
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import NOT_FOUND, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Member
 from mesh.replica.replica import Replica
@@ -158,10 +159,11 @@ class ClaudeHandlers:
     def _plan_undo(self, named: list[str]) -> Plan:
         copies, keys = [copy for _, copy in self._exports.copies()], set[bytes]()
         for prefix in named:
-            found = {copy.key for copy in copies if prefix and base32(copy.key).startswith(prefix.lower())}
-            if len(found) != 1:
+            found = set(find_by_id("exported lessons", prefix.lower(), (copy.key for copy in copies), base32))
+            if not found:
                 raise Usage(
-                    f"{prefix!r} matches {len(found) or 'no'} exported lessons",
+                    f"{prefix!r} matches no exported lessons",
+                    reason=NOT_FOUND,
                     hint="to list them: hivemesh lesson export --claude --undo --dry-run",
                 )
             keys |= found

@@ -10,7 +10,8 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
-from mesh.base.errors import Damaged, MeshError, Refused, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, MeshError, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import base32, typed_project
 from mesh.base.ports import Member
 from node.base.agents.catalog import AGENTS
@@ -127,7 +128,7 @@ class HoldHandlers:
         rows = [row for row in self.sessions() if row["session"]]
         known = {f"{row['agent']}:{row['session']}" for row in rows}
         known |= {f"{agent}:{session}" for agent, session, _, _ in self.holds.pauses.listed()}
-        found = {one for one in known if len(text) >= PREFIX_CHARS_MIN and one.partition(":")[2].startswith(text)}
+        found = set(find_by_id("sessions", text, known, lambda one: one.partition(":")[2], chars_min=PREFIX_CHARS_MIN))
         found = found or {
             f"{row['agent']}:{row['session']}"
             for row in rows
@@ -135,7 +136,9 @@ class HoldHandlers:
         }
         if len(found) != 1:
             raise Usage(
-                f"{text[:40]!r} matches {'several sessions' if found else 'no session'}", hint="see hivemesh fleet"
+                f"{text[:40]!r} matches {'several sessions' if found else 'no session'}",
+                reason=AMBIGUOUS if found else NOT_FOUND,
+                hint="see hivemesh fleet",
             )
         if (target := found.pop()) != plain(target, TARGET_BYTES_MAX):
             raise Usage("that session has an id that a hold cannot name")

@@ -11,7 +11,8 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
 from node.base.agents.transcript import encodable, fit
@@ -69,16 +70,13 @@ class SayHandlers:
     async def _drop(self, call: Call) -> object:
         prefix = _name(call, "message", 64).lower()
         messages, unheard = await self._gather("")
-        found = [row for row in messages if row["message"].startswith(prefix)]
+        found = find_by_id("messages", prefix, messages, lambda row: row["message"])
         if not found and unheard:
             raise Unreachable(f"no message {prefix!r} was found, but {', '.join(unheard)} did not answer")
-        if len(found) != 1:
-            why = (
-                f"{prefix!r} matches several messages"
-                if found
-                else f"no message {prefix!r} waits; it may have been delivered"
+        if not found:
+            raise Usage(
+                f"no message {prefix!r} waits; it may have been delivered", reason=NOT_FOUND, hint="hivemesh say list"
             )
-            raise Usage(why, hint="hivemesh say list")
         return (
             await self._ask(find_machine(found[0]["node"], self._machines()), wire.DropQueued(found[0]["message"]))
         )[0]

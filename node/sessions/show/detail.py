@@ -11,7 +11,8 @@ from typing import Any
 
 from mesh.base.clock import rfc3339
 from mesh.base.db import Connection
-from mesh.base.errors import Usage
+from mesh.base.errors import NOT_FOUND, Usage
+from mesh.base.ids import find_by_id
 from node.base.agents.pricing import ModelTotal, PriceTable, cost_of
 from node.base.agents.say_label import messages_in
 from node.base.agents.transcript import Kind, Row, StatedCost, one_line
@@ -34,6 +35,9 @@ CANDIDATES_MAX = 5
 
 class NoSuchSession(Usage):
     """No session has an id with the given start."""
+
+    def __init__(self, message: str, *, hint: str = "") -> None:
+        super().__init__(message, hint=hint, reason=NOT_FOUND)
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,18 +66,12 @@ def pick(connection: Connection, prefix: str, listed: Iterable[str] = ()) -> sto
         Usage: No session, or several, have an id with this prefix.
     """
     rows = store.sessions_like(connection, prefix, CANDIDATES_MAX + 1) if prefix else []
-    names = dict.fromkeys(
-        [row.session for row in rows] + [name for name in listed if prefix and name.startswith(prefix)]
-    )
-    if len(names) == 1 or prefix in names:
-        return next((row for row in rows if row.session == prefix or len(names) == 1), None)
-    shown = one_line(prefix, 40)
-    if not names:
-        raise NoSuchSession(f"no session has an id that starts with {shown!r}", hint="list them: hivemesh fleet --all")
-    some = ", ".join(list(names)[:CANDIDATES_MAX])
-    raise Usage(
-        f"several sessions have an id that starts with {shown!r}: {some}", hint="give more characters of the id"
-    )
+    found = find_by_id("sessions", prefix, [*(row.session for row in rows), *listed], exact_wins=True)
+    if not found:
+        raise NoSuchSession(
+            f"no session has an id that starts with {one_line(prefix, 40)!r}", hint="list them: hivemesh fleet --all"
+        )
+    return next((row for row in rows if row.session == found[0]), None)
 
 
 def unstored_row(body: SessionBody) -> store.SessionRow:

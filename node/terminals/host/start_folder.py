@@ -11,7 +11,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, Refused, Usage
 from node.base.git.repository import find_repository
 from node.base.messages.tasks import TaskSpec
 from node.tasks.state.context import TaskContext
@@ -51,7 +51,9 @@ class Places:
         if terminal.resume and transcript is None:
             hint = "a session stays with its login; leave out --login" if terminal.login else "see hivemesh fleet --all"
             where = f" in the login {terminal.login}" * bool(terminal.login)
-            raise Usage(f"{here} has no session {terminal.resume} of {terminal.agent}{where}", hint=hint)
+            raise Usage(
+                f"{here} has no session {terminal.resume} of {terminal.agent}{where}", reason=NOT_FOUND, hint=hint
+            )
         if terminal.path:
             folder = self._expanded(os.fsdecode(terminal.path))
             if not os.path.isdir(folder):  # noqa: ASYNC240 - one look

@@ -9,10 +9,12 @@ from dataclasses import dataclass
 from functools import partial
 
 from mesh.base.errors import MeshError, Refused, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from node.base.agents.transcript import encodable
 from node.base.features import Node
 from node.base.messages.move import Arrived, Done, Expect, Locate, Location, Release
+from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.sessions.feature import FLEET
 from node.sessions.fleet.filter import FleetRow
@@ -123,14 +125,8 @@ class MoveHandlers:
             return terminal.node, terminal.session
         if not PREFIX_CHARS_MIN <= len(prefix.encode()) <= 64:
             raise NoSuchTerminal(f"there is no session or terminal {text[:80]!r}", hint="see hivemesh fleet --all")
-        rows = [
-            row
-            for row in self.node.get(FLEET).rows()
-            if row["session"].startswith(prefix) and (node is None or row["node"] == base32(node))
-        ]
-        if len({row["session"] for row in rows}) > 1:
-            raise Usage(f"{text[:80]!r} matches several sessions", hint="type more characters of the id")
-        row = min(rows, key=lambda row: (row["status"] == "ended", row["stale"]), default=None)
+        rows = [row for row in self.node.get(FLEET).rows() if node is None or row["node"] == base32(node)]
+        row = best_row(find_by_id("sessions", prefix, rows, lambda row: row["session"]), self.moves.context.me)
         if row is None:
             return node or self.moves.context.me, prefix
         if row.get("task"):

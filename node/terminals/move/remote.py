@@ -42,19 +42,14 @@ def failure(error: MeshError, machine: str) -> Failed:
     )
     placed = family == "unreachable" or error.message.startswith(_PLACE) or f" {machine};" in error.message
     message = error.message if placed else f"{_PLACE}{machine}: {error.message}"
-    return Failed(
-        family,
-        error.reason[:32] if isinstance(error, Refused) else "",
-        fit(message, TEXT_BYTES_MAX),
-        fit(error.hint, TEXT_BYTES_MAX),
-    )
+    return Failed(family, error.reason[:32], fit(message, TEXT_BYTES_MAX), fit(error.hint, TEXT_BYTES_MAX))
 
 
 def _error(failed: Failed) -> MeshError:
     if failed.family == "refused":
         return Refused(failed.message, reason=failed.reason, hint=failed.hint)
     families: dict[str, type[MeshError]] = {"usage": Usage, "unreachable": Unreachable}
-    return families.get(failed.family, MeshError)(failed.message, hint=failed.hint)
+    return families.get(failed.family, MeshError)(failed.message, hint=failed.hint, reason=failed.reason)
 
 
 @dataclass(frozen=True, slots=True)

@@ -12,7 +12,7 @@ from typing import TypeVar
 import trio
 
 from mesh.base.codec import Struct
-from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import BAD_NAME, MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
 from node.base.messages.move import MOVE_MESSAGES, Claim, Done, Expect, Locate, Location, Marked, Offer, Release
@@ -47,7 +47,7 @@ def _check_session(agent: str, session: str) -> None:
     if agent not in (CLAUDE, CODEX):
         raise Refused("only sessions of Claude Code and Codex can move", reason="agent")
     if not is_uuid(session):
-        raise Usage(f"{session!r} is not the id of a session", hint="see hivemesh fleet --all")
+        raise Usage(f"{session!r} is not the id of a session", reason=BAD_NAME, hint="see hivemesh fleet --all")
 
 
 class Moves:

@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import base32, name_key
 from mesh.base.ports import Member
 from node.base.agents.transcript import encodable
@@ -25,6 +26,7 @@ from node.base.messages.reach import (
     PutFile,
     SessionPlace,
 )
+from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
 from node.base.peers.asking import too_old
@@ -301,10 +303,9 @@ class ReachHandlers:
             stored = detail.pick(
                 reader, prefix if len(prefix) >= PREFIX_CHARS_MIN else "", [row["session"] for row in rows]
             )
-            if rows := [row for row in rows if row["session"] == prefix] or rows:
-                return min(
-                    rows, key=lambda row: (row["stale"], row["status"] == "ended", row["node"] != base32(me.node))
-                )
+            same = find_by_id("sessions", prefix, rows, lambda row: row["session"], exact_wins=True)
+            if row := best_row(same, me.node):
+                return row
             if stored and node in (None, base32(me.node)):
                 old = {"agent": stored.agent, "session": stored.session, "status": "ended", "task": None, "cwd": None}
                 return {"node": base32(me.node), "name": me.name, **old}
