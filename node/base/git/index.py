@@ -1,16 +1,25 @@
-"""Reads the file states from an index that this node's own git wrote (gitformat-index, version 2).
+"""Reads an index that this node's own git wrote (gitformat-index, version 2), and writes a changed copy.
 
 Git records change times in nanoseconds, but usually compares only the seconds.
 """
 
 from __future__ import annotations
 
+import hashlib
 import os
+import re
 import struct
+from collections.abc import Mapping
 from pathlib import Path
 from typing import NamedTuple
 
+from node.base.git.tree_check import BadTree, check_path
+
 SUBMODULE_MODE = 0o160000
+CACHED, HIDDEN, INTENDED = b"H", b"S", b"N"
+"""Tags of an ordinary entry, of one whose file git does not look at (skip-worktree), and of one from ``git add -N``."""
+_EXTENDED_FLAGS = {CACHED: b"", HIDDEN: b"\x40\0", INTENDED: b"\x20\0"}
+_ENTRY = re.compile(rb"(?:\? |([HSN]) (100644|100755|120000|160000) ([0-9a-f]{40,64}) ([0-3])\t)([^\0]+)\0")
 _HEADER = struct.Struct(">4sII")
 _STAT = struct.Struct(">II12xII8xI")
 _FIELD_MAX = (1 << 32) - 1
@@ -41,12 +50,97 @@ def read_index(index: Path, *, id_bytes: int) -> dict[str, FileState]:
         OSError: The index cannot be read.
         ValueError: It is cut off, or has another version.
     """
+    entries = read_raw_entries(index, id_bytes=id_bytes)
+    return {os.fsdecode(path): FileState(*_STAT.unpack_from(entry)) for path, entry in entries.items()}
+
+
+def read_raw_entries(index: Path, *, id_bytes: int) -> dict[bytes, bytes]:
+    """Return the encoded state and object id of each file by path; raises as :func:`read_index` does."""
     data, at, files = index.read_bytes(), _HEADER.size, {}
     if len(data) < at or (header := _HEADER.unpack_from(data))[:2] != (b"DIRC", 2):
         raise ValueError("not an index of version 2")
     for _ in range(header[2]):
         start = at + _STAT.size + id_bytes + 2
         end = data.index(b"\0", start)
-        files[os.fsdecode(data[start:end])] = FileState(*_STAT.unpack_from(data, at))
+        files[data[start:end]] = data[at : start - 2]
         at += (end - at + 8) & ~7
     return files
+
+
+class IndexEntry(NamedTuple):
+    """One entry of an index, without the state of its file.
+
+    Attributes:
+        tag: CACHED, HIDDEN or INTENDED.
+        stage: 0, or in a conflict 1 to 3.
+    """
+
+    tag: bytes
+    mode: int
+    object_id: str
+    stage: int
+
+
+IndexChanges = dict[bytes, list[IndexEntry]]
+"""The entries of an index at some paths: none for an untracked file, several for a conflict."""
+
+
+def format_entries(changes: IndexChanges) -> bytes:
+    """Encode entries in the form of ``git ls-files -s -v -z -o``."""
+    lines = []
+    for path, stages in sorted(changes.items()):
+        if not stages:
+            lines.append(b"? %s\0" % path)
+        lines += [b"%s %o %s %d\t%s\0" % (one.tag, one.mode, one.object_id.encode(), one.stage, path) for one in stages]
+    return b"".join(lines)
+
+
+def parse_entries_untrusted(data: bytes, *, id_chars: int) -> IndexChanges:
+    """Decode the result of :func:`format_entries`.
+
+    Raises:
+        BadTree: An entry or a path is not valid.
+    """
+    changes: IndexChanges = {}
+    at = 0
+    while at < len(data):
+        found = _ENTRY.match(data, at)
+        if found is None or (found[3] and len(found[3]) != id_chars):
+            raise BadTree("the git state contains an invalid index entry")
+        tag, mode, object_id, stage, path = found.groups()
+        check_path(path)
+        stages = changes.setdefault(path, [])
+        if tag:
+            stages.append(IndexEntry(tag, int(mode, 8), object_id.decode(), int(stage)))
+        at = found.end()
+    return changes
+
+
+def changed_index(files: Mapping[bytes, bytes], changes: IndexChanges, *, id_bytes: int) -> bytes:
+    """Encode an index. Unchanged entries keep the states of their files, so that git need not read those again.
+
+    Args:
+        files: Entries from :func:`read_raw_entries`.
+        changes: Entries that replace them.
+        id_bytes: Length of an object id.
+    """
+    entries, version = [], 2
+    for path in sorted({**files, **changes}):
+        if path not in changes:
+            entries.append(_encode_entry(files[path], path))
+            continue
+        for one in changes[path]:
+            raw, object_id = files.get(path, b""), bytes.fromhex(one.object_id)
+            if not raw.endswith(object_id) or FileState(*_STAT.unpack_from(raw)).mode != one.mode:
+                raw = _STAT.pack(0, 0, 0, one.mode, 0) + object_id
+            if one.tag != CACHED:
+                version = 3
+            entries.append(_encode_entry(raw, path, one.stage, _EXTENDED_FLAGS[one.tag]))
+    data = _HEADER.pack(b"DIRC", version, len(entries)) + b"".join(entries)
+    return data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest()
+
+
+def _encode_entry(raw: bytes, path: bytes, stage: int = 0, extended: bytes = b"") -> bytes:
+    flags = (0x4000 if extended else 0) | stage << 12 | min(len(path), 0xFFF)
+    entry = raw + flags.to_bytes(2) + extended + path
+    return entry + bytes(8 - len(entry) % 8)

@@ -6,6 +6,7 @@ a file below ``.git/lfs``.
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import stat
@@ -13,6 +14,7 @@ from collections.abc import Awaitable, Sequence
 from pathlib import Path
 from typing import Protocol
 
+from node.base.git.bare import object_id
 from node.base.git.repository import Repository
 
 POINTER_BYTES_MAX = 1_024
@@ -37,7 +39,7 @@ class RunGit(Protocol):
 
 async def replace_lfs_pointers(
     run: RunGit, repository: Repository, attributes: Sequence[bytes], *, committed: bool
-) -> list[bytes]:
+) -> tuple[list[bytes], list[bytes]]:
     """Replace LFS pointers in the index by the files' content; does nothing if no attributes file mentions LFS.
 
     Args:
@@ -47,12 +49,12 @@ async def replace_lfs_pointers(
         committed: The index holds a commit that may differ from the one in the work tree.
 
     Returns:
-        Files that stay pointers because their content is missing or too large.
+        All files under LFS, and those that stay pointers because their content is missing or too large.
     """
     if not attributes or not (
         committed or any(b"lfs" in _start_of(repository.top / os.fsdecode(path)) for path in attributes)
     ):
-        return []
+        return [], []
     entries = [entry.partition(b"\t") for entry in (await run("ls-files", "-s", "-z")).split(b"\0") if entry]
     staged = {path: head.split(b" ")[:2] for head, _, path in entries}
     fields = (await run("check-attr", "--cached", "-z", "--stdin", "filter", feed=b"\0".join(staged) + b"\0")).split(
@@ -83,7 +85,17 @@ async def replace_lfs_pointers(
         ).split()
         lines = [staged[path][0] + b" " + one + b"\t" + path + b"\0" for path, one in zip(large, ids, strict=True)]
         await run("update-index", "-z", "--index-info", feed=b"".join(lines))
-    return left
+    return marked, left
+
+
+def is_content_of(file: Path, pointer_id: str) -> bool:
+    """Check whether a file is the content of the pointer with an object id."""
+    if file.is_symlink() or not file.is_file():
+        return False
+    with file.open("rb") as content:
+        name = hashlib.file_digest(content, "sha256").hexdigest()
+        pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{name}\nsize {content.tell()}\n"
+    return object_id("blob", pointer.encode(), sha256=len(pointer_id) == 64) == pointer_id
 
 
 async def _read_pointers(run: RunGit, blobs: set[bytes]) -> dict[bytes, tuple[str, int]]:

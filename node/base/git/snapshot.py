@@ -20,13 +20,17 @@ from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly
-from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare
+from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.history import History, estimate_history, find_boundary, fits
-from node.base.git.lfs import replace_lfs_pointers
+from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
+from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
+from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
@@ -65,6 +69,7 @@ class Snapshot:
         notes: Notes for the user, one line each.
         setup: Git's id of the setup script, as bytes; empty if there is none.
         boundary: Commits whose parents are not sent.
+        git_state: Id of its state commit; empty if the changes arrive committed.
     """
 
     repository: Repository
@@ -73,6 +78,7 @@ class Snapshot:
     notes: tuple[str, ...]
     setup: bytes = b""
     boundary: tuple[bytes, ...] = ()
+    git_state: str = ""
 
 
 async def take_snapshot(
@@ -84,6 +90,7 @@ async def take_snapshot(
     ref: str = "",
     earlier: Path | None = None,
     history: History = "all",
+    keep_dirty: bool = False,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -96,6 +103,7 @@ async def take_snapshot(
         ref: Commit to send instead of the work tree; empty sends the work tree.
         earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
         history: How much history is sent.
+        keep_dirty: Also record the branch, HEAD and index; a ``ref`` has none.
 
     Returns:
         The snapshot.
@@ -107,27 +115,37 @@ async def take_snapshot(
     If cancelled: the user's repository is unchanged; a part of ``sent`` may exist.
     """
     commit = await _resolve(git, repository, ref) if ref else ""
+    keep_dirty = keep_dirty and not ref
     with tempfile.TemporaryDirectory(prefix="snapshot-", dir=sent.parent) as folder:
         try:
             make_bare(sent, sha256=repository.sha256, alternates=[repository.objects])
             shared = link_large_objects(earlier, sent) if earlier else {}
             stage = _Stage(git, repository, sent, Path(folder), commit)
-            parent, notes = await _choose_parent(git, repository, sent, commit or repository.head, history)
+            shallow = (own_boundary(repository) or ()) if keep_dirty else ()
+            cut_history(sent, shallow)
+            parent, notes = await _choose_parent(git, repository, sent, commit or repository.head, history, shallow)
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 untracked = () if commit else stage.list_untracked()
                 if not yes:
                     check_untracked(untracked, stage.list_local())
                 await stage.add()
-                taken = await stage.commit(with_history=parent is not None)
+                write = partial(stage.commit, with_history=parent is not None)
+                made, checkouts = await run_both(write, stage.checkouts) if keep_dirty else (await write(), [])
+            taken, git_state = made.commit, ""
             boundary = await find_boundary(git, sent, parent, history) if parent and isinstance(history, int) else ()
             if parent and boundary:
-                cut_history(sent, boundary)
+                cut_history(sent, {*boundary, *shallow})
                 notes += await cut_tree_refs(git, repository, parent, sent)
+            if parent and shallow:
+                boundary = tuple(sorted({*boundary, *shallow}))
             if shared:
                 await _delete_unneeded(git, sent, taken, shared)
+            if keep_dirty:
+                git_state, boundary, differences = await record_state(git, sent, checkouts, made, boundary, history)
+                notes += differences
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
-            return Snapshot(repository, taken, untracked, (*notes, *stage.notes()), setup, boundary)
+            return Snapshot(repository, taken, untracked, (*notes, *stage.notes()), setup, boundary, git_state)
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
@@ -137,12 +155,12 @@ async def take_snapshot(
 
 
 async def _choose_parent(
-    git: Git, repository: Repository, sent: Path, base: str | None, history: History
+    git: Git, repository: Repository, sent: Path, base: str | None, history: History, shallow: tuple[bytes, ...]
 ) -> tuple[str | None, list[str]]:
     """Return the commit whose history goes with the tree, or None; and a note if the user did not ask for that."""
     if base is None or history == "none":
         return None, []
-    if repository.shallow:
+    if repository.shallow and not shallow:
         return None, ["this repository is a shallow clone, so the tree is sent without its history"]
     if history == "auto" and not fits(size := await estimate_history(git, sent, repository.top, base)):
         return None, [
@@ -248,6 +266,13 @@ class _Stage:
         self._local: list[bytes] = []
         self._unfetched: list[bytes] = []
         self._pointers: list[bytes] = []
+        self._in_lfs: list[bytes] = []
+        self._unfiltered: list[bytes] = []
+        self._entries: dict[bytes, bytes] = {}
+        self._conflicts: dict[bytes, list[bytes]] = {}
+        self._changed: dict[bytes, bytes] = {}
+        self._reread: Collection[bytes] = ()
+        self._under_filter: Collection[bytes] = ()
 
     async def _run(self, *args: str, feed: bytes = b"") -> bytes:
         return await self._git.run(
@@ -269,6 +294,7 @@ class _Stage:
                 shutil.copyfile(repository.index, index)
                 shutil.copystat(repository.index, index)
             (staged, links), changed = await run_both(partial(self._list_files, *_OTHERS), self._list_changes)
+            self._changed = changed
             await self._stage_changes(staged, changed)
         if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
             raise Refused(
@@ -287,7 +313,11 @@ class _Stage:
             head, _, path = rest.partition(b"\t")
             if tag == b"?":
                 self._others.append(rest)
-            elif head.startswith(_GITLINK):
+                continue
+            self._entries[path] = head
+            if not head.endswith(b" 0"):
+                self._conflicts.setdefault(path, []).append(head)
+            if head.startswith(_GITLINK):
                 links[path] = head.split(b" ")[1].decode()
             else:
                 staged[path] = head, tag
@@ -319,7 +349,7 @@ class _Stage:
                 if tag in (b"S", b"s") and not self._on_disk(path)
             }
         )
-        filtered = await self._filtered(staged)
+        filtered = self._under_filter = await self._filtered(staged)
         unread = {
             path: head
             for path, (head, tag) in staged.items()
@@ -335,7 +365,7 @@ class _Stage:
                 "--index-info",
                 feed=b"".join(head + b"\t" + path + b"\0" for path, head in unread.items()),
             )
-            changed = await self._list_changes()
+            changed = self._reread = await self._list_changes()
         # Deletions first: git refuses a file in place of a directory, and the reverse, while the index lists the
         # earlier one.
         for option, paths in (
@@ -441,7 +471,7 @@ class _Stage:
                 "update-index", "-z", "--add", "--remove", "--stdin", feed=b"\0".join(self._untracked) + b"\0"
             )
         attributes = [path for path in self._paths if path.rpartition(b"/")[2] == b".gitattributes"]
-        self._pointers = await replace_lfs_pointers(
+        self._in_lfs, self._pointers = await replace_lfs_pointers(
             self._run, self._repository, attributes, committed=bool(self._commit)
         )
         if links := [*self._below, *self._absent]:
@@ -454,7 +484,7 @@ class _Stage:
         """Write the copy of the index as a tree and return its id."""
         return (await self._run("write-tree")).decode().strip()
 
-    async def commit(self, *, with_history: bool) -> str:
+    async def commit(self, *, with_history: bool) -> SnapshotCommit:
         """Write a commit of the tree, unless the base commit has the same tree and its history is sent.
 
         The commit gets the date of its parent, so that equal trees give equal commits and are not sent twice.
@@ -464,12 +494,56 @@ class _Stage:
             tree, known = await self.tree(), b""
         else:
             tree, known = await run_both(self.tree, partial(self._run, "cat-file", "commit", base))
+        dated = _COMMITTED.search(known)
+        dated_s = int(dated[1]) if dated else 0
         if base is not None and with_history and known.startswith(b"tree " + tree.encode() + b"\n"):
-            return base
-        if dated := _COMMITTED.search(known):
-            self._env |= dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"@{int(dated[1])} +0000")
+            return SnapshotCommit(base, tree, dated_s, with_history)
+        if dated:
+            self._env |= dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"@{dated_s} +0000")
         parents = ["-p", str(base)] if with_history else []
-        return (await self._run("commit-tree", tree, *parents, "-m", "the work tree as it was sent")).decode().strip()
+        made = await self._run("commit-tree", tree, *parents, "-m", "the work tree as it was sent")
+        return SnapshotCommit(made.decode().strip(), tree, dated_s, with_history)
+
+    async def checkouts(self, folder: bytes = b"") -> list[StagedCheckout]:
+        """Describe this repository, which has a folder of the tree, and its submodules; call it after :meth:`add`."""
+        branch, is_behind = await read_branch(self._git, self._repository)
+        found = [StagedCheckout(folder, self._repository, await self._index_changes(), branch, is_behind)]
+        for path, stage in self._below.items():
+            found += await stage.checkouts(os.path.join(folder, path))
+        return found
+
+    async def _index_changes(self) -> IndexChanges:
+        """List the entries of the user's index at the paths that were staged differently for the snapshot."""
+        in_lfs = set(self._in_lfs).difference(self._pointers, self._untracked)
+        # Git here shows no change of these, but without the user's filters and marks it would there.
+        unseen = {*in_lfs, *self._local, *self._unfetched, *(one for one in self._reread if not self._on_disk(one))}
+        tags = dict.fromkeys(unseen, HIDDEN)
+        tags |= dict.fromkeys((*self._changed, *self._conflicts, *self._below, *self._absent), CACHED)
+        for path in self._changed:
+            if path in in_lfs:
+                file, pointer = self._repository.top / os.fsdecode(path), self._entries[path].split()[1].decode()
+                if await trio.to_thread.run_sync(is_content_of, file, pointer):
+                    tags[path] = HIDDEN
+                    continue
+            if path in in_lfs or path in self._under_filter:
+                self._unfiltered.append(path)
+        tags |= dict.fromkeys(await self._list_intended(), INTENDED)
+        changes: IndexChanges = {path: [] for path in self._untracked}
+        for path, tag in tags.items():
+            fields = (head.decode().split() for head in self._conflicts.get(path, [self._entries[path]]))
+            changes[path] = [IndexEntry(tag, int(mode, 8), one, int(stage)) for mode, one, stage in fields]
+        return changes
+
+    async def _list_intended(self) -> set[bytes]:
+        """List the entries that ``git add -N`` made. Once its file is deleted, one looks like a staged empty file."""
+        repository = self._repository
+        empty = object_id("blob", b"", sha256=repository.sha256).encode()
+        deleted = {path for path, kind in self._changed.items() if kind == b"D" and empty in self._entries[path]}
+        if deleted:
+            nothing = object_id("tree", b"", sha256=repository.sha256)
+            listing = ["diff-index", "--cached", "--ita-invisible-in-index", "--name-only", "-z", nothing]
+            deleted.difference_update((await self._git.run(listing, cwd=repository.top)).split(b"\0"))
+        return deleted | {path for path, kind in self._changed.items() if kind == b"A"}
 
     def has(self, path: str) -> bool:
         """Return whether the snapshot contains a file, tracked or not."""
@@ -493,6 +567,8 @@ class _Stage:
                 f"{len(pointers)} Git LFS files are sent as pointers because their content is not on this machine: "
                 f"{_some(pointers)}"
             )
+        if unfiltered := self._all(lambda stage: stage._unfiltered):
+            notes.append(f"git diff there shows these files without Git LFS or other filters: {_some(unfiltered)}")
         if absent := self._all(lambda stage: stage._absent):
             notes.append(
                 f"submodules that are not checked out are not sent: {_some(absent)}; "

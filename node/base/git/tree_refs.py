@@ -64,7 +64,7 @@ async def storing_tree_refs(git: Git, repository: Repository, commit: str | None
 
 async def _store(git: Git, repository: Repository, commit: str | None, sent: Path) -> None:
     try:
-        refs = [] if commit is None else await _find(git, repository, commit)
+        refs = [] if commit is None else await find_tree_refs(git, repository, commit)
         end = PackEnd(_short(repository.user_name), _short(repository.user_email), tuple(refs[-REFS_MAX:]))
         (sent / STORED).write_bytes(encode(end))
     except (MeshError, OSError, ValueError) as fault:
@@ -104,7 +104,7 @@ async def cut_tree_refs(git: Git, repository: Repository, commit: str, sent: Pat
     return [f"no tag is sent, so a version taken from git will be wrong; --history {depth} reaches {name}"]
 
 
-async def _find(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
+async def find_tree_refs(git: Git, repository: Repository, commit: str) -> list[TreeRef]:
     """List the tags and base branches of a commit. That walks the history, so it is done again only if the commit or a
     ref has changed.
     """

@@ -162,6 +162,7 @@ class TaskSpec:
         workspace: The workspace to use and keep; None for a new checkout that is deleted afterwards.
         boundary: Commits in the history of ``tree`` whose parents are not sent.
         access: Its access to the worker.
+        git_state: Hexadecimal id of the state commit for ``--keep-dirty``, or empty.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -186,6 +187,7 @@ class TaskSpec:
     workspace: WorkspaceSpec | None = field(default=None, metadata=LATER)
     boundary: Boundary = field(default=(), metadata=LATER)
     access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
+    git_state: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -617,6 +619,11 @@ TASK_MESSAGES = Registry(TASK_TAGS)
 
 SETUP_PATH = ".hivemesh/setup"
 """Path of a repository's setup script, which runs in a new source tree before the command does."""
+
+
+def packed_commit(spec: TaskSpec) -> str | None:
+    """Return the commit that is sent and cached for a task's tree; it has the files of ``spec.tree``."""
+    return spec.git_state or spec.tree
 
 
 def has_setup(spec: TaskSpec) -> bool:

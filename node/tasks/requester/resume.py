@@ -18,6 +18,7 @@ from node.base.git.bare import copy_alternates, copy_objects, cut_history, make_
 from node.base.git.command import GitFailed
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
+from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.tasks import STATES, Hop
@@ -133,6 +134,7 @@ async def _continue(
             earlier,
             lessons="",
             tree=tree,
+            git_state=await _next_git_state(context, before, folder / "sent"),
             setup=setup,
             auto_setup=auto_setup,
             agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task),
@@ -199,6 +201,15 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
     except OSError as error:
         raise OurFault(f"the tree of that task cannot be copied: {error.strerror}", hint="check the disk") from error
     return tip or sent
+
+
+async def _next_git_state(context: TaskContext, before: Task, sent: Path) -> str:
+    spec, result = before.spec, before.result
+    if not (spec.git_state and spec.tree and result and result.tip):
+        return spec.git_state
+    return await continue_state(
+        context.isolated_git, sent, spec.git_state, spec.tree, result.tip, is_committed=not result.uncommitted
+    )
 
 
 def _check(before: Task) -> None:

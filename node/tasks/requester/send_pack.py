@@ -21,7 +21,7 @@ from node.base.git.command import Git, GitFailed, feed_all
 from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import explain, parent_of
-from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
@@ -88,7 +88,7 @@ class PackSender:
             Refused: Objects are missing in the user's repository, or the tree is too large.
             Unreachable: The link was lost.
         """
-        context, commit, known = self._context, task.spec.tree, want.known
+        context, commit, known = self._context, packed_commit(task.spec), want.known
         assert commit is not None, "only a tree is sent"
         sent = sent_tree(context, task)
         earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
@@ -137,7 +137,7 @@ class PackSender:
 
     async def detach_tree(self, task: Task) -> None:
         """Copy every object of a waiting task's tree, since the user's repository may change or disappear meanwhile."""
-        commit = task.spec.tree
+        commit = packed_commit(task.spec)
         if commit is None:
             return
         try:

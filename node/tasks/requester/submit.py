@@ -188,7 +188,7 @@ class TaskSubmitter:
             snapshot = await self._snapshot(run_request, repository, folder)
             auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
             if snapshot and run_request.detach and not self._is_linked(run_request.node):
-                await copy_all_objects(context.isolated_git, folder / "sent", snapshot.commit)
+                await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
             spec = dataclasses.replace(
                 self._spec(run_request, command, snapshot, timeout_s),
                 artifacts=artifacts,
@@ -363,6 +363,7 @@ class TaskSubmitter:
             ref=run_request.ref,
             earlier=earlier,
             history=run_request.history,
+            keep_dirty=run_request.keep_dirty,
         )
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:
@@ -391,6 +392,7 @@ class TaskSubmitter:
             partition_s,
             setup=setup,
             boundary=snapshot.boundary,
+            git_state=snapshot.git_state,
         )
 
     def _new_task(self, key: Key, run_request: RunRequest, spec: TaskSpec, snapshot: Snapshot | None) -> Task:

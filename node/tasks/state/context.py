@@ -24,7 +24,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror, Mirrors
-from node.base.messages.tasks import RIGHTS_REVISION, TaskSpec
+from node.base.messages.tasks import RIGHTS_REVISION, TaskSpec, packed_commit
 from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
 from node.base.system.inhibit_sleep import SleepInhibitor
@@ -283,8 +283,8 @@ class TaskContext:
         """Return the commits that unfinished tasks and terminals need, by directory of their mirror."""
         used: dict[Path, set[str]] = {}
         for task in (*self.store.live(WORKED), *self.store.terminals(WORKED)):
-            if (mirror := self.mirror_of(task)) is not None and task.spec.tree is not None:
-                used.setdefault(mirror.folder, set()).add(task.spec.tree)
+            if (mirror := self.mirror_of(task)) is not None and (commit := packed_commit(task.spec)):
+                used.setdefault(mirror.folder, set()).add(commit)
         return used
 
     @contextmanager

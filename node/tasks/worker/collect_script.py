@@ -13,6 +13,8 @@ The script prints a header (see ``result``) and a thin pack:
   afterwards.
 - Files that git cannot convert or that are too large are left out, and named in the file LEFT_OUT.
 - Files requested with ``--artifact`` are sent as a second tree, byte for byte.
+- With ``--keep-dirty`` the task's HEAD and index differ from the sent commit, so the tree is compared with the index of
+  the checkout, which ``git_state`` has kept. A HEAD that has not moved counts as the sent commit.
 """
 
 from __future__ import annotations
@@ -49,6 +51,9 @@ umask 077
 repo=$1 tree=$2 sent=$3 start=$4 blocks=$5
 shift 5
 tip= strays= artifacts= left= found=
+began=$sent branch= view=$repo
+[ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
+[ ! -d "$repo/sent" ] || view=$repo/sent
 
 fail() { printf 'hivemesh-result 1\nfault %s\n\n' "$1"; exit 0; }
 
@@ -92,32 +97,85 @@ leave_out() {
     make_tip
 }
 
-is_at_sent() { [ -f "$repo/HEAD" ] && read -r head <"$repo/HEAD" && [ "$head" = "$sent" ]; }
+is_where_it_began() {
+    [ -f "$repo/HEAD" ] && read -r line <"$repo/HEAD" && ! has_other_branches || return 1
+    if [ -n "$branch" ]; then [ "$line" = "ref: $branch" ]; else [ "$line" = "$began" ]; fi
+}
 
 # Most runs change no file, and one process can tell. Any warning counts as a change.
 is_unchanged() {
-    is_at_sent && ! has_other_branches &&
-        found=$(git --git-dir="$repo" --work-tree="$tree" -c core.bigFileThreshold=256m status --porcelain -unormal --no-renames --ignore-submodules=none 2>&1) &&
+    is_where_it_began &&
+        found=$(git --git-dir="$view" --work-tree="$tree" -c core.bigFileThreshold=256m status --porcelain -unormal --no-renames --ignore-submodules=none 2>&1) &&
         [ -z "$found" ]
 }
 
 # Whether that process listed only untracked files. Then it has compared all others, which takes long in a new checkout.
 has_only_untracked() { [ -n "$found" ] && [ "$(printf '%s\n' "$found" | grep -cv '^?? ')" = 0 ]; }
 
-has_other_branches() { [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] || [ -f "$repo/packed-refs" ]; }
+has_other_branches() {
+    [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] ||
+        { [ -f "$repo/packed-refs" ] && ! { read -r packed && [ "$packed" = "$began $branch" ] && ! read -r packed; } <"$repo/packed-refs"; }
+}
+
+list_branches() {
+    git for-each-ref --count=64 --format='%(if:equals=commit)%(objecttype)%(then)%(objectname)%(end)' refs/heads refs/stash
+    git rev-list -g --skip=1 --max-count=64 refs/stash -- 2>/dev/null
+}
+
+# Files that the task added with "git add -f" are only in its own index.
+add_forced() {
+    GIT_INDEX_FILE="$repo/index" git ls-files -z -c -i --exclude-standard >"$scratch/forced"
+    [ ! -s "$scratch/forced" ] || git update-index -z --add --remove --stdin <"$scratch/forced" || eval "$clean"
+} 2>/dev/null
+
+# A stash, or a commit on another branch, also takes the requester's uncommitted changes out of the tree. Put them back, or applying the
+# result would delete them.
+restore_sent_changes() {
+    [ -n "$began" ] && has_other_branches || return 0
+    count=0
+    for one in $(list_branches); do
+        from=$(git merge-base "$one" "$at") && [ "$from" != "$one" ] || continue
+        count=$((count + 1))
+        git diff-tree -r --ignore-submodules=all "$from" "$one"
+        git diff-tree -r --root --no-commit-id "$one^3" -- 2>/dev/null
+    done >"$scratch/aside"
+    [ -s "$scratch/aside" ] || return 0
+    git ls-files -s >"$scratch/now" && git diff-tree -r "$began" "$sent" >"$scratch/dirty" || fail changes
+    awk -F '\t' -v zero="$(printf %s "$sent" | tr 0-9a-f 0)" '
+        { split($1, field, " ") }
+        FILENAME == ARGV[1] { aside[$2] = 1; next }
+        FILENAME == ARGV[2] { now[$2] = field[2]; next }
+        $2 in aside { print field[2] "\t" field[3] "\t" field[4] "\t" (($2 in now) ? now[$2] : zero) "\t" $2 }
+    ' "$scratch/aside" "$scratch/now" "$scratch/dirty" | while IFS=$(printf '\t') read -r mode old new now path; do
+        [ "$now" = "$old" ] || new=$(merge_blobs "$now" "$old" "$new" 2>/dev/null) || continue
+        printf '%s %s\t%s\n' "$mode" "$new" "$path"
+    done | git update-index --index-info || fail changes
+    # If that stash or branch is all that the task left, it is the result.
+    if [ "$count" -eq 1 ] && [ "$head" = "$sent" ] && git diff-index --cached --quiet "$sent"; then
+        sed 's/^:[0-7]* \([0-7]*\) [0-9a-f]* \([0-9a-f]*\) [A-Z]/\1 \2/' "$scratch/aside" | git update-index --index-info || fail changes
+    fi
+}
+
+merge_blobs() {
+    git cat-file blob "$1" >"$scratch/ours" && git cat-file blob "$2" >"$scratch/old" && git cat-file blob "$3" >"$scratch/theirs" &&
+        git merge-file -q "$scratch/ours" "$scratch/old" "$scratch/theirs" && git hash-object -w --no-filters "$scratch/ours"
+}
 
 collect_changes() {
     export GIT_DIR="$repo" GIT_INDEX_FILE="$scratch/index"
-    is_at_sent || head=$(git rev-parse -q --verify 'HEAD^{commit}') || head=$sent
+    at=$began head=$sent
+    is_where_it_began || at=$(git rev-parse -q --verify 'HEAD^{commit}') || at=$began
+    [ "$at" = "$began" ] || head=$at
     # Work on a copy of the index, so that a leftover lock or a broken index does no harm. "cp -p" keeps its time: git reads files again that
     # changed in the same second as the index. The refresh does that once, by hash; "add" would store them all again. A time far in the
     # future then tells git that no file is newer than the index. Above the threshold git would also compress what it hashes.
-    cp -p "$repo/index" "$scratch/index" 2>/dev/null &&
+    cp -p "$view/index" "$scratch/index" 2>/dev/null &&
         { has_only_untracked || git -c core.bigFileThreshold=256m update-index -q --refresh --force-write-index >/dev/null 2>&1; }
     code=$?
     [ ! -f "$scratch/index" ] || touch -t 203701010000 "$scratch/index"
     [ "$code" -eq 0 ] || git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes
     add_changes
+    [ "$view" = "$repo" ] || { add_forced; restore_sent_changes; }
     base=$head
     [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
     make_tip
@@ -149,9 +207,8 @@ make_tip() {
 
 collect_other_branches() {
     has_other_branches || return 0
-    commits='%(if:equals=commit)%(objecttype)%(then)%(objectname)%(end)'
-    for one in $(git for-each-ref --count=64 --format="$commits" refs/heads refs/stash; git rev-list -g --skip=1 --max-count=64 refs/stash -- 2>/dev/null); do
-        git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
+    for one in $(list_branches); do
+        [ "$one" = "$began" ] || git merge-base --is-ancestor "$one" "${tip:-$sent}" || set -- "$@" -p "$one"
     done
     [ $# -eq 0 ] || strays=$(git commit-tree "$sent^{tree}" -p "$sent" "$@" -m 'branches that the run left') || fail changes
 }

@@ -30,6 +30,7 @@ from node.tasks.state.task import Task
 from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
+from node.tasks.worker.git_state import submodule_binds
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
     add_to_home_file,
@@ -338,6 +339,7 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
     yield Bind(f"{folder}/double", f"{folder}/repo", writable=True)
     for tree in (f"{folder}/tree", _stable_tree(task)):
         yield Bind(f"{folder}/tree/.git", f"{tree}/.git")
+        yield from submodule_binds(folder, task.spec, tree)
     names = [
         name[2:]
         for name in keep

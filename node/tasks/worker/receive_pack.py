@@ -16,7 +16,7 @@ from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import Channel
 from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.auto_setup import AUTO_SETUP
-from node.base.messages.tasks import TASK_MESSAGES
+from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import BOUNDARY, PACK_BYTES_MAX, PackChunk, PackEnd, WantPack
 from node.base.messages.workspace import WORKSPACE
 from node.base.peers.channels import receive_message
@@ -25,6 +25,7 @@ from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
 from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Task
+from node.tasks.worker.git_state import store_git_state
 from node.tasks.worker.partial_packs import PartialPack, PartialPacks, open_partial
 from node.tasks.worker.tree_refs import create_tree_refs
 
@@ -50,11 +51,12 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts
 
     If cancelled: the task's folder holds a part; the mirror for later tasks is complete.
     """
-    assert task.spec.tree is not None, "only a tree arrives"
-    source = task.key.requester, task.spec.tree
+    commit = packed_commit(task.spec)
+    assert commit is not None, "only a tree arrives"
+    source = task.key.requester, commit
     kept = parts.take(source)
     try:
-        await _receive(context, channel, task, task.spec.tree, kept)
+        await _receive(context, channel, task, commit, kept)
     except Unreachable:
         # On a cluster's network file system, an open file would keep its folder from being deleted.
         if not task.spec.cluster and (part := open_partial(context.folder_of(task.key) / "repo")):
@@ -97,6 +99,7 @@ async def _receive(context: TaskContext, channel: Channel, task: Task, commit: s
             await remove_parts(folder, ("repo",))
             chunks = await _ask(context, channel, task, (), None)
             await take_tree_untrusted(git, folder, commit, chunks, None, task.spec.boundary)
+        await store_git_state(git, folder, task.spec)
     with suppress(OSError):
         create_tree_refs(folder / "repo", chunks.end, commit)
 

@@ -54,6 +54,7 @@ from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.access import grant_access
 from node.tasks.worker.collect_script import COLLECT_S_MAX
+from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
@@ -198,6 +199,8 @@ class TaskRunner:
             setup = self._setups[key] = await self._check_out(context, task)
             spare = not self.workspaces.is_wanted(task) and deserves_spare_tree(context, task)
             folder = context.folder_of(key)
+            if task.spec.git_state:
+                await trio.to_thread.run_sync(restore_git_state, folder, task.spec)
             task = context.store.get(key) or task
             if task.cancel_asked:
                 now_ms = context.now_ms()

@@ -122,6 +122,10 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer contains an artifact pattern with a NUL byte")
     if body.spec.tree is not None and not is_commit_id(body.spec.tree):
         raise Malformed("the offer's tree is not a commit id")
+    if (state := body.spec.git_state) and not (is_commit_id(state) and len(state) == len(body.spec.tree or "")):
+        raise Malformed("the offer's git state does not fit its tree")
+    if state and (body.spec.step or body.spec.terminal):
+        raise Malformed("the offer has a git state for a job or a terminal")
     if not is_valid_auto_setup(body.spec):
         raise Malformed("the offer's installs do not fit its tree")
     folder = body.spec.folder

@@ -17,7 +17,7 @@ import trio
 from mesh.base.errors import Refused
 from node.base.git.command import GitFailed
 from node.base.git.unpack import TAKE_CONFIG
-from node.base.messages.tasks import has_setup
+from node.base.messages.tasks import has_setup, packed_commit
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
@@ -86,7 +86,7 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
 
     If cancelled: there is no spare.
     """
-    mirror, commit = context.mirror_of(task), task.spec.tree
+    mirror, commit = context.mirror_of(task), packed_commit(task.spec)
     if mirror is None or commit is None or not mirror.has_tree(commit) or (mirror.folder / SPARE).exists():
         return
     name = f"{HALF}{SPARE}"

@@ -1,0 +1,167 @@
+"""Gives a task's checkout the requester's branch, HEAD and index (``--keep-dirty``).
+
+Only files are written: by then the tree may hold output of earlier tasks, so the node runs no git in it.
+"""
+
+from __future__ import annotations
+
+import os
+import shutil
+from collections.abc import Iterator, Mapping
+from contextlib import suppress
+from pathlib import Path
+
+from mesh.base.codec import encode
+from mesh.base.errors import Refused
+from node.base.git.bare import IDENTITY, cut_history, make_bare, quoted, read_alternates, set_work_tree
+from node.base.git.command import Git
+from node.base.git.index import (
+    HIDDEN,
+    SUBMODULE_MODE,
+    IndexChanges,
+    changed_index,
+    parse_entries_untrusted,
+    read_raw_entries,
+)
+from node.base.git.state_commit import parse_state_untrusted, read_state_commit, split_at_checkout
+from node.base.messages.git_state import CheckoutState
+from node.base.messages.tasks import TaskSpec
+from node.base.messages.transfer import PackEnd
+from node.base.system.files import inner_place, opened_folder
+from node.tasks.launcher.mounts import Bind
+from node.tasks.worker.tree_refs import create_tree_refs
+
+_STORED = "git-state"
+"""File in a task's repository with the received state; the node reads it only before the task starts."""
+
+
+async def store_git_state(git: Git, folder: Path, spec: TaskSpec) -> None:
+    """Check the state commit of a task whose pack has arrived, and keep its state for the checkout.
+
+    Raises:
+        PeerFault: It is not valid.
+        Refused: The disk failed.
+    """
+    if not spec.git_state:
+        return
+    state = await read_state_commit(git, folder / "repo", spec.git_state, str(spec.tree))
+    try:
+        (folder / "repo" / _STORED).write_bytes(encode(state))
+    except OSError as error:
+        raise Refused(f"the worker cannot store the git state: {error.strerror}", reason="disk_full") from error
+
+
+def _load(folder: Path, spec: TaskSpec) -> dict[bytes, CheckoutState]:
+    state = parse_state_untrusted((folder / "repo" / _STORED).read_bytes(), id_chars=len(spec.git_state))
+    return {one.path: one for one in state.checkouts}
+
+
+def restore_git_state(folder: Path, spec: TaskSpec) -> None:
+    """Apply the stored state to a task's tree, which is checked out and in which nothing runs yet.
+
+    Raises:
+        OSError: The disk failed, or a submodule's path is not a folder.
+    """
+    repo, checkouts, snapshot = folder / "repo", _load(folder, spec), str(spec.tree)
+    top = checkouts[b""]
+    has_other_index = bool(top.entries) or len(checkouts) > 1
+    # The collect script reads these two: where the task began, and a view of the repository as it was checked out.
+    (repo / "BEGAN").write_bytes(b"%s:%s\n" % (top.head.encode(), top.branch.ref))
+    if has_other_index or top.head != snapshot:
+        (repo / "sent").mkdir()
+        (repo / "sent" / "HEAD").write_text(f"{snapshot}\n")
+        (repo / "sent" / "commondir").write_text("..\n")
+        shutil.copy2(repo / "index", repo / "sent" / "index")
+    git_dirs = {path: _create_submodule(folder, one, snapshot) if path else repo for path, one in checkouts.items()}
+    for path, checkout in checkouts.items():
+        _set_head(git_dirs[path], checkout)
+    if not has_other_index:
+        return
+    id_bytes = len(snapshot) // 2
+    files = _by_checkout(read_raw_entries(repo / "index", id_bytes=id_bytes), checkouts)
+    for path, checkout in checkouts.items():
+        changes = parse_entries_untrusted(checkout.entries, id_chars=len(snapshot))
+        _hide_absent_submodules(folder / "tree", path, changes, checkouts)
+        (git_dirs[path] / "index").write_bytes(changed_index(files[path], changes, id_bytes=id_bytes))
+        # Git needs the time of the checkout to notice changes within the same second.
+        shutil.copystat(repo / "sent" / "index", git_dirs[path] / "index")
+
+
+def _by_checkout(
+    files: dict[bytes, bytes], checkouts: Mapping[bytes, CheckoutState]
+) -> dict[bytes, dict[bytes, bytes]]:
+    if len(checkouts) == 1:
+        return {b"": files}
+    found: dict[bytes, dict[bytes, bytes]] = {path: {} for path in checkouts}
+    for path, entry in files.items():
+        checkout, inner = split_at_checkout(path, checkouts)
+        found[checkout][inner] = entry
+    return found
+
+
+def _make_folder(tree: Path, path: bytes) -> None:
+    """Make sure of a folder in a tree; raises OSError if a link or a file is in the way."""
+    with opened_folder(tree) as top, inner_place(top, path + b"/any", make=True):
+        pass
+
+
+def _create_submodule(folder: Path, checkout: CheckoutState, snapshot: str) -> Path:
+    """Create the ``.git`` of a submodule, which reads the received objects."""
+    repo, sha256 = folder / "repo", len(snapshot) == 64
+    _make_folder(folder / "tree", checkout.path)
+    git_dir = folder / "tree" / os.fsdecode(checkout.path) / ".git"
+    try:
+        objects = read_alternates(repo / "objects")  # The mirror, whose path lasts when the task's folder is renamed.
+    except FileNotFoundError:
+        objects = [repo / "objects"]
+    make_bare(git_dir, sha256=sha256, alternates=objects)
+    set_work_tree(git_dir, None, sha256=sha256)
+    with suppress(OSError):
+        create_tree_refs(git_dir, PackEnd(refs=checkout.refs), snapshot)
+        shutil.copyfile(repo / IDENTITY, git_dir / IDENTITY)
+    return git_dir
+
+
+def _set_head(git_dir: Path, checkout: CheckoutState) -> None:
+    branch, head = checkout.branch, checkout.head.encode()
+    (git_dir / "HEAD").write_bytes(b"ref: %s\n" % branch.ref if branch.ref else head + b"\n")
+    if head and branch.ref:
+        # As long as refs/heads does not exist, the collect script knows without git that no branch has moved.
+        (git_dir / "packed-refs").write_bytes(b"%s %s\n" % (head, branch.ref))
+    (git_dir / "shallow").unlink(missing_ok=True)
+    cut_history(git_dir, checkout.boundary)
+    lines = [b"[submodule]", b"active = ."]
+    if branch.abbrev:
+        lines += [b"[core]", b"abbrev = %d" % branch.abbrev]
+    if branch.upstream:
+        name, remote = quoted(branch.ref.removeprefix(b"refs/heads/")), quoted(branch.remote)
+        lines += [b"[branch %s]" % name, b"remote = " + remote, b"merge = " + quoted(branch.remote_ref)]
+        lines += [b"[remote %s]" % remote, b"fetch = " + quoted(b"+%s:%s" % (branch.remote_ref, branch.upstream))]
+    with (git_dir / "config").open("ab") as config:
+        config.write(b"\n".join(lines) + b"\n")
+
+
+def _hide_absent_submodules(
+    tree: Path, folder: bytes, changes: IndexChanges, checkouts: Mapping[bytes, CheckoutState]
+) -> None:
+    """Give submodules that were not sent their empty folder, and keep git from entering a repository put there."""
+    for inner, stages in changes.items():
+        path = os.path.join(folder, inner)
+        if path not in checkouts and any(one.mode == SUBMODULE_MODE for one in stages):
+            changes[inner] = [stages[0]._replace(tag=HIDDEN, stage=0)]
+            with suppress(OSError):
+                _make_folder(tree, path)
+
+
+def submodule_binds(folder: Path, spec: TaskSpec, shown_at: str) -> Iterator[Bind]:
+    """Mount the repositories of submodules read-only, for a setup that must not change what an agent's git runs.
+
+    The folders above them are mounted too, since a mount point cannot be renamed.
+    """
+    if not spec.git_state:
+        return
+    paths = [Path(os.fsdecode(path), ".git") for path in _load(folder, spec) if path]
+    for above in sorted({parent for path in paths for parent in path.parents[:-1]}):
+        yield Bind(f"{folder}/tree/{above}", f"{shown_at}/{above}", writable=True)
+    for path in paths:
+        yield Bind(f"{folder}/tree/{path}", f"{shown_at}/{path}")
