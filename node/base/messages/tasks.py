@@ -15,6 +15,7 @@ from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.inbox import ItemAdvice, SessionRequest
 from node.base.messages.output import LeftOutput
 from node.base.messages.spend import FleetUse
@@ -163,6 +164,7 @@ class TaskSpec:
         boundary: Commits in the history of ``tree`` whose parents are not sent.
         access: Its access to the worker.
         git_state: Hexadecimal id of the state commit for ``--keep-dirty``, or empty.
+        extra_files: The files of ``--with``, or None.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -188,6 +190,7 @@ class TaskSpec:
     boundary: Boundary = field(default=(), metadata=LATER)
     access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
     git_state: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    extra_files: ExtraFiles | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -641,6 +644,11 @@ def program_words(argv: Sequence[bytes]) -> tuple[bytes, ...]:
     if argv and argv[0] == b"env":
         return tuple(argv[1 + len(leading_assignments(argv[1:])) :] or argv)
     return tuple(argv)
+
+
+def is_from_plain_folder(spec: TaskSpec) -> bool:
+    """Return whether a task's tree comes from a folder without git."""
+    return spec.extra_files is not None and spec.extra_files.is_plain_folder
 
 
 def login_in(spec: TaskSpec) -> str:

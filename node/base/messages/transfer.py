@@ -31,12 +31,14 @@ class WantPack:
             none.
         kept_bytes: Size of the start of a pack that the worker has kept from a broken transfer of this tree.
         kept_hash: SHA-256 of these bytes.
+        of_extra_files: The request is for the commit of ``--with``; that for the tree follows.
     """
 
     known: Annotated[tuple[Annotated[bytes, Size(20, 32)], ...], Count(KNOWN_COMMITS_MAX)] = ()
     understood: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(16)] = field(default=(), metadata=LATER)
     kept_bytes: Annotated[int, Range(0, PACK_BYTES_MAX)] = field(default=0, metadata=LATER)
     kept_hash: Annotated[bytes, Size(0, 32)] = field(default=b"", metadata=LATER)
+    of_extra_files: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -24,7 +24,7 @@ WALK_SHARE = 20
 WALK_SLICE_ENTRIES = 4_000
 ENTRIES_MAX = 5_000_000
 """Files of a task that are counted for its disk limit; further files are ignored."""
-COUNTED = ("tree", "repo", "home", "tmp", "run", "shm", "kept", "guest", "double")
+COUNTED = ("tree", "repo", "home", "tmp", "run", "shm", "kept", "guest", "double", "with")
 """Folders of a task that count for its disk limit: all that it can write to."""
 _PAGE_BYTES = os.sysconf("SC_PAGE_SIZE")
 _ROLLUP_BYTES_MAX = 4_096

@@ -39,10 +39,10 @@ LOOK_S, FIRST_LOOK_S = 1.0, 0.001
 START_S = 5.0
 """Longest time for a new executor to read its job."""
 FIRST_FREE_FD = 16
-OWN_FOLDERS = ("home", "tmp", "run", "shm", "tree", "kept", "guest", "double")
+OWN_FOLDERS = ("home", "tmp", "run", "shm", "tree", "kept", "guest", "double", "with")
 """Folders that every task gets. In a sandbox ``run`` and ``shm`` are its ``/run`` and ``/dev/shm``. ``kept`` is for the
 setup script only, and so are ``guest`` and ``double``, which replace an agent task's home and repository while the
-script runs.
+script runs. ``with`` holds the files of ``--with`` that are not in the tree.
 """
 _ENOENT, _ENOTDIR = 2, 20
 

@@ -100,7 +100,7 @@ class _Import:
 
     def __init__(self, context: TaskContext, task: Task, head: ResultHeader, note: str) -> None:
         self._git = context.isolated_git
-        self._own_git = context.own_git
+        self._own_git = context.own_git_of(task)
         self._free_bytes = context.free_bytes
         self._task = task
         self._head = head

@@ -176,7 +176,7 @@ async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str
     tip = before.result.tip if before.result else ""
     if sent is None:
         return None
-    repository = await find_repository(context.own_git, Path(os.fsdecode(before.origin)))
+    repository = await find_repository(context.own_git_of(before), Path(os.fsdecode(before.origin)))
     if repository is None:
         raise Refused(
             "the repository of that task is no longer on this machine",

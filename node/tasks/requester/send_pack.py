@@ -48,6 +48,7 @@ class _Pack:
     """A task's pack. It is kept for a broken transfer, since git may not write the same bytes twice."""
 
     file: IO[bytes]
+    commit: str
     known: frozenset[bytes]
     written: trio.Event = field(default_factory=trio.Event)
 
@@ -88,28 +89,50 @@ class PackSender:
             Refused: Objects are missing in the user's repository, or the tree is too large.
             Unreachable: The link was lost.
         """
-        context, commit, known = self._context, packed_commit(task.spec), want.known
+        if want.of_extra_files:
+            await self._send_extra_files(channel, task, want)
+            return
+        commit = packed_commit(task.spec)
         assert commit is not None, "only a tree is sent"
-        sent = sent_tree(context, task)
-        earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
-
-        async def write(pack: _Pack) -> None:
-            if not pack.written.is_set():
-                await write_pack(context.isolated_git, sent, commit, pack.file.fileno(), known, earlier)
-                pack.written.set()
-
-        if bytes.fromhex(commit) not in known:
-            pack = self._packs.get(task.key)
-            if pack is None or not pack.written.is_set() or not pack.known.issubset(known):
-                self.release(task.key)
-                file = tempfile.TemporaryFile(dir=sent)  # noqa: SIM115 - closed by release
-                pack = self._packs[task.key] = _Pack(file, frozenset(known))
-            with self._watched(task.key):
-                await run_both(partial(write, pack), partial(self._forward, channel, task.key, pack, want))
+        sent = sent_tree(self._context, task)
+        await self._send_commit(channel, task.key, want, sent, commit)
         self._earlier.pop(bytes.fromhex(commit), None)
         self._earlier[bytes.fromhex(commit)] = sent
         if len(self._earlier) > EARLIER_MAX:
             del self._earlier[next(iter(self._earlier))]
+
+    async def _send_extra_files(self, channel: Channel, task: Task, want: WantPack) -> None:
+        extra, mirror = task.spec.extra_files, self._context.extra_mirror_of(task)
+        if extra is None or mirror is None or not mirror.has_tree(extra.commit):
+            raise Refused("its files of --with are no longer stored here; submit the task again", reason="no_tree")
+        try:
+            await self._send_commit(channel, task.key, want, mirror.folder, extra.commit)
+        except Refused as refused:
+            if refused.reason not in ("incomplete", "git"):
+                raise
+            mirror.mark_damaged()
+            raise Refused(
+                "its stored files of --with are damaged; submit the task again", reason="no_tree"
+            ) from refused
+
+    async def _send_commit(self, channel: Channel, key: Key, want: WantPack, sent: Path, commit: str) -> None:
+        known = want.known
+        if bytes.fromhex(commit) in known:
+            return
+        earlier = {one: path for one, path in self._earlier.items() if one in known and path.exists()}
+
+        async def write(pack: _Pack) -> None:
+            if not pack.written.is_set():
+                await write_pack(self._context.isolated_git, sent, commit, pack.file.fileno(), known, earlier)
+                pack.written.set()
+
+        pack = self._packs.get(key)
+        if pack is None or pack.commit != commit or not pack.written.is_set() or not pack.known.issubset(known):
+            self.release(key)
+            file = tempfile.TemporaryFile(dir=sent)  # noqa: SIM115 - closed by release
+            pack = self._packs[key] = _Pack(file, commit, frozenset(known))
+        with self._watched(key):
+            await run_both(partial(write, pack), partial(self._forward, channel, key, pack, want))
 
     async def _forward(self, channel: Channel, key: Key, source: _Pack, want: WantPack) -> None:
         """Send a pack while git writes it, so that the worker checks its start meanwhile."""

@@ -21,6 +21,7 @@ from node.base.git.untracked import UntrackedFile
 from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
     KIND_AGENT,
@@ -41,6 +42,7 @@ from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.clone_answer import applicable_options, store_answer, stored_answer, stored_options
+from node.tasks.requester.extra_files import checked_names, git_for, open_plain_folder, prepare_extra_files
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import (
@@ -174,9 +176,7 @@ class TaskSubmitter:
         artifacts = checked_patterns(run_request.artifacts)
         timeout_s = checked_seconds(run_request.timeout_s, context.settings.timeout_s)
         self.check_can_submit(run_request.node, run_request.cluster)
-        repository = None
-        if run_request.tree and run_request.cwd is not None:
-            repository = await find_repository(context.own_git, run_request.cwd)
+        repository = await self._find_repository(run_request)
         run_request, answer_notes = await self._with_answer(run_request, repository)
         as_me = run_request.access.as_me
         check_variables(run_request.env, as_me=as_me)
@@ -187,6 +187,7 @@ class TaskSubmitter:
         try:
             snapshot = await self._snapshot(run_request, repository, folder)
             auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
+            extra_files, extra_notes = await self._extra_files(run_request, snapshot, folder)
             if snapshot and run_request.detach and not self._is_linked(run_request.node):
                 await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
             spec = dataclasses.replace(
@@ -195,6 +196,7 @@ class TaskSubmitter:
                 cluster=run_request.cluster,
                 auto_setup=auto_setup,
                 access=run_request.access,
+                extra_files=extra_files,
             )
             if run_request.takes_input:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
@@ -222,7 +224,7 @@ class TaskSubmitter:
             raise
         context.env_values.put(key, run_request.env)
         await self._tracker.track(key)
-        notes = (*snapshot.notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
+        notes = (*snapshot.notes, *extra_notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if task.agent_depth:
@@ -261,6 +263,25 @@ class TaskSubmitter:
                 reason="disk_full",
                 hint="free some disk space",
             )
+
+    async def _find_repository(self, request: RunRequest) -> Repository | None:
+        if not request.tree or request.cwd is None:
+            return None
+        repository = await find_repository(self._context.own_git, request.cwd)
+        if repository is None and request.with_paths:
+            return await open_plain_folder(self._context, request.cwd, request.with_paths)
+        return repository
+
+    async def _extra_files(
+        self, request: RunRequest, snapshot: Snapshot | None, folder: Path
+    ) -> tuple[ExtraFiles | None, list[str]]:
+        if not request.with_paths:
+            return None, []
+        if snapshot is None or request.cwd is None:
+            raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
+        context, repository = self._context, snapshot.repository
+        names = checked_names(context, repository.top, request.cwd, request.with_paths)
+        return await prepare_extra_files(context, repository, snapshot.commit, names, folder, yes=request.yes)
 
     async def _with_answer(
         self, request: RunRequest, repository: Repository | None
@@ -346,7 +367,7 @@ class TaskSubmitter:
         if repository is None:
             if run_request.agent is not None:
                 # An agent would work in an empty directory, and cost money, for changes that cannot come back.
-                hint = "git init here makes one; with --no-tree the agent works without files"
+                hint = "--with . sends this folder; with --no-tree the agent works without files"
                 raise Refused(
                     "the current directory is not in a git repository, so the agent gets no files and its changes "
                     "cannot come back",
@@ -356,7 +377,7 @@ class TaskSubmitter:
             return None
         sent, earlier = folder / "sent", self._sent.pop(repository.top, None)
         snapshot = await take_snapshot(
-            self._context.own_git,
+            git_for(self._context, repository),
             repository,
             sent,
             yes=run_request.yes,

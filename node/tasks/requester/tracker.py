@@ -41,7 +41,7 @@ from node.base.messages.tasks import (
     TaskReport,
     TaskUnknown,
 )
-from node.base.messages.transfer import BOUNDARY, ResultChunk, ResultTaken, WantPack
+from node.base.messages.transfer import BOUNDARY, PackEnd, ResultChunk, ResultTaken, WantPack
 from node.base.messages.workspace import WORKSPACE
 from node.base.peers.asking import open_channel
 from node.base.peers.channels import closing, receive_message
@@ -460,7 +460,7 @@ class TaskTracker:
             elif isinstance(reply, WantPack) and (refusal := _not_understood(task, reply)) is not None:
                 await self._context.advance_requested(task.key, refusal)
                 return
-            for _ in range(TREE_SENDS_MAX):
+            for _ in range(2 * TREE_SENDS_MAX if task.spec.extra_files else TREE_SENDS_MAX):
                 if isinstance(reply, WantPack):
                     # If the worker refuses the tree before its end, it reports that and closes the channel, so only
                     # sending fails.
@@ -519,6 +519,9 @@ class TaskTracker:
         except Refused as refused:
             await self._context.advance_requested(task.key, OfferRefused(refused.reason, refused.message))
             return False
+        if want.of_extra_files:
+            await channel.send(TASK_MESSAGES.encode(PackEnd()))
+            return True
         if not await self._record_sending(task.key, offer):
             return False
         await channel.send(TASK_MESSAGES.encode(stored_tree_refs(self._context.folder_of(task.key) / "sent")))

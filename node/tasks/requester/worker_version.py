@@ -20,6 +20,7 @@ def needed_revisions(spec: TaskSpec) -> dict[str, int]:
         (spec.access.shell_option, spec.access.shell_option, ACCESS_REVISION),
         (spec.access.isolated, "--isolated", ACCESS_REVISION),
         (spec.git_state, "--keep-dirty", ACCESS_REVISION),
+        (spec.extra_files, "--with", ACCESS_REVISION),
         (choice_in(spec), choice_in(spec), LOGIN_REVISION),
     )
     return {option: revision for is_used, option, revision in rows if is_used}

@@ -41,7 +41,7 @@ from node.tasks.state.run_times import RunTimes
 from node.tasks.state.start_conditions import StartConditions, Wait, passes_hold, wait_for_hold
 from node.tasks.state.state_machine import Transition, apply_requester_event, apply_worker_event
 from node.tasks.state.store import TaskStore
-from node.tasks.state.task import WORKED, Key, Task, folder_name
+from node.tasks.state.task import REQUESTED, WORKED, Key, Task, folder_name
 
 MEMBERSHIP_KINDS = (1, 4)
 """Record kinds of certificates and expulsions, which change who is a member."""
@@ -279,12 +279,42 @@ class TaskContext:
             else self.mirrors.mirror(requester.owner, task.spec)
         )
 
+    def extra_mirror_of(self, task: Task) -> Mirror | None:
+        """Return the mirror with a task's files of ``--with``; None without any, or if its tree has no mirror."""
+        extra = task.spec.extra_files
+        if extra is None or not extra.commit:
+            return None
+        if task.key.side == REQUESTED:
+            return self.mirrors.for_extra_files(self.directory.me.owner, b"", extra.source)
+        requester = self.directory.member(task.key.requester)
+        if requester is None or task.spec.cluster:
+            return None
+        return self.mirrors.for_extra_files(requester.owner, requester.node, extra.source)
+
+    def private_repository(self, source: bytes) -> Path:
+        """Return the path of the repository through which a folder without git is sent."""
+        return self.mirrors.for_plain_folder(self.directory.me.owner, source)
+
+    def own_git_of(self, task: Task) -> Git:
+        """Return the git for the work tree from which a task was sent, which may be a folder without git."""
+        extra = task.spec.extra_files
+        if extra is None or not extra.is_plain_folder:
+            return self.own_git
+        return self.own_git.for_folder(Path(os.fsdecode(task.origin)), self.private_repository(extra.source))
+
     def trees_in_use(self) -> dict[Path, set[str]]:
         """Return the commits that unfinished tasks and terminals need, by directory of their mirror."""
         used: dict[Path, set[str]] = {}
         for task in (*self.store.live(WORKED), *self.store.terminals(WORKED)):
             if (mirror := self.mirror_of(task)) is not None and (commit := packed_commit(task.spec)):
                 used.setdefault(mirror.folder, set()).add(commit)
+        for task in (*self.store.live(WORKED), *self.store.live(REQUESTED)):
+            if (extra := task.spec.extra_files) is None:
+                continue
+            if (mirror := self.extra_mirror_of(task)) is not None:
+                used.setdefault(mirror.folder, set()).add(extra.commit)
+            if extra.is_plain_folder and task.key.side == REQUESTED:
+                used.setdefault(self.private_repository(extra.source), set())
         return used
 
     @contextmanager

@@ -8,12 +8,14 @@ import logging
 import os
 from collections.abc import AsyncIterator
 from contextlib import nullcontext, suppress
-from dataclasses import replace
+from dataclasses import dataclass, replace
+from pathlib import Path
 
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.ports import Channel
+from node.base.git.mirror import Mirror
 from node.base.git.unpack import take_tree_untrusted
 from node.base.messages.auto_setup import AUTO_SETUP
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
@@ -27,6 +29,7 @@ from node.tasks.state.pack_prefix import hash_prefix
 from node.tasks.state.task import Task
 from node.tasks.worker.git_state import store_git_state
 from node.tasks.worker.partial_packs import PartialPack, PartialPacks, open_partial
+from node.tasks.worker.siblings import EXTRA, check_siblings
 from node.tasks.worker.tree_refs import create_tree_refs
 
 CHUNK_WAIT_S = 60.0
@@ -34,6 +37,17 @@ CHUNK_WAIT_S = 60.0
 _READ_BYTES = 1 << 20
 
 _log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class _Transfer:
+    """A commit to receive into the ``repo`` of a folder: the tree, or the files of ``--with``."""
+
+    commit: str
+    folder: Path
+    mirror: Mirror | None
+    boundary: tuple[bytes, ...] = ()
+    of_extra_files: bool = False
 
 
 async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts: PartialPacks) -> None:
@@ -53,13 +67,28 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts
     """
     commit = packed_commit(task.spec)
     assert commit is not None, "only a tree arrives"
-    source = task.key.requester, commit
+    folder, extra = context.folder_of(task.key), task.spec.extra_files
+    if extra is not None and extra.commit:
+        check_siblings(context.for_task(task.spec), task)
+        # They come first, since the end of the tree tells the requester that the task may run.
+        files = _Transfer(extra.commit, folder / EXTRA, context.extra_mirror_of(task), of_extra_files=True)
+        await _resume(context, channel, task, files, parts)
+    tree = _Transfer(commit, folder, context.mirror_of(task), task.spec.boundary)
+    end = await _resume(context, channel, task, tree, parts)
+    with suppress(OSError):
+        create_tree_refs(folder / "repo", end, tree.commit)
+
+
+async def _resume(
+    context: TaskContext, channel: Channel, task: Task, transfer: _Transfer, parts: PartialPacks
+) -> PackEnd:
+    source = task.key.requester, transfer.commit
     kept = parts.take(source)
     try:
-        await _receive(context, channel, task, commit, kept)
+        return await _receive(context, channel, task, transfer, kept)
     except Unreachable:
         # On a cluster's network file system, an open file would keep its folder from being deleted.
-        if not task.spec.cluster and (part := open_partial(context.folder_of(task.key) / "repo")):
+        if not task.spec.cluster and (part := open_partial(transfer.folder / "repo")):
             parts.put(source, part)
         elif kept is not None:
             parts.put(source, kept)
@@ -70,9 +99,10 @@ async def receive_tree(context: TaskContext, channel: Channel, task: Task, parts
             os.close(kept.file)
 
 
-async def _receive(context: TaskContext, channel: Channel, task: Task, commit: str, kept: PartialPack | None) -> None:
-    folder = context.folder_of(task.key)
-    git, place = context.isolated_git, context.mirror_of(task)
+async def _receive(
+    context: TaskContext, channel: Channel, task: Task, transfer: _Transfer, kept: PartialPack | None
+) -> PackEnd:
+    git, commit, folder, place = context.isolated_git, transfer.commit, transfer.folder, transfer.mirror
     if place is None and not task.spec.cluster:
         raise Refused("the requesting machine is no longer a member of this mesh", reason="not_a_member")
     async with (
@@ -81,9 +111,9 @@ async def _receive(context: TaskContext, channel: Channel, task: Task, commit: s
         else context.mirrors.holding(place, context.trees_in_use, sha256=len(commit) == 64) as mirror
     ):
         known = await mirror.commits(git, commit) if mirror else ()
-        chunks = await _ask(context, channel, task, known, kept)
+        chunks = await _ask(context, channel, task, transfer, known, kept)
         try:
-            await take_tree_untrusted(git, folder, commit, chunks, mirror, task.spec.boundary)
+            await take_tree_untrusted(git, folder, commit, chunks, mirror, transfer.boundary)
         except Refused as refused:
             if not known or mirror is None or refused.reason != "bad_tree":
                 raise
@@ -97,18 +127,23 @@ async def _receive(context: TaskContext, channel: Channel, task: Task, commit: s
             async for _ in chunks:
                 continue
             await remove_parts(folder, ("repo",))
-            chunks = await _ask(context, channel, task, (), None)
-            await take_tree_untrusted(git, folder, commit, chunks, None, task.spec.boundary)
-        await store_git_state(git, folder, task.spec)
-    with suppress(OSError):
-        create_tree_refs(folder / "repo", chunks.end, commit)
+            chunks = await _ask(context, channel, task, transfer, (), None)
+            await take_tree_untrusted(git, folder, commit, chunks, None, transfer.boundary)
+        if not transfer.of_extra_files:
+            await store_git_state(git, folder, task.spec)
+    return chunks.end
 
 
 async def _ask(
-    context: TaskContext, channel: Channel, task: Task, known: tuple[bytes, ...], kept: PartialPack | None
+    context: TaskContext,
+    channel: Channel,
+    task: Task,
+    transfer: _Transfer,
+    known: tuple[bytes, ...],
+    kept: PartialPack | None,
 ) -> _PackStream:
     parts = {AUTO_SETUP: task.spec.auto_setup, WORKSPACE: task.spec.workspace, BOUNDARY: task.spec.boundary}
-    want = WantPack(known, tuple(name for name, part in parts.items() if part))
+    want = WantPack(known, tuple(name for name, part in parts.items() if part), of_extra_files=transfer.of_extra_files)
     if kept is not None:
         want = replace(want, kept_bytes=kept.size_bytes, kept_hash=await hash_prefix(kept.file, kept.size_bytes))
     await channel.send(TASK_MESSAGES.encode(want))

@@ -1,0 +1,188 @@
+"""Prepares the files of ``--with`` for a new task: checks the paths, and stores what the tree does not have."""
+
+from __future__ import annotations
+
+import os
+import shlex
+import stat
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+
+from mesh.base.crypto import digest
+from mesh.base.errors import Refused, Usage
+from mesh.base.names import TaskId
+from mesh.base.printable import escaped_exactly
+from node.base.config.sandbox_paths import is_below
+from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.plain_folder import commit_folder, list_unignored, make_private_repository
+from node.base.git.repository import Repository, find_repository
+from node.base.git.tree_check import is_git_name
+from node.base.git.unpack import list_tree
+from node.base.git.untracked import check_untracked
+from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
+from node.tasks.requester.extra_listing import Listing
+from node.tasks.requester.extra_store import store_files
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import REQUESTED, Key
+
+
+async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str]) -> Repository:
+    """Record a folder without git in its private repository: the outermost named one that contains ``cwd``.
+
+    Raises:
+        Usage: No such folder is named.
+        Refused: It is too large, or cannot be read.
+    """
+    top = _outermost_folder(cwd, typed)
+    _check_content(context, top, str(top))
+    source = _source(context, top)
+    git_dir = context.private_repository(source)
+    git, listing = context.own_git.for_folder(top, git_dir), Listing(top)
+    async with context.locks.hold(Key(REQUESTED, context.me, TaskId(source), 1)):
+        with _explained(), context.mirrors.keeping(git_dir):
+            make_private_repository(git_dir)
+            await trio.to_thread.run_sync(listing.add_files, await list_unignored(git, top, git_dir))
+            if (repository := await find_repository(git, top)) is None:
+                raise Refused("the index of this folder is damaged", reason="git", hint=f"delete {git_dir}")
+            head = await commit_folder(git, repository, listing.files)
+    # The id keeps the worker's mirror and caches apart from those of a repository with the same name.
+    return replace(repository, head=head, repository_id=source)
+
+
+def git_for(context: TaskContext, repository: Repository) -> Git:
+    """Return the git that works in a repository, which may be the private one of a folder."""
+    if _is_plain_folder(context, repository):
+        return context.own_git.for_folder(repository.top, repository.git_dir)
+    return context.own_git
+
+
+def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[str]) -> list[str]:
+    """Convert the paths of ``--with`` into paths from the top of the tree; raises Usage for one that cannot be sent."""
+    names = sorted({_checked_name(context, top, cwd, one) for one in typed})
+    if len(names) > EXTRA_PATHS_MAX:
+        raise Usage(f"--with takes at most {EXTRA_PATHS_MAX} paths", hint="name a folder that contains them")
+    return names
+
+
+async def prepare_extra_files(
+    context: TaskContext, repository: Repository, tree: str, names: Sequence[str], folder: Path, *, yes: bool
+) -> tuple[ExtraFiles, list[str]]:
+    """Store the files of ``--with``, and return their part of the offer with notes for the user.
+
+    Args:
+        context: Shared dependencies of the task code.
+        repository: The work tree.
+        tree: Commit of its snapshot.
+        names: From :func:`checked_names`.
+        folder: The task's folder, with the snapshot.
+        yes: Untracked files of sibling repositories are sent without asking.
+
+    Raises:
+        Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
+    """
+    is_plain, git = _is_plain_folder(context, repository), context.isolated_git
+    extra = ExtraFiles(tuple(map(os.fsencode, names)), _source(context, repository.top), is_plain_folder=is_plain)
+    names = [name for name in names if not (is_plain and name == ".")]
+    with _explained():
+        tops = {name.partition("/")[0] for name in names} - {".."}
+        listing = Listing(repository.top, await list_tree(git, folder / "sent", tree, tops))
+        for name in names:
+            _check_no_link_in_the_way(listing, name)
+            await listing.add(context.own_git, name)
+        if not yes:
+            check_untracked(tuple(listing.untracked))
+        if listing.files:
+            place = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
+            async with context.mirrors.holding(place, context.trees_in_use, sha256=False) as mirror:
+                if mirror is None:
+                    hint = "try again when the tasks that use it have ended: hivemesh task list"
+                    raise Refused("the stored copy of the files of --with is damaged", reason="git", hint=hint)
+                extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
+        return extra, list(_notes(extra, listing))
+
+
+def _notes(extra: ExtraFiles, listing: Listing) -> Iterator[str]:
+    if siblings := [f"../{name}" for name in extra.siblings]:
+        yield f"sent without git history, and changes do not come back: {some_paths(siblings)}"
+    if skipped := [path for path in listing.skipped if not path.endswith("__pycache__")]:
+        yield f"--with leaves out what works only on this machine: {some_paths(skipped)}"
+    links = (path for path, found in listing.files.items() if stat.S_ISLNK(found.st_mode))
+    if leaving := [path for path in links if _leads_outside(listing.top, path, extra.names)]:
+        yield f"links are sent without their targets, unless --with names them: {some_paths(leaving)}"
+
+
+def _leads_outside(top: Path, link: str, names: Sequence[str]) -> bool:
+    target = os.path.normpath(os.path.join(os.path.dirname(link), os.readlink(top / link)))
+    return target.startswith(("/", "../")) and not any(is_below(target, name) for name in names)
+
+
+def _source(context: TaskContext, top: Path) -> bytes:
+    return digest(os.fsencode(top), size=16, key=context.signing_key.seed, person=b"hivemesh-with")
+
+
+def _is_plain_folder(context: TaskContext, repository: Repository) -> bool:
+    return repository.repository_id == _source(context, repository.top)
+
+
+def _outermost_folder(cwd: Path, typed: Sequence[str]) -> Path:
+    named = (Path(os.path.realpath(cwd / one)) for one in typed if one and "\0" not in one)
+    if around := [folder for folder in named if cwd.resolve().is_relative_to(folder)]:
+        return min(around)
+    raise Usage("this folder is not in a git repository, so --with must name it too", hint="add --with .")
+
+
+def _checked_name(context: TaskContext, top: Path, cwd: Path, typed: str) -> str:
+    shown = escaped_exactly(shlex.quote(typed[:EXTRA_PATH_BYTES_MAX]))
+    place = Path(os.path.normpath(cwd.resolve() / typed))
+    if not typed or not (os.path.isfile(place) or os.path.isdir(place)):
+        raise Usage(f"--with {shown}: there is no such file or folder", hint="give its path from the current folder")
+    # An absolute path may reach the tree, or the folder above it, through a link.
+    for base in (top, top.parent):
+        if same := [one for one in (place, *place.parents) if one.resolve() == base]:
+            place = base / place.relative_to(same[-1])
+            break
+    name = os.path.relpath(place, top)
+    if name == ".." or is_below(name, "../.."):
+        raise Usage(
+            f"--with {shown}: only paths in or beside {escaped_exactly(top.name)} can be sent",
+            hint="name an ignored link to it, or use a path on that machine with run --as-me",
+        )
+    if any(map(is_git_name, os.fsencode(name).split(b"/"))):
+        raise Usage(f"--with {shown}: git's own files are not sent", hint="--keep-dirty sends the branch and the index")
+    if len(os.fsencode(name)) > EXTRA_PATH_BYTES_MAX:
+        raise Usage(f"a path of --with is longer than {EXTRA_PATH_BYTES_MAX} bytes", hint="name a folder above it")
+    _check_content(context, place, shown)
+    return name
+
+
+def _check_content(context: TaskContext, place: Path, shown: str) -> None:
+    real, data = os.path.realpath(place), os.path.realpath(context.folder.parent)
+    if is_below(os.path.realpath(context.shell.home), real):
+        raise Usage(f"--with {shown} would send your whole home folder", hint="name the project's folder")
+    if is_below(data, real) or is_below(real, f"{data}/identity"):
+        raise Usage(f"--with {shown} would send HiveMesh's own keys", hint="name the project's folder")
+
+
+def _check_no_link_in_the_way(listing: Listing, name: str) -> None:
+    """Let a named link stand for its target; refuse a path that is, or lies below, a link that git sends."""
+    for path in (name, *map(str, Path(name).parents[:-1])):
+        if os.path.islink(listing.top / path):
+            listing.files.pop(path, None)
+            if path in listing.in_tree:
+                hint = "name its target, or take it out of git and add it to .gitignore without a final /"
+                raise Usage(f"--with: {escaped_exactly(path)} is a link that git sends as a link", hint=hint)
+
+
+@contextmanager
+def _explained() -> Iterator[None]:
+    try:
+        yield
+    except GitFailed as failed:
+        raise Refused(f"git cannot store the files of --with: {last_line(failed.text)}", reason="git") from failed
+    except OSError as error:
+        name = escaped_exactly(os.fsdecode(error.filename or "a file"))
+        raise Refused(f"--with cannot send {name}: {error.strerror}", reason="path") from error

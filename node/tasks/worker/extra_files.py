@@ -1,0 +1,266 @@
+"""Puts the files of ``--with`` in and beside a task's tree before its setup, and takes them away when it has ended.
+
+So a kept tree never has them. Untouched ones wait in a part of the workspace that no sandbox shows, from where the next
+task that names the same content gets them by a rename. The tree is untrusted, so no link in it is followed.
+"""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import os
+import re
+import stat
+from collections.abc import Collection, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.crypto import content_id
+from mesh.base.errors import Refused
+from mesh.base.printable import escaped_exactly
+from node.base.config.sandbox_paths import is_below
+from node.base.git.command import GitFailed, last_line
+from node.base.git.unpack import TAKE_CONFIG, list_tree
+from node.base.messages.extra_files import (
+    BESIDE,
+    EMPTY_MARK,
+    INSIDE,
+    MACHINE_BOUND,
+    ExtraFiles,
+    shown_path,
+    some_paths,
+    stored_path,
+)
+from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import open_file
+from node.base.system.remove import remove_parts
+from node.hooks.undo.loss import Loss
+from node.tasks.state.context import TaskContext
+from node.tasks.state.set_aside import keep_only_copies
+from node.tasks.state.task import Task
+from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
+from node.tasks.worker.workspace.files import delete_empty_folders, delete_paths, find_states
+from node.tasks.worker.workspace.tree import WORKSPACE
+
+_PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
+"""Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""
+
+Entries = Mapping[str, str]
+"""Git's mode and id of each file, by its path from the task's folder."""
+
+
+async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
+    """Write the files of a task whose tree is checked out, and return the patterns that keep them out of its result.
+
+    Raises:
+        Refused, OSError: They cannot all be written.
+    """
+    if (extra := task.spec.extra_files) is None:
+        return []
+    patterns = list(MACHINE_BOUND) if extra.is_plain_folder else []
+    if not extra.commit:
+        return patterns
+    folder = context.folder_of(task.key)
+    try:
+        stored = await list_tree(context.isolated_git, folder / EXTRA / "repo", extra.commit, ["."])
+        entries = await _clear_the_way(context, task, _checked_entries(extra, stored))
+        await _fill_store(context, folder, entries)
+    except GitFailed as failed:
+        if (mirror := context.extra_mirror_of(task)) is not None:
+            mirror.mark_damaged()
+        message = f"the files of --with cannot be written ({last_line(failed.text)}); run the command again"
+        raise Refused(message, reason="bad_tree") from failed
+    patterns += await run_sync(_ignore_patterns, folder, extra, entries)
+    await run_sync(_place, folder, entries)
+    spread_siblings(context, task)
+    return patterns
+
+
+async def withdraw_extra_files(context: TaskContext, task: Task) -> str:
+    """Take the files away from a task whose processes have ended, unless that was done; returns sentences for the user.
+
+    Raises:
+        Refused, OSError: Some are still in the tree, which therefore must not be kept.
+    """
+    folder = context.folder_of(task.key)
+    if task.spec.extra_files is None or not (placed := await run_sync(_read_placed, folder)):
+        return ""
+    gather_siblings(folder, task.spec.extra_files)
+    if changed := await run_sync(_take_back, folder, placed):
+        await _remove(context, task, changed, "changes to files of --with do not come back")
+    await run_sync(delete_empty_folders, folder, _folders_of(placed))
+    # An install may have built something in a sibling, and is not repeated while that stays the same.
+    with suppress(FileNotFoundError):
+        (folder / EXTRA / BESIDE).rename(_store(folder) / siblings_digest(folder))
+    (folder / EXTRA / _PLACED).unlink()
+    return _read(folder, _NOTE)
+
+
+def siblings_digest(folder: Path) -> str:
+    """Return a hash of the files that were placed beside a task's tree; empty if there are none."""
+    return _read(folder, _SIBLINGS)
+
+
+def placed_in_tree(folder: Path) -> list[str]:
+    """List the files that were placed in a task's tree."""
+    return [shown_path(path) for path in _read_placed(folder) if is_below(path, INSIDE)]
+
+
+def _read(folder: Path, name: str) -> str:
+    try:
+        return (folder / EXTRA / name).read_text(encoding="utf-8")
+    except FileNotFoundError:
+        return ""
+
+
+def _read_placed(folder: Path) -> dict[str, tuple[str, str]]:
+    return dict(json.loads(_read(folder, _PLACED) or "{}"))
+
+
+def _store(folder: Path) -> Path:
+    """Return the folder of the files that are not in their places."""
+    return folder / WORKSPACE / EXTRA if (folder / WORKSPACE).is_dir() else folder / EXTRA / "store"
+
+
+def _name_in_store(path: str, entry: str) -> str:
+    return content_id(os.fsencode(f"{entry} {path}"), size=16).hex()
+
+
+def _checked_entries(extra: ExtraFiles, stored: Mapping[str, str]) -> dict[str, str]:
+    """Refuse files that the offer, which a person may have approved, does not name."""
+    named = tuple(f"{stored_path(name)}/" for name in extra.names)
+    if INSIDE in stored or not all(f"{path}/".startswith(named) for path in stored):
+        raise Refused("the task came with files that its offer does not name", reason="bad_tree")
+    return {path if is_below(path, INSIDE) else f"{EXTRA}/{path}": entry for path, entry in stored.items()}
+
+
+def _folders_of(paths: Collection[str]) -> set[str]:
+    tops = {INSIDE, f"{EXTRA}/{BESIDE}"}
+    folders = set(tops)
+    for path in paths:
+        while (path := path.rpartition("/")[0]) not in folders:
+            folders.add(path)
+    return folders - tops
+
+
+async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> Entries:
+    """Remove what an earlier run left in the files' places, and return the files for which the tree has room."""
+    folder, folders = context.folder_of(task.key), _folders_of(entries)
+    there = await run_sync(find_states, folder, folders)
+    obstacles = [path for path, found in there.items() if not stat.S_ISDIR(found.st_mode)]
+    existing = {INSIDE, *there}
+    obstacles += await run_sync(find_states, folder, [one for one in entries if one.rpartition("/")[0] in existing])
+    if not obstacles:
+        return entries
+    # An agent whose conversation goes on may have committed such a file.
+    sent = [
+        stored_path(one) for one in await list_tree(context.isolated_git, folder / "repo", str(task.spec.tree), ["."])
+    ]
+    taken = {*sent, *_folders_of(sent)}.intersection(obstacles)
+    if left := [path for path in obstacles if path not in taken]:
+        await _remove(context, task, left, "--with replaced output of an earlier run")
+    return {path: entry for path, entry in entries.items() if taken.isdisjoint({path, *_folders_of([path])})}
+
+
+async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> None:
+    """Delete files that a task wrote, with a note; those of a kept workspace are set aside first."""
+    folder = context.folder_of(task.key)
+    note = f"{why}: {some_paths([shown_path(path.removeprefix(f'{EXTRA}/')) for path in paths])}"
+    if (folder / WORKSPACE).is_dir():
+        loss = Loss([f"{folder}/{path}" for path in paths], ignored=())
+        if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
+            note += f" (on {context.directory.me.name}: hivemesh undo {copy.id})"
+    await run_sync(delete_paths, folder, paths)
+    (folder / EXTRA / _NOTE).write_text(f"{_read(folder, _NOTE)}{note}. ", encoding="utf-8")
+
+
+async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> None:
+    """Make the store hold exactly some files. Under their names there, no attribute makes git convert them."""
+    store, repo = _store(folder), folder / EXTRA / "repo"
+    store.mkdir(mode=0o700, exist_ok=True)
+    if beside := [item for item in entries.items() if not is_below(item[0], INSIDE)]:
+        (folder / EXTRA / _SIBLINGS).write_text(content_id(ascii(beside).encode(), size=16).hex())
+        with suppress(FileNotFoundError):
+            (store / siblings_digest(folder)).rename(folder / EXTRA / BESIDE)
+    wanted, stored = (
+        {_name_in_store(*item): item[1] for item in entries.items()},
+        set(await run_sync(os.listdir, store)),
+    )
+    await remove_parts(store, stored.difference(wanted))
+    if missing := "".join(f"{wanted[name]}\t{name}\n" for name in sorted(wanted.keys() - stored)):
+        git, env = context.isolated_git, {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(store)}
+        (repo / "index").unlink(missing_ok=True)
+        try:
+            await git.run(["update-index", "--index-info"], cwd=store, env=env, feed=missing.encode())
+            await git.run(["checkout-index", "-a"], cwd=store, env=env, config=TAKE_CONFIG)
+        except BaseException:
+            store.rename(repo / context.entropy(8).hex())  # A later task must not get a half-written file.
+            raise
+
+
+def _ignore_patterns(folder: Path, extra: ExtraFiles, entries: Entries) -> list[str]:
+    """Name the files for git to ignore; a named folder as a whole only if the tree has nothing else in it."""
+    named = [stored_path(name) for name in extra.names]
+    whole = set(named).difference(find_states(folder, named))
+    below = tuple(f"{path}/" for path in whole)
+    paths = [*sorted(whole), *(path for path in entries if not f"{path}/".startswith(below))]
+    escaped = (re.sub(r"[\\*?\[ ]", r"\\\g<0>", shown_path(path)) for path in paths if is_below(path, INSIDE))
+    return ["/" + re.sub(r"[\r\n]", "?", path) for path in escaped]
+
+
+def _state(found: os.stat_result) -> str:
+    return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}"
+
+
+def _place(folder: Path, entries: Entries) -> None:
+    placed = {}
+    try:
+        with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
+            for path, entry in entries.items():
+                with _named(path), inner_place(top, os.fsencode(path), make=True) as (at, name):
+                    placed[path] = entry, ""
+                    if name != EMPTY_MARK.encode():
+                        os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
+                        placed[path] = entry, _state(os.lstat(name, dir_fd=at))
+    finally:
+        (folder / EXTRA / "new").write_text(json.dumps(placed))
+        (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
+
+
+@contextmanager
+def _named(path: str) -> Iterator[None]:
+    try:
+        yield
+    except OSError as error:
+        name = escaped_exactly(shown_path(path.removeprefix(f"{EXTRA}/")))
+        raise Refused(f"{name} of --with cannot be written: {error.strerror}", reason="path") from error
+
+
+def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> list[str]:
+    """Move the untouched files into the store, and return the paths at which the task has put something else."""
+    changed = [
+        path for path, found in find_states(folder, _folders_of(placed)).items() if not stat.S_ISDIR(found.st_mode)
+    ]
+    below_changed = tuple(f"{path}/" for path in changed)
+    with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
+        for path, (entry, state) in placed.items():
+            if path.startswith(below_changed):
+                continue
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(path)) as (at, name):
+                found = os.lstat(name, dir_fd=at)
+                if _state(found) == state:
+                    os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
+                elif state.split()[1:2] == [str(found.st_size)] and _blob_id(at, name) == entry.split()[1]:
+                    os.unlink(name, dir_fd=at)  # Only its mode, times or number of links have changed.
+                else:
+                    changed.append(path)
+    return changed
+
+
+def _blob_id(at: int, name: bytes) -> str:
+    with suppress(OSError), open(open_file(at, os.fsdecode(name)), "rb") as file:
+        start = b"blob %d\0" % os.fstat(file.fileno()).st_size
+        return hashlib.file_digest(file, lambda: hashlib.sha1(start, usedforsecurity=False)).hexdigest()
+    return ""
