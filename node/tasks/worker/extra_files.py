@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import hashlib
 import json
+import logging
 import os
 import re
 import stat
@@ -47,6 +48,8 @@ from node.tasks.worker.workspace.tree import WORKSPACE
 _PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
 """Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""
 
+_log = logging.getLogger(__name__)
+
 Entries = Mapping[str, str]
 """Git's mode and id of each file, by its path from the task's folder."""
 
@@ -74,26 +77,39 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
     await run_sync(_place, folder, entries)
-    spread_siblings(context, task)
+    spread_siblings(context.for_task(task.spec), task)
     return patterns
 
 
 async def withdraw_extra_files(context: TaskContext, task: Task) -> str:
     """Take the files away from a task whose processes have ended, unless that was done; returns sentences for the user.
 
-    Raises:
-        Refused, OSError: Some are still in the tree, which therefore must not be kept.
+    If some cannot be taken, the workspace loses its state, without which it is not kept.
     """
-    folder = context.folder_of(task.key)
-    if task.spec.extra_files is None or not (placed := await run_sync(_read_placed, folder)):
+    if task.spec.extra_files is None:
         return ""
-    gather_siblings(folder, task.spec.extra_files)
+    try:
+        return await _withdraw(context, task, task.spec.extra_files)
+    except (OSError, ValueError, Refused) as fault:
+        _log.warning("the files of --with stay in the tree of task %s: %s", task.text_id, fault)
+        with suppress(OSError):
+            (context.folder_of(task.key) / WORKSPACE / "state").unlink()
+            return "the workspace is not kept, since the files of --with could not be taken out of it. "
+        return ""
+
+
+async def _withdraw(context: TaskContext, task: Task, extra: ExtraFiles) -> str:
+    folder = context.folder_of(task.key)
+    if not (placed := await run_sync(_read_placed, folder)):
+        return ""
+    gather_siblings(folder, extra)
     if changed := await run_sync(_take_back, folder, placed):
         await _remove(context, task, changed, "changes to files of --with do not come back")
     await run_sync(delete_empty_folders, folder, _folders_of(placed))
     # An install may have built something in a sibling, and is not repeated while that stays the same.
-    with suppress(FileNotFoundError):
-        (folder / EXTRA / BESIDE).rename(_store(folder) / siblings_digest(folder))
+    if digest := siblings_digest(folder):
+        with suppress(FileNotFoundError):
+            (folder / EXTRA / BESIDE).rename(_store(folder) / digest)
     (folder / EXTRA / _PLACED).unlink()
     return _read(folder, _NOTE)
 
@@ -103,9 +119,13 @@ def siblings_digest(folder: Path) -> str:
     return _read(folder, _SIBLINGS)
 
 
-def placed_in_tree(folder: Path) -> list[str]:
-    """List the files that were placed in a task's tree."""
-    return [shown_path(path) for path in _read_placed(folder) if is_below(path, INSIDE)]
+def placed_in_tree(folder: Path) -> dict[str, str]:
+    """Return git's mode and id of each file that was placed in a task's tree."""
+    return {
+        shown_path(path): entry
+        for path, (entry, state) in _read_placed(folder).items()
+        if state and is_below(path, INSIDE)
+    }
 
 
 def _read(folder: Path, name: str) -> str:

@@ -44,6 +44,7 @@ from node.tasks.worker.project_environment import (
 )
 from node.tasks.worker.setup_cache import SetupState
 from node.tasks.worker.setup_script import FAILED_SETUP, INSIDE_HOME, INSIDE_TREE, setup_command
+from node.tasks.worker.siblings import has_siblings, sibling_binds
 
 Prepare = Callable[[TaskContext, Task, Mapping[str, str], Path, Path, str], AgentSetup]
 """Returns a task's command, as :func:`prepare_agent` does."""
@@ -116,7 +117,7 @@ def build_job_spec(
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
     binds, network = (
-        (*task_binds(str(folder)), *project.binds, *granted.binds, *agent_setup.binds),
+        (*task_binds(str(folder)), *sibling_binds(context, task), *project.binds, *granted.binds, *agent_setup.binds),
         task.caps.network_of(settings.network),
     )
     if agent_setup.credentials and network != NETWORK_ON:
@@ -314,7 +315,7 @@ def _with_stable_paths(task: Task, folder: Path, sandbox_spec: SandboxSpec, home
         sandbox_spec: The sandbox to extend.
         home: Name of the home folder below the task's folder.
     """
-    if not has_setup(task.spec) and task.spec.agent is None and task.spec.terminal is None:
+    if not (has_setup(task.spec) or has_siblings(task)) and task.spec.agent is None and task.spec.terminal is None:
         return sandbox_spec
     tree, place = str(folder / "tree"), _stable_tree(task)
     binds = (
@@ -364,6 +365,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
     own = (
         *task_binds(str(folder), names=("tree", "tmp", home, *others)),
         *_agent_setup_binds(folder, task, project.keep),
+        *sibling_binds(context, task),
         Bind(kept, writable=True),
     )
     env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else str(folder / "home"))

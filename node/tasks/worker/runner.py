@@ -54,6 +54,7 @@ from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.access import grant_access
 from node.tasks.worker.collect_script import COLLECT_S_MAX
+from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_work import has_work
@@ -485,6 +486,9 @@ class TaskRunner:
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
             move_back(self._context, task.key)
+            if of_extra_files := await withdraw_extra_files(self._context, task):
+                hint, _, remarks = notes.partition(NOTE)
+                notes = hint + NOTE + of_extra_files + remarks
             note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
             left = await self.workspaces.finish(task, exit_)
             note += note_for_old_requester(self._context, task, left) + notes
@@ -584,6 +588,8 @@ class TaskRunner:
             await end_second_sandbox(folder)
             # A task that never started is cleaned up twice, and the second time must not delete from its workspace.
             async with self._cleaning.hold(key):
+                if task is not None:
+                    await withdraw_extra_files(self._context, task)
                 if task is not None and task.spec.workspace is not None:
                     await self.workspaces.put_back(task)
                 if (setup := self._setups.pop(key, None)) is not None:

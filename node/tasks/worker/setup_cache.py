@@ -51,6 +51,7 @@ from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.environment.tree_files import decode, read_linked, resolve
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
+from node.tasks.worker.extra_files import place_extra_files, placed_in_tree, siblings_digest
 from node.tasks.worker.project_environment import ProjectEnvironment, has_own_setup, prepare_environment, project_folder
 from node.tasks.worker.setup_script import AGAIN, INSIDE_HOME, INSIDE_TREE, SETUP_BYTES_MAX, blob_id, lock_files
 from node.tasks.worker.setup_sources import (
@@ -62,6 +63,7 @@ from node.tasks.worker.setup_sources import (
     install_afresh,
     renew,
 )
+from node.tasks.worker.siblings import has_siblings
 from node.tasks.worker.workspace.tree import WORKSPACE, UnusableWorkspace
 
 LOCK_BYTES_MAX = 64 << 20
@@ -151,7 +153,8 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
         return SetupState(None, False, await restart_setup(context, task, project), key)
     mirror, sources = context.mirror_of(task), await _list_sources(context, task)
     SetupRecord(sources).save(folder / "kept")
-    if mirror is None:
+    # An install may build in a sibling, and an entry would lack that.
+    if mirror is None or has_siblings(task):
         return SetupState(None, False, key=key)
     step = task.spec.step
     shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
@@ -265,11 +268,13 @@ async def _list_sources(context: TaskContext, task: Task) -> bytes:
         with suppress(OSError):
             changed_ns = (_carry_folder(context.settings, project_folder(task)) / name).stat().st_ctime_ns
             listed += os.fsencode(f"carried {changed_ns}\t{name}\0")
-    return listed
+    placed = placed_in_tree(repo.parent)
+    return listed + os.fsencode("".join(f"{entry.replace(' ', ' blob ')}\t{path}\0" for path, entry in placed.items()))
 
 
 async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
-    """Copy the ``tasks.carry`` files into a task's tree, and work out its environment."""
+    """Put the files of ``--with`` and ``tasks.carry`` into a task's tree, and work out its environment."""
+    extra_patterns = await place_extra_files(context, task)
     carried: list[str] = []
     if _gets_carried_files(context, task):
         with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
@@ -281,6 +286,7 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
         [
             *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
             *(f"/{name}" for name in carried),
+            *extra_patterns,
         ],
     )
     return project
@@ -310,6 +316,12 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
             raise Refused(f"{SETUP_PATH} in the task's tree differs from the one in its offer", reason="setup")
         week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
         around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if spec.auto_setup else ""))
+        if (extra := spec.extra_files) is not None:
+            # A setup may copy these files, so only tasks that name the same ones share what it made.
+            folder = context.folder_of(task.key)
+            around += ascii((task.key.requester, extra.source, extra.paths, siblings_digest(folder))).encode()
+            if paths is not None:
+                paths = [*paths, *placed_in_tree(folder)]
         # A user's own command may name a script, or a list of packages.
         own = " ".join(one.command for one in project.installs if one.tool not in INSTALLERS)
         named = [os.path.normpath(word).encode() for word in re.findall(r"[\w./-]+", own)]
@@ -399,7 +411,7 @@ def _exclude(folder: Path, patterns: Collection[str]) -> None:
     """Have git ignore some files of a task's tree, so that they are no part of its result."""
     if patterns:
         (folder / "repo" / "info").mkdir(exist_ok=True)
-        (folder / "repo" / "info" / "exclude").write_text("".join(f"{line}\n" for line in patterns))
+        (folder / "repo" / "info" / "exclude").write_bytes(os.fsencode("".join(f"{line}\n" for line in patterns)))
 
 
 def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
