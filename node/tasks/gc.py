@@ -188,7 +188,7 @@ async def _delete_applied_ref(context: TaskContext, task: Task) -> None:
     if task.result is None or not task.result.ref or Results(context).applied_in(task) is None:
         return
     try:
-        await context.own_git.run(
+        await context.own_git_of(task).run(
             ["update-ref", "--no-deref", "-d", task.result.ref, task.result.tip], cwd=Path(os.fsdecode(task.origin))
         )
     except MeshError as fault:

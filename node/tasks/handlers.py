@@ -169,7 +169,7 @@ class TaskHandlers:
         )
         may_send = call.flag("yes") or call.flag("may_send")
         if call.flag("tree") and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
-            _refuse_strangers_tree(member, Path(cwd))
+            _refuse_strangers_tree(member, Path(cwd), names_files=bool(call.args.get("with")))
         wanted = RunRequest(
             member.node,
             argv,
@@ -509,13 +509,13 @@ def _lent(call: Call) -> dict[str, bytes]:
     return {name: os.fsencode(value) for name, _, value in pairs}
 
 
-def _refuse_strangers_tree(member: Member, cwd: Path) -> None:
+def _refuse_strangers_tree(member: Member, cwd: Path, *, names_files: bool) -> None:
     """Require a confirmation before files of a repository are sent to another person's machine.
 
     Raises:
-        Refused: The directory is in a repository.
+        Refused: The directory is in a repository, or the request names files to send.
     """
-    if any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
+    if names_files or any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
         raise Refused(
             f"{title(member)} belongs to {member.owner_name}, and this would send your files there.",
             reason="needs_yes",

@@ -16,7 +16,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.repository import Repository
 from node.base.git.unpack import is_case_sensitive
 from node.base.journal.journal import Journal
-from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX
+from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, is_from_plain_folder
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.system.remove import remove_parts
@@ -157,6 +157,9 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                     reason=refused.reason,
                     hint=f"first: {first}" + "; to apply only this one: add --yes" * (refused.reason == "needs_yes"),
                 ) from None
+            if refused.reason == "conflict" and is_from_plain_folder(task.spec):
+                hint = f"make its changes by hand: hivemesh diff {task.text_id[:12]}"
+                raise Refused(refused.message, reason=refused.reason, hint=hint) from None
             if refused.reason == "conflict" and task.result and task.result.ref:
                 command = await results.cherry_pick_command(task, job.repository)
                 raise Refused(

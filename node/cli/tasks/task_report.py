@@ -164,6 +164,7 @@ def details(
         ("artifacts", str(task.get("artifacts_in") or "")),
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
         ("timeout", elapsed(task.get("limit_s") or task["timeout_s"]) if task.get("timeout_s") else ""),
+        ("with", ", ".join(task.get("with") or ())),
         ("access", _access(task)),
     ]
     split = (

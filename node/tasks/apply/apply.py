@@ -24,6 +24,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
+from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
@@ -154,9 +155,9 @@ class Results:
         """Read a task. If its repository was moved and the user is in it now, store the new path."""
         task = self._context.store.get(key)
         assert task is not None, "only recorded tasks have results"
-        if cwd is None or not task.origin or await self._repository_at(Path(os.fsdecode(task.origin))):
+        if cwd is None or not task.origin or await self._repository_at(task, Path(os.fsdecode(task.origin))):
             return task
-        here = await self._repository_at(cwd)
+        here = await self._repository_at(task, cwd)
         if here is None or here.repository_id is None or here.repository_id != task.spec.repository:
             return task
         moved = dataclasses.replace(task, origin=os.fsencode(here.top))
@@ -183,7 +184,9 @@ class Results:
 
     async def known_run_later(self, task: Task, repository: Repository) -> tuple[str, ...]:
         """List the files and directories of a work tree that are run whatever their names."""
-        merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
+        merge = TreeMerge(
+            self._context.own_git_of(task), self._context.isolated_git, self.repository_of(task), repository
+        )
         return await merge.find_run_later()
 
     async def find_run_later(self, task: Task, repository: Repository) -> list[str]:
@@ -200,9 +203,9 @@ class Results:
         Raises:
             Refused: The repository is gone.
         """
-        own = await self._repository_at(Path(os.fsdecode(task.origin)))
+        own = await self._repository_at(task, Path(os.fsdecode(task.origin)))
         if own is None:
-            elsewhere = cwd is not None and await self._repository_at(cwd) is not None
+            elsewhere = cwd is not None and await self._repository_at(task, cwd) is not None
             hint = (
                 "run the command in the directory to which it was moved"
                 + "; the repository you are in is another one" * elsewhere
@@ -212,12 +215,12 @@ class Results:
                 reason="no_repository",
                 hint=hint,
             )
-        here = None if cwd is None else await self._repository_at(cwd)
+        here = None if cwd is None else await self._repository_at(task, cwd)
         return own if here is None or here.objects != own.objects else here
 
-    async def _repository_at(self, folder: Path) -> Repository | None:
+    async def _repository_at(self, task: Task, folder: Path) -> Repository | None:
         try:
-            return await find_repository(self._context.own_git, folder)
+            return await find_repository(self._context.own_git_of(task), folder)
         except (Refused, GitFailed):
             return None
 
@@ -260,7 +263,9 @@ class Results:
     async def _plan(self, task: Task, repository: Repository, note: ApplyRecord | None, *, undo: bool) -> ApplyJob:
         assert task.result is not None
         assert task.spec.tree is not None
-        merge = TreeMerge(self._context.own_git, self._context.isolated_git, self.repository_of(task), repository)
+        merge = TreeMerge(
+            self._context.own_git_of(task), self._context.isolated_git, self.repository_of(task), repository
+        )
         if note is None:
             base, theirs = (
                 await merge.tree_of(await self._applied_before(task, repository) or task.spec.tree),
@@ -327,6 +332,8 @@ class Results:
             Refused: The branch exists or cannot be created.
         """
         assert task.result is not None
+        if is_from_plain_folder(task.spec):
+            raise Usage("the folder of that task is not in a git repository", hint="leave out --branch")
         repository, git = await self.find(task, cwd), self._context.own_git
         try:
             await git.run(["check-ref-format", "--branch", name], cwd=repository.top)

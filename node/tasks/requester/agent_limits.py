@@ -67,7 +67,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
-    if option := task.spec.access.shell_option:
+    if option := "--with" if task.spec.extra_files else task.spec.access.shell_option:
         raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
     parent, caller = _own_task(context, agent), caller_id(context, agent)
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):

@@ -60,7 +60,7 @@ async def unsent_hint(context: TaskContext, task: Task, *, with_tip: bool) -> st
 
 async def _find_unsent(context: TaskContext, task: Task, repository: Repository, clues: Clues) -> str:
     top, start = repository.top, os.fsdecode(task.spec.folder)
-    sent: list[str] = []
+    sent = task.spec.extra_files.names if task.spec.extra_files else []
     existing = await run_sync(lambda: list(dict.fromkeys(_existing(top, start, clues, sent))))
     unsent = [path for path in existing if path.startswith("../")]
     if inside := [f"./{path}" for path in existing if path not in unsent]:

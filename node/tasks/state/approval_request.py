@@ -163,6 +163,8 @@ def _where(task: Task) -> str:
         setup += "".join(f", after `{install}`" for install in spec.auto_setup.installs) + ", with automatic setup"
     if spec.workspace is not None and not spec.workspace.is_fresh:
         setup += ", with the ignored files of its last run"
+    if spec.extra_files is not None:
+        setup += f", with the files {shlex.join(spec.extra_files.names)}"
     return f"with the tree {spec.tree[:12]} of {spec.project or 'a repository'}{folder}{setup}"
 
 

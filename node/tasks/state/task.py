@@ -257,6 +257,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         JSON values; times are RFC 3339, unknown ones None.
     """
     tree, agent_request, report = task.spec.tree, task.spec.agent, task.agent
+    extra_files = task.spec.extra_files
     cost_micro = report.cost_micro if report else None
     shown: dict[str, object] = {
         "task": task.text_id,
@@ -299,6 +300,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "timeout_s": task.spec.timeout_s,
         "limit_s": None if task.spec.terminal else task.caps.limit_s(task.spec.timeout_s),
         "as_me": task.spec.access.as_me,
+        "with": [path.decode("utf-8", "replace") for path in extra_files.paths] if extra_files else [],
         "gpu": task.spec.access.gpu,
         "reach": sorted({*task.spec.access.ports, *task.spec.access.optional_ports}),
         "env": list(task.spec.env),
