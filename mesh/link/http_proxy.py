@@ -12,12 +12,14 @@ from collections.abc import Mapping
 from contextlib import suppress
 from contextvars import ContextVar
 from dataclasses import dataclass, field
+from typing import TYPE_CHECKING
 from urllib.parse import unquote_to_bytes, urlsplit
-
-import trio
 
 from mesh.base.errors import Unreachable
 from mesh.link.address import Address
+
+if TYPE_CHECKING:
+    import trio
 
 ANSWER_BYTES_MAX = 16 * 1024
 """The longest head of a proxy's answer; after more, the attempt fails."""
@@ -64,31 +66,50 @@ class Proxy:
                 return Address(url.hostname, url.port or 80)
         raise Blocked(f"{self.variable} does not name an http:// proxy", hint=SET_PROXY)
 
+    @property
+    def login(self) -> str:
+        """``USER:PASSWORD`` as the URL has it, or empty."""
+        return re.sub(r"\A\s*\w+://", "", self.url).rpartition("@")[0]
+
+    @property
+    def authorization(self) -> bytes:
+        """The header line with the login, or nothing."""
+        if not (login := self.login.encode(errors="surrogateescape")):
+            return b""
+        basic = unquote_to_bytes(login if b":" in login else login + b":")
+        return b"Proxy-Authorization: Basic %s\r\n" % b64encode(basic)
+
+    def connect_request(self, target: Address) -> bytes:
+        """Return the request for a tunnel."""
+        place = target.endpoint.encode()
+        return b"CONNECT %s HTTP/1.1\r\nHost: %s\r\n%s\r\n" % (place, place, self.authorization)
+
     async def tunnel(self, stream: trio.abc.Stream, target: Address) -> None:
         """Turn a connection to the proxy into one to the target.
 
         Raises:
             Blocked: The proxy did not connect.
         """
-        login = _SCHEME.sub("", self.url).rpartition("@")[0].encode(errors="surrogateescape")
-        request = f"CONNECT {target.endpoint} HTTP/1.1\r\nHost: {target.endpoint}\r\n".encode()
-        if login:
-            basic = unquote_to_bytes(login if b":" in login else login + b":")
-            request += b"Proxy-Authorization: Basic %s\r\n" % b64encode(basic)
+        import trio  # The proxy of a sandbox uses this module too, and has only the standard library.
+
         head = b""
         with suppress(trio.BrokenResourceError):
-            await stream.send_all(request + b"\r\n")
+            await stream.send_all(self.connect_request(target))
             # The target is silent until it is asked, so nothing of it is read here.
             while b"\r\n\r\n" not in head and (left := ANSWER_BYTES_MAX - len(head)):
                 if not (more := await stream.receive_some(left)):
                     break
                 head += more
+        self.check_answer(head, target)
+
+    def check_answer(self, head: bytes, target: Address) -> None:
+        """Raise Unreachable or Blocked unless the head of the proxy's answer says that it has connected."""
         found, proxy = _STATUS.match(head), f"the proxy {self.address}"
         if found is None or b"\r\n\r\n" not in head:
             raise Blocked(f"{proxy} did not answer in HTTP", hint=SET_PROXY)
         status = int(found[1])
         if status in (401, 407):
-            why = "refuses the user or password" if login else "asks for a user and password"
+            why = "refuses the user or password" if self.login else "asks for a user and password"
             raise Blocked(f"{proxy} {why} (HTTP {status})", hint=SET_PROXY)
         if status >= 500:
             raise Unreachable(f"{proxy} did not reach {target.endpoint} (HTTP {status})")
@@ -115,6 +136,13 @@ def read_proxy(*environs: Mapping[str, str], scheme: str = "https") -> Proxy | N
                 if url := environ.get(variable, "").strip():
                     return Proxy(url, environ.get("no_proxy") or environ.get("NO_PROXY", ""), variable)
     return None
+
+
+def proxy_variables_in(environ: Mapping[str, str]) -> dict[str, str]:
+    """Return the proxy variables of an environment; none if it names no proxy."""
+    names = ("https_proxy", "http_proxy", "all_proxy", "no_proxy")
+    found = {one: environ[one] for name in names for one in (name, name.upper()) if environ.get(one)}
+    return found if any(name.lower() != "no_proxy" for name in found) else {}
 
 
 def _matches(entry: str, target: Address) -> bool:

@@ -11,7 +11,9 @@ from pathlib import Path
 from mesh.base.clock import read_clock
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Directory
+from mesh.link.http_proxy import proxy_variables_in
 from node.base.features import Feature, Node
+from node.base.home.service_proxy import load_proxy
 from node.base.journal.journal import Journal
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -85,7 +87,7 @@ def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Tasks]
         folder=node.home.resolved().tasks_dir,
         repositories=node.home.resolved().repos_dir,
         data_link=node.home.data_dir if Path(node.home.data_dir).is_symlink() else "",
-        environment=os.environ,
+        environment=os.environ | (proxy_variables_in(os.environ) or load_proxy(node.home)),
         user=user_name(),
         clock=read_clock,
         entropy=secrets.token_bytes,

@@ -20,6 +20,8 @@ CREDENTIAL_HOST = "models.hivemesh"
 """Host name by which a task reaches the credential proxy."""
 REFUSED_MARK = "refused "
 """Start of a line in a task's file ``trouble`` that names a host which the proxy refused."""
+UPSTREAM_MARK = "upstream "
+"""Start of a line in that file with a failure of the machine's own proxy."""
 _AUTHORITY = re.compile(r"(?:\[([0-9A-Fa-f:.]{2,45})\]|([A-Za-z0-9_.-]{1,253}))(?::([0-9]{1,5}))?")
 _METHOD = re.compile(r"[A-Z]{1,16}")
 _DROPPED = ("connection", "keep-alive", "proxy-", "te:", "trailer", "upgrade")

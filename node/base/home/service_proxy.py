@@ -8,11 +8,10 @@ import os
 from collections.abc import Mapping
 from pathlib import Path
 
+from mesh.link.http_proxy import proxy_variables_in
 from node.base.home.lock import make_home, write_note
 from node.base.home.paths import Home
 from node.base.system.user_service import read_file, remove_file
-
-_VARIABLES = ("https_proxy", "HTTPS_PROXY", "all_proxy", "ALL_PROXY", "no_proxy", "NO_PROXY")
 
 
 def _file(home: Home) -> Path:
@@ -28,8 +27,8 @@ def load_proxy(home: Home) -> dict[str, str]:
 def store_proxy(home: Home, environ: Mapping[str, str]) -> bool:
     """Replace the stored variables by those of an environment; returns whether they have changed."""
     before = load_proxy(home)
-    found = {name: environ[name].replace("\n", " ") for name in _VARIABLES if environ.get(name)}
-    if any(name.lower() != "no_proxy" for name in found):
+    found = {name: value.replace("\n", " ") for name, value in proxy_variables_in(environ).items()}
+    if found:
         make_home(home)
         write_note(str(_file(home)), "".join(f"{name}={value}\n" for name, value in found.items()))
     else:

@@ -165,6 +165,11 @@ TROUBLES = {
         "on Linux, install bubblewrap and [let it run](../guides/troubleshooting.md); "
         "on a Mac, see [macOS](macos.md#the-sandbox)",
     ),
+    "proxy": Trouble(
+        "tasks and installs cannot download anything",
+        "the proxy that the node was started with cannot be used",
+        "correct [its variable](networks.md#proxies), and restart the node",
+    ),
     "inotify": Trouble(
         "the status of sessions changes late",
         "editors and file watchers have used up the system's watches, so transcripts are polled",

@@ -20,6 +20,7 @@ from node.machines.diagnosis import (
     judge_warning,
     unprotected,
 )
+from node.machines.doctor.proxy import check_proxies
 from node.machines.handlers import MachineHandlers
 from node.machines.peer_clocks import measure_leads
 from node.sessions.feature import WATCHER
@@ -62,6 +63,7 @@ class DoctorHandler:
                 "the setting tasks.sandbox is off" if settings.sandbox == "off" else status["sandbox"],
             )
         )
+        checks += await check_proxies(self.node.get(TASKS).context.environment)
         for agent, why_not in status["agents"].items():
             why, _, mend = why_not.partition("; ")
             checks.append(

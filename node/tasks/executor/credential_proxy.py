@@ -12,7 +12,7 @@ import json
 import re
 import socket
 import threading
-from collections.abc import Mapping
+from collections.abc import Callable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -37,6 +37,7 @@ AT_ONCE_MAX = 8
 COST_LIMIT_REACHED = "the cost limit of this run is reached"
 """Refusal of a request when the budget is used up; agents repeat it in their error message."""
 PIECE_BYTES = 1 << 16
+Tunnel = Callable[[str, int], socket.socket | None]
 _SERVED = {
     ("POST", "/v1/messages"),
     ("POST", "/v1/messages/count_tokens"),
@@ -146,9 +147,11 @@ class CredentialProxy:
 
     Args:
         packed: Service and keys, from :func:`encode_credentials`.
+        tunnel: Connects to a host and port through the machine's proxy, or returns None for a direct connection.
     """
 
-    def __init__(self, packed: bytes) -> None:
+    def __init__(self, packed: bytes, tunnel: Tunnel = lambda host, port: None) -> None:
+        self._tunnel = tunnel
         found = json.loads(packed)
         self._keys: dict[str, str] = found["keys"]
         self._there = urlsplit(found["address"])
@@ -179,7 +182,7 @@ class CredentialProxy:
         kind = partial(HTTPSConnection, context=client_context()) if self._there.scheme == "https" else HTTPConnection
         there = kind(self._there.hostname or "", self._there.port, timeout=ANSWER_S_MAX)
         try:
-            _connect(there)
+            _connect(there, self._tunnel)
             there.putrequest(request.method, request.path, skip_accept_encoding=True)
             for name, value in request.headers:
                 there.putheader(name, self._with_key(name, value).encode("latin-1"))
@@ -241,14 +244,20 @@ def _send(peer: socket.socket, data: bytes) -> bool:
     return True
 
 
-def _connect(there: HTTPConnection) -> None:
+def _connect(there: HTTPConnection, tunnel: Tunnel) -> None:
     """Connect to the service.
 
     Raises:
         Refused: The service does not answer, or its certificate is not valid.
     """
     try:
-        there.connect()
+        there.sock = tunnel(there.host, there.port)
+        if there.sock is None:
+            there.connect()
+            return
+        there.sock.settimeout(ANSWER_S_MAX)
+        if isinstance(there, HTTPSConnection):
+            there.sock = client_context().wrap_socket(there.sock, server_hostname=there.host)
     except OSError as error:
         raise Refused(
             f"{there.host} cannot be reached from this machine: {error.strerror or error}", reason="unreachable"

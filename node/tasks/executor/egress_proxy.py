@@ -11,15 +11,17 @@ import os
 import re
 import socket
 import threading
-from collections.abc import Mapping, Sequence
-from contextlib import suppress
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import contextmanager, suppress
+from functools import partial
 from typing import TYPE_CHECKING, Any
 
-from mesh.base.errors import Refused
+from mesh.base.errors import Refused, Unreachable
 from node.base.config.egress_rules import (
     CREDENTIAL_HOST,
     HEAD_BYTES_MAX,
     REFUSED_MARK,
+    UPSTREAM_MARK,
     Destination,
     is_metadata,
     is_public,
@@ -27,6 +29,8 @@ from node.base.config.egress_rules import (
 )
 
 if TYPE_CHECKING:
+    from mesh.link.address import Address
+    from mesh.link.http_proxy import Proxy
     from node.tasks.executor.credential_proxy import CredentialProxy
 
 CONNECTIONS_MAX = 128
@@ -52,6 +56,7 @@ def run_egress_proxy(
     closed_ports: Sequence[int],
     credentials: bytes = b"",
     forwarded: Mapping[int, int] | None = None,
+    upstream: Mapping[str, str] = {},
 ) -> None:
     """Run the egress proxy of one sandbox until killed.
 
@@ -62,12 +67,13 @@ def run_egress_proxy(
         credentials: Service that the task uses with a key of this machine, from
             ``credential_proxy.encode_credentials``; or empty.
         forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
+        upstream: Proxy variables of this machine.
     """
     credential_proxy = None
     if credentials:
         from node.tasks.executor.credential_proxy import CredentialProxy
 
-        credential_proxy = CredentialProxy(credentials)
+        credential_proxy = CredentialProxy(credentials, partial(_tunnel_to_service, upstream))
     slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
     names, closed = frozenset(one.lower() for one in allowed), frozenset(closed_ports)
     for fd, port in (forwarded or {}).items():
@@ -76,7 +82,9 @@ def run_egress_proxy(
     while True:
         slots.acquire()
         peer, _ = listener.accept()
-        threading.Thread(target=_serve, args=(peer, names, closed, slots, credential_proxy), daemon=True).start()
+        threading.Thread(
+            target=_serve, args=(peer, names, closed, slots, credential_proxy, upstream), daemon=True
+        ).start()
 
 
 def _forward(listener: socket.socket, port: int) -> None:
@@ -101,6 +109,7 @@ def _serve(
     closed: frozenset[int],
     slots: threading.BoundedSemaphore,
     credential_proxy: CredentialProxy | None,
+    upstream: Mapping[str, str],
 ) -> None:
     """Serve one connection of the task."""
     try:
@@ -110,7 +119,7 @@ def _serve(
             if credential_proxy is not None and (asked := _read_api_request(peer, head, rest)):
                 credential_proxy.serve(peer, *asked)
             else:
-                _pass_on(peer, head, rest, allowed, closed)
+                _pass_on(peer, head, rest, allowed, closed, upstream)
     except OSError:
         return
     finally:
@@ -143,9 +152,19 @@ def _read_head(peer: socket.socket, data: bytes = b"") -> tuple[bytes, bytes]:
     return head + mark, rest
 
 
-def _pass_on(peer: socket.socket, head: bytes, rest: bytes, allowed: frozenset[str], closed: frozenset[int]) -> None:
+def _pass_on(
+    peer: socket.socket,
+    head: bytes,
+    rest: bytes,
+    allowed: frozenset[str],
+    closed: frozenset[int],
+    upstream: Mapping[str, str],
+) -> None:
     try:
         wanted = read_head_untrusted(head)
+        if (route := _connect_upstream(wanted, allowed, closed, upstream)) is not None:
+            _pass_upstream(peer, rest, wanted, *route)
+            return
         there = connect_out(wanted, allowed, closed)
     except Refused as refused:
         code = (
@@ -173,6 +192,79 @@ def _pass_on(peer: socket.socket, head: bytes, rest: bytes, allowed: frozenset[s
         _join(peer, there, is_plain=bool(wanted.head))
 
 
+def _connect_upstream(
+    wanted: Destination, allowed: frozenset[str], closed: frozenset[int], upstream: Mapping[str, str]
+) -> tuple[socket.socket, Proxy, Address] | None:
+    """Connect to the machine's proxy if a request may go there, and return the target to ask it for.
+
+    Every other request is left to :func:`connect_out`, and so are all while the proxy does not answer.
+    """
+    named = wanted.is_named(allowed)
+    if not upstream or (wanted.port in closed and not named):
+        return None
+    from mesh.link.address import Address
+    from node.tasks.executor.upstream_proxy import choose_proxy, connect_to_proxy, is_public_web_name, look_up_briefly
+
+    if (proxy := choose_proxy(upstream, wanted)) is None:
+        return None
+    found, host = look_up_briefly(wanted), wanted.host
+    if not all(_is_open(family, address, without_route=True) for family, *_, address in found):
+        return None
+    if not named and not is_public_web_name(wanted):
+        if not found:
+            _note_refusal(wanted)
+            raise Refused(
+                f"{host}:{wanted.port} is not known to be public; to allow it, add it to tasks.network_allow on this "
+                "machine",
+                reason="closed",
+            )
+        host = found[0][-1][0]  # The proxy might get another address for the name.
+    try:
+        return connect_to_proxy(proxy), proxy, Address(host, wanted.port)
+    except Unreachable as fault:
+        _note(UPSTREAM_MARK + fault.message)
+        return None
+
+
+@contextmanager
+def _reporting_upstream() -> Iterator[None]:
+    """Turn a refusal of the machine's proxy into one for the task, and note it for the node."""
+    try:
+        yield
+    except Unreachable as fault:
+        _note(UPSTREAM_MARK + fault.message)
+        raise Refused(fault.message, reason="unreachable") from None
+
+
+def _pass_upstream(
+    peer: socket.socket, rest: bytes, wanted: Destination, there: socket.socket, proxy: Proxy, target: Address
+) -> None:
+    from node.tasks.executor.upstream_proxy import open_tunnel, send_request
+
+    with there, _reporting_upstream():
+        if wanted.head:
+            start = send_request(peer, rest, wanted, there, proxy, target)
+            peer.settimeout(IDLE_S_MAX)
+            _pass_answer(there, peer, start)
+        else:
+            open_tunnel(there, proxy, target)
+            peer.sendall(b"HTTP/1.1 200 Connection established\r\n\r\n")
+            there.sendall(rest)
+            _join(peer, there)
+
+
+def _tunnel_to_service(upstream: Mapping[str, str], host: str, port: int) -> socket.socket | None:
+    """Connect the credential proxy through the machine's proxy; None if that is not the way to its service."""
+    route = _connect_upstream(Destination(host, port, b""), frozenset({host}), frozenset(), upstream)
+    if route is None:
+        return None
+    from node.tasks.executor.upstream_proxy import open_tunnel
+
+    with route[0] as there, _reporting_upstream():
+        open_tunnel(*route)
+        return there.dup()
+
+
 def _join(peer: socket.socket, there: socket.socket, *, is_plain: bool = False) -> None:
     for side in (peer, there):
         side.settimeout(IDLE_S_MAX)
@@ -182,12 +274,12 @@ def _join(peer: socket.socket, there: socket.socket, *, is_plain: bool = False) 
     back.join()
 
 
-def _pass_answer(there: socket.socket, peer: socket.socket) -> None:
+def _pass_answer(there: socket.socket, peer: socket.socket, start: bytes = b"") -> None:
     """Pass on the answer to a plain request, and say in it that the connection ends. Some servers close it without a
     word, and the client would lose its next request.
     """
     with suppress(OSError):
-        head, rest = _read_head(there)
+        head, rest = _read_head(there, start)
         while _INTERIM.match(head):
             peer.sendall(head)
             head, rest = _read_head(there, rest)
@@ -202,9 +294,13 @@ def _note_refusal(wanted: Destination) -> None:
     file ``trouble``.
     """
     host = f"[{wanted.host}]" if ":" in wanted.host else wanted.host
+    _note(f"{REFUSED_MARK}{host}:{wanted.port}")
+
+
+def _note(line: str) -> None:
     with suppress(OSError):
         if os.fstat(2).st_size < NOTED_BYTES_MAX:
-            os.write(2, f"{REFUSED_MARK}{host}:{wanted.port}\n".encode())
+            os.write(2, f"{line}\n".encode())
 
 
 def _pump(source: socket.socket, sink: socket.socket) -> None:
@@ -251,7 +347,7 @@ def connect_out(wanted: Destination, allowed: frozenset[str], closed: frozenset[
     raise Refused(f"{wanted.host} does not answer on port {wanted.port}", reason="unreachable")
 
 
-def _is_open(family: int, address: tuple[Any, ...]) -> bool:
+def _is_open(family: int, address: tuple[Any, ...], *, without_route: bool = False) -> bool:
     """Check that an address is public and not one of this machine's own; this sends no packet."""
     text = str(address[0])
     if not is_public(text):
@@ -260,5 +356,5 @@ def _is_open(family: int, address: tuple[Any, ...]) -> bool:
         with socket.socket(family, socket.SOCK_DGRAM) as probe:
             probe.connect(address)
             return bool(probe.getsockname()[0] != text)
-    except OSError:
-        return False
+    except OSError:  # A machine behind a proxy may have no route to public addresses, but has one to its own.
+        return without_route

@@ -28,6 +28,7 @@ class EgressRoute:
             ``credential_proxy.encode_credentials``; or empty.
         forwarded: Ports of this machine's loopback that are also on the sandbox's, since programs use no proxy for
             ``localhost``.
+        upstream: Proxy variables of this machine, which may hold a password.
     """
 
     allowed: tuple[str, ...] = ()
@@ -35,6 +36,7 @@ class EgressRoute:
     port: int = EGRESS_PORT
     credentials: bytes = field(default=b"", repr=False)
     forwarded: tuple[int, ...] = ()
+    upstream: Mapping[str, str] = field(default_factory=dict, repr=False)
 
 
 @dataclass(frozen=True, slots=True)

@@ -200,7 +200,7 @@ def _start_loopback_proxy(route: EgressRoute) -> tuple[int, int]:
     with open(writing, "wb") as order:
         if error:
             raise OSError(error, "the egress proxy cannot be started")
-        order.write(__spec__.loader.bundled((route.allowed, route.closed_ports, route.credentials)))  # type: ignore[union-attr]
+        order.write(__spec__.loader.bundled((route.allowed, route.closed_ports, route.credentials, route.upstream)))  # type: ignore[union-attr]
     return pid, port
 
 
@@ -250,7 +250,7 @@ def _run_egress_proxy(route: EgressRoute, info: int, ready: int, err: int) -> No
     first.poll()
     from node.tasks.executor.egress_proxy import run_egress_proxy
 
-    run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials, forwarded)
+    run_egress_proxy(listening, route.allowed, route.closed_ports, route.credentials, forwarded, route.upstream)
 
 
 def _look_inside(command: JobSpec | JobStep, sandbox: SandboxLaunch, files: list[bytes]) -> int:

@@ -31,6 +31,7 @@ from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.git_state import submodule_binds
+from node.tasks.worker.machine_proxy import machine_proxy, with_hidden_login, with_proxy_variables
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
     add_to_home_file,
@@ -105,6 +106,7 @@ def build_job_spec(
     if task.spec.access.as_me:
         shared = {name: value for name, value in env.items() if name != "TMPDIR"}
         env = {**shared, "HOME": context.shell.home, **granted.login, "HIVEMESH_TASK": task.text_id}
+    env = with_proxy_variables(context, task, env)
     tooled = _with_tools(context, task, project, env, home)
     agent_setup = prepare(context, task, tooled, cwd, tree, home)
     # Sent variables and an agent's login are for the command alone, not for the setup script or the collect step.
@@ -178,6 +180,7 @@ def build_job_spec(
         after_s=COLLECT_S_MAX,
         notice="".join(f"hivemesh: {note}\n" for note in granted.notes).encode(),
     )
+    job = with_hidden_login(context, task, job)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
 
 
@@ -230,6 +233,7 @@ def _egress(context: TaskContext, task: Task, project: ProjectEnvironment, ports
         (*settings.network_allow, *project.hosts),
         settings.closed_ports,
         forwarded=tuple(forwarded.union(ports) - {EGRESS_PORT}),
+        upstream=machine_proxy(context, task),
     )
 
 

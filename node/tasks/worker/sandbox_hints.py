@@ -13,7 +13,7 @@ from functools import partial
 
 import trio
 
-from node.base.config.egress_rules import REFUSED_MARK, is_place
+from node.base.config.egress_rules import REFUSED_MARK, UPSTREAM_MARK, is_place
 from node.base.config.policy_rules import duration_text
 from node.base.config.sandbox_paths import refused_path
 from node.base.messages.tasks import has_setup
@@ -65,9 +65,8 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
     with context.opened(task) as at:
         output = read_tail(at, exit_.output_bytes, SEARCHED_BYTES)
         tail = output[-TAIL_BYTES:]
-        refused = re.findall(
-            rf"(?m)^{REFUSED_MARK}(\S+)$", read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace")
-        )
+        trouble = read_file(at, "trouble", TAIL_BYTES).decode("ascii", "replace")
+    refused = re.findall(rf"(?m)^{REFUSED_MARK}(\S+)$", trouble)
     # A refusal is the cause only if the output speaks of one: many programs try a host and go on without.
     if host := next(
         (
@@ -81,6 +80,9 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
             f"the sandbox's proxy refused {host}, which is not public; to allow it, there: "
             f"hivemesh config add tasks.network_allow {shlex.quote(host)} "
         )
+    upstream = re.search(rf"(?m)^{UPSTREAM_MARK}([ -~]+)$", trouble)
+    if upstream and (b"502" in tail or _REFUSED.search(tail)):
+        return f"on that machine, {upstream[1]}. "
     if task.spec.agent is not None and exit_.outcome == "exited":
         return ""
     if hint := await hidden_note(context, task, map(os.fsdecode, _NOT_FOUND.findall(tail))):

@@ -20,16 +20,20 @@ from mesh.base.crypto import Context, SigningKey
 from mesh.base.db import Database
 from mesh.base.errors import PeerFault
 from mesh.base.names import MeshId, NodeId, TaskId, node_id
+from mesh.link.address import Address
 from node.base.agents.api_usage import UsageMeter
 from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import PRICES
 from node.base.config.egress_rules import read_head_untrusted
 from node.base.git.command import Git
+from node.base.git.index import changed_index, parse_entries_untrusted
+from node.base.git.state_commit import parse_state_untrusted
 from node.base.git.tree_check import measure, parse_tree_untrusted
 from node.base.git.unpack import _read_trees_untrusted, take_tree_untrusted
 from node.base.journal import store as journal_store
 from node.base.journal.journal import Journal
 from node.base.messages.agents import AgentSpec
+from node.base.messages.git_state import Branch, CheckoutState, GitState
 from node.base.messages.tasks import TASK_MESSAGES, Answer, AnswerBody, Offer, OfferBody, Output, OutputGap, TaskSpec
 from node.base.messages.transfer import ResultChunk
 from node.base.system.open_at import open_folder
@@ -38,6 +42,7 @@ from node.tasks.agent.monitor import AgentAccount
 from node.tasks.agent.prompt_format import encode_answer, question_body, read_question_untrusted
 from node.tasks.executor.credential_proxy import read_request_untrusted
 from node.tasks.executor.output_log import FRAME_BYTES_MAX, SEGMENTS_MAX, LogWriter
+from node.tasks.executor.upstream_proxy import proxied_request_untrusted
 from node.tasks.requester.receive_output import OutputReceiver, ResultDownload
 from node.tasks.state.result import note_of, read_result_head_untrusted
 from node.tasks.state.task import WORKED, Key, Task
@@ -109,6 +114,29 @@ def take_tree(data: bytes) -> None:
     entries = parse_tree_untrusted(data, id_bytes=20)
     measure(b"r", {b"r": entries}, {entry.object_id: 1 for entry in entries})
     assert all(b"/" not in entry.name and entry.name not in (b"", b".", b"..", b".git") for entry in entries)
+
+
+ENTRIES = b"? new\0N 100644 %s 0\tdir/a\0" % (b"a" * 40)
+CHECKOUTS = tuple(CheckoutState(path, "b" * 40, Branch(b"refs/heads/main"), ENTRIES) for path in (b"", b"vendor/lib"))
+
+
+def take_entries(data: bytes) -> None:
+    changes = parse_entries_untrusted(data, id_chars=40)
+    changed_index({}, changes, id_bytes=20)
+    assert all({b"", b"..", b".git"}.isdisjoint(path.split(b"/")) for path in changes)
+
+
+def take_state(data: bytes) -> None:
+    for checkout in parse_state_untrusted(data, id_chars=40).checkouts[1:]:
+        assert {b"", b"..", b".git"}.isdisjoint(checkout.path.split(b"/"))
+        assert b"\n" not in checkout.branch.ref
+
+
+def take_proxied_request(data: bytes) -> None:
+    head, _ = proxied_request_untrusted(read_head_untrusted(data), Address("checked.example", 80))
+    assert head.split(b" ")[1].startswith(b"http://checked.example/")
+    assert head.splitlines() == head.split(b"\r\n")[:-1]
+    assert all(head.splitlines())
 
 
 def said_of(bodies: list[bytes]) -> bytes:
@@ -291,6 +319,11 @@ TASKS = {
     ),
     "node.inbox.inbox.Inbox.take_untrusted": Target(
         take_answer, (encode(AnswerBody(ME, b"r" * 16, b"d" * 32, 1, 2_000)),)
+    ),
+    "node.base.git.index.parse_entries_untrusted": Target(take_entries, (ENTRIES,)),
+    "node.base.git.state_commit.parse_state_untrusted": Target(take_state, (encode(GitState(CHECKOUTS)),)),
+    "node.tasks.executor.upstream_proxy.proxied_request_untrusted": Target(
+        take_proxied_request, (b"POST http://x.org/a HTTP/1.1\r\nHost: x.org\r\nContent-Length: 2\r\n\r\n",)
     ),
     "node.base.git.tree_check.parse_tree_untrusted": Target(take_tree, (ONE,), near=TREES),
     "node.base.git.unpack._read_trees_untrusted": Target(
