@@ -67,12 +67,13 @@ def run_egress_proxy(
         credentials: Service that the task uses with a key of this machine, from
             ``credential_proxy.encode_credentials``; or empty.
         forwarded: Port of this machine's loopback, by the descriptor of the sandbox's socket that leads to it.
-        upstream: Proxy variables of this machine.
+        upstream: This machine's variables for its proxy and its root certificates.
     """
     credential_proxy = None
     if credentials:
         from node.tasks.executor.credential_proxy import CredentialProxy
 
+        os.environ.update((name, path) for name, path in upstream.items() if name.startswith("SSL_CERT_"))
         credential_proxy = CredentialProxy(credentials, partial(_tunnel_to_service, upstream))
     slots = threading.BoundedSemaphore(CONNECTIONS_MAX)
     names, closed = frozenset(one.lower() for one in allowed), frozenset(closed_ports)

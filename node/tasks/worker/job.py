@@ -31,7 +31,7 @@ from node.tasks.state.terminal_spec import agent_of
 from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.git_state import submodule_binds
-from node.tasks.worker.machine_proxy import machine_proxy, with_hidden_login, with_proxy_variables
+from node.tasks.worker.machine_proxy import upstream_variables, with_hidden_login, with_proxy_variables
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
     add_to_home_file,
@@ -233,7 +233,7 @@ def _egress(context: TaskContext, task: Task, project: ProjectEnvironment, ports
         (*settings.network_allow, *project.hosts),
         settings.closed_ports,
         forwarded=tuple(forwarded.union(ports) - {EGRESS_PORT}),
-        upstream=machine_proxy(context, task),
+        upstream=upstream_variables(context, task),
     )
 
 

@@ -21,6 +21,13 @@ def machine_proxy(context: TaskContext, task: Task) -> dict[str, str]:
     return {} if task.spec.cluster else proxy_variables_in(context.environment)
 
 
+def upstream_variables(context: TaskContext, task: Task) -> dict[str, str]:
+    """Return the variables for a sandbox's egress proxy, with the certificates of a proxy that opens TLS."""
+    if not (variables := machine_proxy(context, task)):
+        return {}
+    return variables | {name: path for name, path in context.environment.items() if name.startswith("SSL_CERT_")}
+
+
 def with_proxy_variables(context: TaskContext, task: Task, env: dict[str, str]) -> dict[str, str]:
     """Add the proxy to the environment of a task on the machine's own network, unless a login shell has named one."""
     variables, has_host_network = machine_proxy(context, task), _is_sandboxed_on_host(context, task)
