@@ -145,6 +145,8 @@ async def take_snapshot(
                 git_state, boundary, differences = await record_state(git, sent, checkouts, made, boundary, history)
                 notes += differences
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
+            if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
+                notes = [*notes, f"{SETUP_PATH} does not run: it is a link to a file that is not sent"]
             return Snapshot(repository, taken, untracked, (*notes, *stage.notes()), setup, boundary, git_state)
         except GitFailed as failed:
             raise explain(failed) from failed
@@ -202,9 +204,14 @@ async def setup_in(git: Git, repository: Path, commit: str) -> bytes:
     Raises:
         GitFailed: The commit is missing.
     """
-    entry = await git.run(["ls-tree", "-z", commit, "--", SETUP_PATH], cwd=repository, env={"GIT_DIR": str(repository)})
+    env = {"GIT_DIR": str(repository)}
+    entry = await git.run(["ls-tree", "-z", commit, "--", SETUP_PATH], cwd=repository, env=env)
     mode, _, rest = entry.partition(b" blob ")
-    return bytes.fromhex(rest.partition(b"\t")[0].decode()) if mode.startswith(b"100") else b""
+    if mode == b"120000":  # A link counts as its target, so that a consent is for the code that runs.
+        args = ["cat-file", "--batch-check=%(objecttype) %(objectname)", "--follow-symlinks"]
+        found = (await git.run(args, cwd=repository, env=env, feed=f"{commit}:{SETUP_PATH}\n".encode())).split()
+        return bytes.fromhex(found[1].decode()) if found[0] == b"blob" else b""
+    return bytes.fromhex(rest.partition(b"\t")[0].decode())
 
 
 def parent_of(sent: Path, commit: str) -> bytes | None:
