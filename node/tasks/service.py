@@ -18,7 +18,8 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import Database
-from mesh.base.errors import Usage
+from mesh.base.errors import NOT_FOUND, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import Channels, Directory, Records
 from node.base.config.run_settings import RunSettings
@@ -197,19 +198,17 @@ class Tasks:
         Raises:
             Usage: No task or several tasks match.
         """
-        found = self._context.store.find(text)
-        ids = {task.key.task for task in found}
-        if not ids:
+        start = text.lower().replace("-", "").replace(" ", "")
+        found = find_by_id("tasks", start, self._context.store.find(start), lambda task: task.text_id)
+        if not found:
             raise Usage(
                 f"no task {text[:40]!r} on this machine",
+                reason=NOT_FOUND,
                 hint=(
                     "see hivemesh task list --all; only the submitter machine and the worker know a task. "
                     "For a job, see hivemesh job --help"
                 ),
             )
-        if len(ids) > 1:
-            names = ", ".join(sorted(base32(task)[:12] for task in ids)[:5])
-            raise Usage(f"{text[:40]!r} matches several tasks: {names}", hint="type more characters of the id")
         return self._counted(max(found, key=lambda task: (task.key.attempt, not task.is_echo)))
 
     def listed(self, *, all_: bool = False) -> list[Task]:

@@ -873,7 +873,8 @@ def load_settings(home: Home, environ: Mapping[str, str], overrides: Mapping[str
             stated[key] = check_value(setting_of(key), raw)
         except Usage as error:
             if key in _BY_KEY and _BY_KEY[key].stops:
-                raise Usage(f"{home.config_file}: {error.message}", hint=how_to_fix(key)) from None
+                reason = "rules" if key == "rules" else "setting"
+                raise Usage(f"{home.config_file}: {error.message}", reason=reason, hint=how_to_fix(key)) from None
             rest = "the default is used" if key in _BY_KEY else error.hint
             warnings.append(f"{home.config_file}: {error.message}; {rest}")
     for key, value in (overrides or {}).items():

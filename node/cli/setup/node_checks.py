@@ -12,7 +12,7 @@ from mesh.base.errors import Damaged, MeshError
 from node import VERSION
 from node.base.agents.catalog import KNOWN
 from node.base.config.addresses import Endpoint
-from node.base.config.settings import Settings, how_to_fix, load_settings
+from node.base.config.settings import Settings, load_settings
 from node.base.home.last_run import STACKS_FILE, read_last_run
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
@@ -38,7 +38,7 @@ def check_settings(home: Home, environ: Mapping[str, str], on_loaded: Callable[[
     try:
         settings = load_settings(home, environ)
     except MeshError as error:
-        if error.hint == how_to_fix("rules"):
+        if error.reason == "rules":
             return Check(
                 "config", "fail", error.message, f"this names the line, and how to remove it: {error.hint}", "rules"
             )

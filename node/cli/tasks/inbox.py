@@ -8,7 +8,8 @@ from collections.abc import Mapping
 from datetime import UTC, datetime
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Refused, Usage
+from mesh.base.ids import find_by_id
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, columns_of, counted, shown
 from node.cli.gate.insights import mention_new
@@ -248,17 +249,18 @@ def _find(console: Console, named: str, answer: str) -> Any:
     """Find the item to answer by the start of its id, or by the name of what asks."""
     waiting: Any = call(console.home, "inbox")
     start = named.lower()
-    items = [item for item in waiting if str(item["id"]).startswith(start)] if start else []
+    items = find_by_id("inbox items", start, waiting, lambda item: str(item["id"]))
     if not items and (target := resolve(console, named)):
         return _confirm_item(console, target, waiting, answer)
     if not items:
         # No request has this digest, so the node allows nothing, but tells what became of an item that it saw before.
         call(console.home, "answer", {"answer": "deny", "id": start, "digest": "0" * 64})
-        raise Usage(f"no inbox item has the id {start[:40]!r}", hint="list the items: hivemesh inbox")
+        raise Usage(f"no inbox item has the id {start[:40]!r}", reason=NOT_FOUND, hint="list the items: hivemesh inbox")
     if len(items) > 1:
         raise Usage(
-            f"{len(items)} inbox items have an id that starts with {start[:40]!r}",
-            hint="give more of the id; list the items: hivemesh inbox",
+            f"{len(items)} inbox items have the id {start[:40]!r}",
+            reason=AMBIGUOUS,
+            hint="list the items: hivemesh inbox",
         )
     return items[0]
 

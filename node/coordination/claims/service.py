@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING
 
 import trio
 
-from mesh.base.errors import NOT_FOUND, OurFault, Refused, Unreachable, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OurFault, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.printable import escaped
 from node.base.journal.journal import Journal
@@ -270,6 +270,10 @@ class Claims:
         found = find_by_id("claims", text, filter(may_see, claims), lambda claim: claim.id, chars_min=ID_CHARS_MIN)
         if not found:
             raise Usage(f"there is no claim {escaped(text[:32])}", reason=NOT_FOUND, hint="hivemesh claim list")
+        if len(found) > 1:
+            raise Usage(
+                f"several machines have a claim {escaped(text[:32])}", reason=AMBIGUOUS, hint="hivemesh claim list"
+            )
         claim, is_person = found[0], who.party.kind == "person"
         if claim.mode == "exclusive":
             await (await self.around.load_exclusive()).free(claim, None if is_person else who.key)

@@ -11,7 +11,7 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import NOT_FOUND, MeshError, PeerFault, Refused, Unreachable, Usage
+from mesh.base.errors import AMBIGUOUS, NOT_FOUND, MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channels, Directory, Incoming, Member
@@ -77,6 +77,8 @@ class SayHandlers:
             raise Usage(
                 f"no message {prefix!r} waits; it may have been delivered", reason=NOT_FOUND, hint="hivemesh say list"
             )
+        if len(found) > 1:
+            raise Usage(f"several machines have a message {prefix!r}", reason=AMBIGUOUS, hint="hivemesh say list")
         return (
             await self._ask(find_machine(found[0]["node"], self._machines()), wire.DropQueued(found[0]["message"]))
         )[0]

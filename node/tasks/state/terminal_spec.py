@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from mesh.base.errors import Usage
+from mesh.base.errors import BAD_NAME, Usage
 from node.base.messages.tasks import KIND_TERMINAL, TaskSpec
 from node.base.messages.terminals import (
     NAME_BYTES_MAX,
@@ -71,7 +71,9 @@ def check_terminal(spec: TerminalSpec) -> None:
             hint="put them into the agent's settings",
         )
     if spec.resume and not is_session_id(spec.resume):
-        raise Usage(f"{spec.resume[:40]!r} is not the id of a session", hint="see hivemesh fleet --all")
+        raise Usage(
+            f"{spec.resume[:40]!r} is not the id of a session", reason=BAD_NAME, hint="see hivemesh fleet --all"
+        )
     if b"\0" in spec.path or len(spec.path) > PATH_BYTES_MAX or spec.path[:1] not in (b"", b"/", b"~"):
         raise Usage("that is not the path of a folder", hint="begin it with / or ~")
     if not (spec.worktree + spec.start).isprintable():
