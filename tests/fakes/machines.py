@@ -71,11 +71,14 @@ class Machine(FakeNode):
         self.state = "live"
         self.sandbox = NO_SANDBOX
         self.ended: Callable[[Task], None] = lambda _: None
+        self.revision: int | None = None
         fleet.mesh.nodes.append(self)
 
     def member(self, seen_by: FakeNode) -> Member:
         linked = self.fleet.network.linked(self.node, seen_by.node)
-        return dataclasses.replace(super().member(seen_by), public_key=self.key.public, linked=linked, state=self.state)
+        return dataclasses.replace(
+            super().member(seen_by), public_key=self.key.public, linked=linked, state=self.state, revision=self.revision
+        )
 
     async def add_line(self, line: str, place: int) -> None:
         policy = self.settings.policy

@@ -14,7 +14,7 @@ DEVICES = ("/dev/nvidia0", "/dev/nvidiactl", "/dev/nvidia-caps/cap1", "/dev/kfd"
 SCREEN = "/dev/dri/card0"
 IN_A_MACHINE_WITH_THEM = f"""
 import pathlib, sys, trio
-from node.base.messages.access import Access
+from node.base.messages.access import ACCESS_REVISION, Access
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 
@@ -24,6 +24,7 @@ LOOK = '''for one in {" ".join((*DEVICES, SCREEN))}; do (head -c 1 $one >$one) 2
 async def main(folder):
     shop = make(folder / "shop", {{"a": "a"}})
     async with pair(folder, terminals="mine") as two:
+        two.mini.revision = ACCESS_REVISION
         for gpu in (False, True):
             task, output = await two.run(shop, "sh", "-c", LOOK, access=Access(gpu=gpu))
             print(task.detail or output.split())
