@@ -180,7 +180,7 @@ def test_a_work_tree_begins_at_this_head_and_a_taken_branch_is_named(machines: l
     assert (Path(row["path"]).exists(), user.git(shop, "rev-parse", "x")) == (False, head)
 
     user.git(user.home, "clone", "-q", "f4", "f4-clone")
-    said = desk.run("new", "--agent", "shell", "--worktree", "origin/x", cwd=user.home / "f4-clone").err
+    said = desk.run("terminal", "new", "--agent", "shell", "--worktree", "origin/x", cwd=user.home / "f4-clone").err
     assert "checked out origin/x as the branch x, which tracks it" in said
     shows(desk, ("x", 0, 0, 0, 0, 0), terminal_name="x")
     desk.run("rm", "x", "--worktree")
