@@ -50,11 +50,13 @@ class OutputCopy:
         id: Id for ``undo`` on the worker.
         reason: Code of the cause.
         task: Id of the last task that ran with these files; empty if unknown.
+        folder: The folder in which that task started, where its patterns begin.
     """
 
     id: _Word
     reason: _Word
     task: _Word
+    folder: Annotated[bytes, Size(0, 1_024)]
     paths: LeftPaths
 
 

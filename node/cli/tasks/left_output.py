@@ -12,7 +12,7 @@ SHOWN_MAX = 3
 """Paths in one line; JSON has more."""
 _CAUSES = {
     "artifact": "since --artifact starts without old files",
-    "returned": "since --artifact starts without old files",
+    "returned": "from the last run",
     "fresh": "because of --fresh",
     "changed": "since it does not fit the sent files or their .gitignore",
     "unusable": "since the workspace was replaced",
@@ -27,24 +27,29 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
     for copy in task.get("output_set_aside") or ():
         cause = _CAUSES.get(copy["reason"], shown(copy["reason"]))
         lines.append(f"set aside on {machine}, {cause}: {_some(copy)}")
-        lines.append(f"  to put it back, on {machine}: hivemesh undo {shown(copy['id'])}")
+        if copy["reason"] == "returned":  # This machine has those files, and each build would repeat the advice.
+            lines[-1] += f"; there: hivemesh undo {shown(copy['id'])}"
+            continue
+        if copy["task"] and not (copy["task"] == task["task"] and task.get("left")):
+            lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
+        lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")
     if lost := task.get("lost_in_home"):
         lines.append(f"deleted with the task's temporary home: {_some(lost, '~/')}")
         folders = [one["path"].rstrip("/") for one in lost["paths"] if one["path"].endswith("/")]
         if folders:
             lines.append(
-                f"  to keep it, on {machine}: hivemesh config add tasks.keep {shown(quote('~/' + folders[0]))}"
+                f"  to keep it on {machine}, there: hivemesh config add tasks.keep {shown(quote('~/' + folders[0]))}"
             )
         elif not task.get("agent"):
             lines.append("  to use your real home there, add --as-me")
     if left := task.get("left"):
-        options = " ".join(_option(one["pattern"]) for one in left["paths"][:SHOWN_MAX]) or _option(".")
-        lines.append(f"left on {machine}: {_some(left)}; hivemesh apply {shown(task['task'])[:12]} {options}")
+        lines.append(f"left on {machine}: {_some(left)}; {_apply_command(task['task'], left)}")
     return lines
 
 
-def _option(pattern: str) -> str:
-    return f"--artifact {shown(quote(pattern))}"
+def _apply_command(task: str, found: Mapping[str, Any]) -> str:
+    patterns = [one["pattern"] for one in found.get("paths", [])[:SHOWN_MAX]] or ["."]
+    return shown(f"hivemesh apply {quote(task[:12])} " + " ".join(f"--artifact {quote(one)}" for one in patterns))
 
 
 def _some(found: Mapping[str, Any], prefix: str = "") -> str:

@@ -42,7 +42,7 @@ def bounded(groups: list[LeftPath]) -> LeftPaths:
 
 def pattern_of(left: LeftPath, start: bytes) -> str:
     """Return the ``--artifact`` pattern for a path, from the folder in which the task started."""
-    relative = os.fsdecode(posixpath.relpath(b"/" + left.path.replace(b"\0", b""), b"/" + start))
+    relative = os.fsdecode(posixpath.relpath(b"/" + left.path.replace(b"\0", b""), b"/" + start.replace(b"\0", b"")))
     pattern = "".join(char if char.isprintable() else "?" for char in literal(relative))
     return f"./{pattern}" if pattern.startswith("-") else pattern
 
@@ -54,7 +54,7 @@ def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
         "left": _paths_json(left.tree, folder),
         "lost_in_home": _paths_json(left.home),
         "output_set_aside": [
-            {"id": one.id, "reason": one.reason, "task": one.task or None, **(_paths_json(one.paths) or {})}
+            {"id": one.id, "reason": one.reason, "task": one.task or None, **(_paths_json(one.paths, one.folder) or {})}
             for one in left.set_aside
         ],
     }

@@ -84,6 +84,7 @@ def discard_dropped(context: TaskContext, folder: Path, reason: str) -> None:
     if (own / DROPPED).exists():
         (target := _discarded(place_of(context, workspace_name(folder)), reason)).mkdir(mode=0o700)
         shutil.copy(own / "state", target)
+        shutil.copytree(own / "git", target / "git")
         (own / DROPPED).rename(target / DROPPED)
 
 
@@ -109,7 +110,7 @@ async def save_discarded(context: TaskContext) -> None:
 def sentence_of(copy: OutputCopy) -> str:
     """Describe a copy, with the command that puts it back."""
     first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
-    return f"output in a workspace{first} was set aside; to bring it back, on the worker: hivemesh undo {copy.id}"
+    return f"output in a workspace{first} was set aside; to bring it back on the worker, there: hivemesh undo {copy.id}"
 
 
 def note_for_old_requester(context: TaskContext, task: Task, left: LeftOutput | None) -> str:
@@ -145,9 +146,8 @@ def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
             if (earlier.path, earlier.what) == (path, what):
                 shutil.rmtree(earlier.folder, ignore_errors=True)
     id_ = adopt(store, str(files.parent), found, path=path, what=what, project=state.project if state else None)
-    # Without the index, single files are named in full: their folder may have others that stay.
-    shared = folders_of(sent if (folder / "git").exists() else sizes)
-    copy = OutputCopy(id_, reason, state.last_task if state else "", bounded(group_files(sizes, shared)))
+    task, start = (state.last_task, state.start) if state else ("", "")
+    copy = OutputCopy(id_, reason, task, os.fsencode(start), bounded(group_files(sizes, folders_of(sent))))
     folder.with_name(f"{name}.{id_}.note").write_bytes(encode(copy))
     return copy
 

@@ -15,7 +15,7 @@ import re
 import shutil
 import time
 from contextlib import suppress
-from dataclasses import asdict
+from dataclasses import asdict, replace
 from pathlib import Path
 
 import trio
@@ -61,7 +61,7 @@ from node.tasks.worker.workspace.discard import (
     save_discarded,
     take_notes,
 )
-from node.tasks.worker.workspace.output import find_output, lost_in_home, sizes_since
+from node.tasks.worker.workspace.output import find_output, lost_in_home, move_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, not_output, read_state
 from node.tasks.worker.workspace.tree import WORKSPACE, KeptTree, UnusableWorkspace
@@ -117,7 +117,7 @@ class Workspaces:
         name, is_behind = await self._reserve(task)
         taken_ns = time.monotonic_ns()
         tree, note, state, setup = self._tree(task), "", None, None
-        if self._place(name).exists():
+        if (self._place(name) / "git").exists():
             try:
                 state, setup = await self._reuse(task, tree, name)
             except _FAULTS as fault:
@@ -131,9 +131,12 @@ class Workspaces:
             await tree.check_out()
             setup = await restore_setup(self._context, task)
             state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
+            if await self._take_restored(task, tree, name) and setup is not None:
+                setup = replace(setup, entry=None)  # Files of a workspace must not shape the shared cache.
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
         state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
         state.project, state.last_task, state.returned = task.spec.project, task.text_id, _artifacts(task, tree)
+        state.start = os.fsdecode(task.spec.folder)
         if is_behind:
             state.note += "another task was using the workspace, so this one did not get the latest build output. "
         with suppress(FileNotFoundError):
@@ -294,6 +297,19 @@ class Workspaces:
             )
         state.is_warm = True
         return state, await self._resume_setup(task, tree, state)
+
+    async def _take_restored(self, task: Task, tree: KeptTree, name: str) -> bool:
+        """Move the output that ``undo`` has put in the place of a discarded workspace into a new checkout, if any."""
+        place = self._place(name)
+        if not place.exists():
+            return False
+        with suppress(*_FAULTS):  # What does not fit is set aside again.
+            is_artifact = matcher(() if task.spec.access.as_me else _artifacts(task, tree))
+            ignored = await tree.ignored_by_task(await run_sync(find_output, place / "tree", ()))
+            await run_sync(move_files, place / "tree", tree.path, [path for path in ignored if not is_artifact(path)])
+        discard_kept(place, "changed")
+        await save_discarded(self._context)
+        return True
 
     async def _resume_setup(self, task: Task, tree: KeptTree, state: WorkspaceState) -> SetupState | None:
         """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""

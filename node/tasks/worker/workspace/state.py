@@ -36,6 +36,7 @@ class WorkspaceState:
         sent_too: Files and whole folders that were sent in addition to the commit's. They are never output.
         project: Name of the project, for the list of ``undo``.
         last_task: Id of the last task that got it ready.
+        start: The folder of the tree in which that task started.
         returned: That task's ``--artifact`` patterns, from the top of the tree.
     """
 
@@ -55,6 +56,7 @@ class WorkspaceState:
     sent_too: list[str] = field(default_factory=list)
     project: str = ""
     last_task: str = ""
+    start: str = ""
     returned: list[str] = field(default_factory=list)
 
 

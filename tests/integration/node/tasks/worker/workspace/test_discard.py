@@ -1,0 +1,78 @@
+"""Every way in which a workspace loses files sets their output aside, and names it."""
+
+from __future__ import annotations
+
+import os
+from pathlib import Path
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.hooks.undo.store import list_copies
+from node.machines.upkeep.rescue import list_only_copies, rescue
+from node.tasks.worker.workspace import lifecycle
+from tests.fakes.overlays import until
+from tests.fakes.trees import write
+from tests.integration.node.base.git.test_repository import make
+from tests.integration.node.tasks.worker.test_setup_cache import Pair, pair
+from tests.integration.node.tasks.worker.workspace.test_lifecycle import kept, warm
+
+FILES = {".gitignore": "out*/\nnode_modules/\n"}
+
+
+def leave(text: str, folder: str = "out") -> str:
+    junk = f"node_modules/a {folder}/cache/CACHEDIR.TAG {folder}/cache/b"
+    return f"mkdir -p node_modules {folder}/cache; touch {junk}; printf {text} >{folder}/model"
+
+
+def copies(two: Pair) -> dict[str, dict[str, str]]:
+    """Return the content of the worker's copies, by id and path."""
+    return {
+        copy.id: {name: Path(copy.folder, "files", name).read_text() for name in copy.files}
+        for copy in list_copies(str(two.mini.folder / "undo"))
+    }
+
+
+async def test_a_task_names_each_copy(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    folder = make(tmp_path / "shop", FILES)
+    async with pair(tmp_path) as two:
+
+        async def saved(script: str, **options: object) -> dict[str, dict[str, str]]:
+            task, _ = await warm(two, folder, script, **options)
+            return {one.reason: copies(two)[one.id] for one in (task.left.set_aside if task.left else ())}
+
+        assert await saved(leave("1")) == {}
+        assert await saved(leave("2"), workspace="fresh") == {"fresh": {"out/model": "1"}}
+        monkeypatch.setattr(lifecycle, "boot_id", lambda: "another")
+        assert await saved(f"{leave('3')}; kill -9 $$") == {
+            "unusable": {"out/model": "2"},
+            "killed": {"out/model": "3"},
+        }
+        assert await saved("mkdir own; echo '*' >own/.gitignore; printf 4 >own/log; touch returned") == {}
+        assert await saved(f"{leave('5')}; {leave('6', 'out2')}") == {"changed": {"own/log": "4"}}
+        write(folder, {".gitignore": "node_modules/\nnew/\n", "out2": "a file now"})
+        assert await saved(leave("7", "new")) == {"changed": {"out/model": "5", "out2/model": "6"}}
+        assert await saved(leave("8", "new"), artifacts=("new",)) == {"artifact": {"new/model": "7"}}
+        for text in "9a":
+            await until(lambda: all((one / "fetched").exists() for one in two.mini.folder.glob("tasks/*")))
+            assert list(await saved(leave(text, "new"), artifacts=("new",))) == ["returned"]
+        assert [one["new/model"] for one in copies(two).values() if "new/model" in one] == ["9", "7"]
+
+
+async def test_eviction_age_a_crash_and_a_purge_lose_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(lifecycle, "WORKSPACES_MAX", 3)
+    async with pair(tmp_path) as two:
+        for name in "abcd":
+            task, _ = await warm(two, make(tmp_path / name, FILES), leave(name))
+        await until(lambda: len(kept(two)) == 3 and copies(two))
+    old, _, crashed = sorted(kept(two), key=lambda one: (one / "tree/out/model").read_text())
+    os.utime(old, (0, 0))
+    crashed.rename(two.mini.folder / "tasks" / task.text_id[:16] / "workspace")
+    async with two.mini.up() as tasks:
+        await until(lambda: len(copies(two)) == 3 and tasks.context.warnings())
+        assert "hivemesh undo" in tasks.context.warnings()[0]
+    assert sorted(one["out/model"] for one in copies(two).values()) == ["a", "b", "d"]
+    home = find_home(str(two.mini.folder), {})
+    place = rescue(home, list_only_copies(home, [home.repos_dir]))
+    assert place is not None
+    assert [one.read_text() for one in place.glob("*/files/**/*") if one.is_file()] == ["c"]

@@ -1,0 +1,33 @@
+"""Checks of the files that a worker sends for ``apply --artifact``."""
+
+from __future__ import annotations
+
+from pathlib import Path
+
+import pytest
+
+from mesh.base.errors import PeerFault, Refused
+from node.tasks.apply.artifacts import plan_artifacts
+from node.tasks.apply.receive_files import check_path
+from node.tasks.state.artifact_patterns import matcher
+
+
+@pytest.mark.parametrize("path", [b"src/a", b"/out/a", b"out/../a", b"out//a", b"out/.GIT/config", b"out/a\0", b"out/"])
+def test_a_path_that_was_not_asked_for_is_refused(path: bytes):
+    check_path(b"out/\xff a", matcher(["out"]))
+    with pytest.raises(PeerFault):
+        check_path(path, matcher(["out"]))
+
+
+@pytest.mark.parametrize("paths", [(b"a", b"A"), (b"a", b"a/b")])
+def test_names_that_would_be_one_are_refused(tmp_path: Path, paths: tuple[bytes, ...]):
+    with pytest.raises(Refused, match="same name"):
+        plan_artifacts(tmp_path, dict.fromkeys(paths, tmp_path), (), case_sensitive=False)
+
+
+def test_installed_code_and_programs_for_another_processor_are_named(tmp_path: Path):
+    (program := tmp_path / "program").write_bytes(b"\x7fELF" + bytes(14) + b"\x02\x00")
+    (text := tmp_path / "text").write_text("same")
+    files = {b"out/app": program, b".venv/a.pth": text, b"text": text}
+    plan = plan_artifacts(tmp_path, files, (), case_sensitive=True)
+    assert (b"text" in plan.seen, plan.later, plan.foreign) == (False, (b".venv/a.pth",), (b"out/app",))
