@@ -279,6 +279,8 @@ class TaskSubmitter:
             return None, []
         if snapshot is None or request.cwd is None:
             raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
+        if request.cluster:
+            raise Usage("--with does not work on a cluster", hint="copy the files to the cluster's file system")
         context, repository = self._context, snapshot.repository
         names = checked_names(context, repository.top, request.cwd, request.with_paths)
         return await prepare_extra_files(context, repository, snapshot.commit, names, folder, yes=request.yes)

@@ -280,14 +280,14 @@ class TaskContext:
         )
 
     def extra_mirror_of(self, task: Task) -> Mirror | None:
-        """Return the mirror with a task's files of ``--with``; None without any, or if its tree has no mirror."""
+        """Return the mirror with a task's files of ``--with``; None without any, or if the requester is unknown."""
         extra = task.spec.extra_files
         if extra is None or not extra.commit:
             return None
         if task.key.side == REQUESTED:
             return self.mirrors.for_extra_files(self.directory.me.owner, b"", extra.source)
         requester = self.directory.member(task.key.requester)
-        if requester is None or task.spec.cluster:
+        if requester is None:
             return None
         return self.mirrors.for_extra_files(requester.owner, requester.node, extra.source)
 

@@ -127,7 +127,9 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
     if state and (body.spec.step or body.spec.terminal):
         raise Malformed("the offer has a git state for a job or a terminal")
     extra = body.spec.extra_files
-    if extra and (not extra.is_valid or body.spec.tree is None or body.spec.step or body.spec.terminal):
+    if extra and (
+        not extra.is_valid or body.spec.tree is None or body.spec.step or body.spec.terminal or body.spec.cluster
+    ):
         raise Malformed("the offer's further files do not fit its tree")
     if not is_valid_auto_setup(body.spec):
         raise Malformed("the offer's installs do not fit its tree")

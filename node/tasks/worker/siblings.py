@@ -51,7 +51,7 @@ def check_siblings(context: TaskContext, task: Task) -> None:
             if name != project_folder(task):
                 continue
             why = "the tree has the project's name there; rename the folder"
-        elif task.spec.cluster or not context.is_mine(task.key.requester):
+        elif not context.is_mine(task.key.requester):
             why = "that needs bubblewrap there"
         elif is_own_name(name):
             why = "without bubblewrap, HiveMesh needs that name there; rename the folder"

@@ -37,6 +37,7 @@ from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import FOLDER_CHARS, Key, Task
+from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
@@ -124,6 +125,7 @@ class Workspaces:
                 _log.info("the workspace of task %s is not used: %s", task.text_id, fault)
                 why = str(fault) if isinstance(fault, UnusableWorkspace) else "the kept one could not be updated"
                 note = f"the task got a new checkout, since {why}. "
+                await withdraw_extra_files(self._context, task)
                 discard_taken(self._context, tree.folder, "unusable")
                 await _empty(tree.folder)
         await save_discarded(self._context)
