@@ -480,7 +480,7 @@ class Capacity:
         has_setup: It has a setup cache for the repository.
         platform: System and processor, such as ``linux-x86_64``; told only for a step, and only by a version that takes
             steps.
-        has_sandbox: The task would run in a sandbox.
+        has_sandbox: The step would run in a sandbox.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.
         has_auto_setup: A step can have automatic setup.

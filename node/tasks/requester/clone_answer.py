@@ -16,6 +16,7 @@ from mesh.base.crypto import digest
 from mesh.base.ports import Member
 from node.base.git.repository import Repository
 from node.base.messages.access import ACCESS_REVISION, Ports
+from node.base.messages.extra_files import some_paths
 from node.tasks.state.store import TaskStore
 
 ANSWER_PATHS_MAX = 32
@@ -38,10 +39,21 @@ class CloneOptions:
     paths: Annotated[tuple[Annotated[bytes, Size(0, ANSWER_PATHS_BYTES_MAX)], ...], Count(ANSWER_PATHS_MAX)] = ()
     ports: Ports = ()
 
-    def existing_paths(self, top: Path) -> list[str]:
-        """List the paths that a work tree has now, as absolute ones."""
-        paths = (os.path.normpath(top / os.fsdecode(path)) for path in self.paths)
-        return list(filter(os.path.exists, paths))
+    def usable_paths(self, top: Path) -> tuple[list[str], tuple[str, ...]]:
+        """List the paths that a work tree has now, as absolute ones, with a note about those that became links.
+
+        An agent or a branch can put a link to any file in the place of one that the person agreed to.
+        """
+        usable, linked = [], []
+        for name in map(os.fsdecode, self.paths):
+            if not os.path.exists(path := os.path.normpath(top / name)):
+                continue
+            real = Path(os.path.realpath(path))
+            if real == Path(path) or (real.is_relative_to(top) and real.name.startswith(".env")):
+                usable.append(path)
+            else:
+                linked.append(name)
+        return usable, (f"links are sent only if --with names them: {some_paths(linked)}",) if linked else ()
 
     def flags(self) -> list[str]:
         """Name the options as they would be typed."""

@@ -214,6 +214,7 @@ class TaskSubmitter:
                 self._new_task(key, run_request, spec, snapshot),
                 run_request.workspace,
                 is_agreed=bool(snapshot and (as_me or stored_answer(context.store, snapshot.repository))),
+                is_apart=self._lacks_stored_access(run_request, repository),
             )
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
                 task = self._offered_at_once(limited)
@@ -306,13 +307,21 @@ class TaskSubmitter:
             isolated=request.access.isolated,
         )
         as_me = request.access.as_me or options.as_me
+        paths, link_notes = options.usable_paths(repository.top)
         request = dataclasses.replace(
             request,
             access=dataclasses.replace(request.access, as_me=as_me, optional_ports=() if as_me else options.ports),
-            with_paths=(*request.with_paths, *options.existing_paths(repository.top)),
+            with_paths=(*request.with_paths, *paths),
             keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
         )
-        return request, notes
+        return request, (*notes, *link_notes)
+
+    def _lacks_stored_access(self, request: RunRequest, repository: Repository | None) -> bool:
+        """Check for a run of another commit, which must leave no code for the runs that get files and ports."""
+        if not request.ref or repository is None:
+            return False
+        stored = stored_options(self._context.store, repository)
+        return bool(stored.paths or stored.ports)
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
         if (

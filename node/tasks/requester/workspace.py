@@ -11,7 +11,9 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
 
-def with_workspace(context: TaskContext, task: Task, option: str, *, is_agreed: bool) -> tuple[Task, tuple[str, ...]]:
+def with_workspace(
+    context: TaskContext, task: Task, option: str, *, is_agreed: bool, is_apart: bool = False
+) -> tuple[Task, tuple[str, ...]]:
     """Add the workspace to a new task, and return it with notes for the user.
 
     Args:
@@ -19,6 +21,7 @@ def with_workspace(context: TaskContext, task: Task, option: str, *, is_agreed: 
         task: The task; one that continues a conversation still has the earlier task's workspace.
         option: ``warm``, ``fresh`` or empty.
         is_agreed: The task gets a workspace without an option.
+        is_apart: It does not get the usual one of its work tree.
 
     Raises:
         Usage: The option is given for a task without files.
@@ -38,6 +41,8 @@ def with_workspace(context: TaskContext, task: Task, option: str, *, is_agreed: 
         note = f"the task gets a new checkout: {spec.cluster or worker.name} {why}, and keeps no workspace"
         return replace(task, spec=replace(spec, workspace=None)), (note,) if option else ()
     conversation = task.key.task if spec.agent else b""
+    if is_apart:
+        conversation += b"apart"
     name = digest(task.origin, conversation, size=16, key=context.signing_key.seed, person=b"hivemesh-ws")
     workspace = WorkspaceSpec(spec.workspace.name if spec.workspace else name, option == "fresh")
     return replace(task, spec=replace(spec, workspace=workspace)), ()

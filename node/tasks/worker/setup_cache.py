@@ -147,9 +147,8 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     if not (task.spec.setup or project.installs):
         return None
     key = await trio.to_thread.run_sync(cache_key, context, task, project)
-    if (
-        task.spec.access.as_me
-    ):  # It must neither run what a sandboxed task has cached, nor cache what it alone may read.
+    if task.spec.access.as_me:
+        # It must neither run what a sandboxed task has cached, nor cache what it alone may read.
         return SetupState(None, False, await restart_setup(context, task, project), key)
     mirror, sources = context.mirror_of(task), await _list_sources(context, task)
     SetupRecord(sources).save(folder / "kept")

@@ -133,9 +133,13 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     assert scene.reached(shop) == reached
     assert scene.reached(shop, **AGENT) == set()
     assert scene.reached(shop, "--ref", "HEAD") == set()
+    assert scene.laptop.ask("task", "list")[0]["workspace"] == "fresh"
     assert scene.reached(shop, "--isolated") == set()
     (shop / "a.txt").write_text("edited\n")
     assert scene.run(shop, "--", "git", "status", "-sb").out.strip() == git(scene.laptop, shop, "status", "-sb").strip()
+    (shop / ".env").rename(scene.laptop.user / "key")
+    (shop / ".env").symlink_to("../key")
+    assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
 
 
 def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
