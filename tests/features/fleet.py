@@ -268,6 +268,8 @@ def _share_process() -> Iterator[None]:
         patch = stack.enter_context(pytest.MonkeyPatch.context())
         patch.setattr(os, "umask", lambda _: 0o077)
         patch.setattr(os, "environ", _ContextEnviron(os.environ))
+        # Each node would search the whole process for garbage, and count the work of all others as its own.
+        patch.setattr("node.machines.upkeep.feature.run_releases", lambda databases: trio.sleep_forever())  # noqa: ASYNC105
         for name in ("_read_linux", "_read_darwin"):
             patch.setattr(caller, name, partial(_read_as_person, getattr(caller, name)))
         yield

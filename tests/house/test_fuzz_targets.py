@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import ast
+import re
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -27,7 +28,8 @@ def test_every_function_that_takes_anything_is_fuzzed():
     found = set()
     for path in [path for package in PACKAGES for path in (ROOT / package).rglob("*.py")]:
         room = ".".join(path.relative_to(ROOT).with_suffix("").parts)
-        found |= set(untrusted(ast.parse(path.read_text()).body, room))
+        if re.search(r"def \w*_untrusted", source := path.read_text()):
+            found |= set(untrusted(ast.parse(source).body, room))
     assert len(found) > 70, "the search itself is broken"
     fuzzed = {function for name in TARGETS for function in functions_of(name) if function.endswith("_untrusted")}
     assert not sorted(found - fuzzed), "these have no entry in tests/fuzz/table.py"
