@@ -12,7 +12,8 @@ The script prints a header (see ``result``) and a thin pack:
 - Commits on other branches and in the stash become parents of a separate commit, because the repository is deleted
   afterwards.
 - Files that git cannot convert or that are too large are left out, and named in the file LEFT_OUT.
-- Files requested with ``--artifact`` are sent as a second tree, byte for byte.
+- Files requested with ``--artifact`` are sent as a second tree, byte for byte. With ``--as-me``, older files
+  are still in the tree, and stay out.
 - With ``--keep-dirty`` the task's HEAD and index differ from the sent commit, so the tree is compared with the index of
   the checkout, which ``git_state`` has kept. A HEAD that has not moved counts as the sent commit.
 """
@@ -22,6 +23,7 @@ from __future__ import annotations
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.tasks.state.result import COLLECTOR_EMAIL
+from node.tasks.worker.workspace.tree import READY
 
 COLLECT_S_MAX = 300.0
 """Longest time to collect a result; after it the collection is stopped and the run has no result."""
@@ -50,6 +52,8 @@ SCRIPT = r"""
 umask 077
 repo=$1 tree=$2 sent=$3 start=$4 blocks=$5
 shift 5
+since=$1
+shift
 tip= strays= artifacts= left= found=
 began=$sent branch= view=$repo
 [ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
@@ -215,6 +219,16 @@ collect_other_branches() {
 
 commit() { git commit-tree "$files" "$@" -m 'what the run left uncommitted'; }
 
+# Add the files that match a pattern; with $since, only those that were written after that file. Exits as "git add".
+add_artifact() {
+    [ -f "$since" ] || { git -C "$start" add -f --ignore-errors -- ":(glob)$1"; return; }
+    (cd "$start" && git ls-files -z -o -c -- ":(glob)$1" | xargs -0 -n 200 sh -c '
+        for one do set -- "$@" "./$one"; shift; done
+        [ $# -eq 0 ] || find "$@" -prune ! -type d -cnewer "$0" -print0' "$since") >"$scratch/new"
+    [ -s "$scratch/new" ] || return 128
+    git -C "$start" update-index --add -z --stdin <"$scratch/new" || return 2
+}
+
 collect_artifacts() {
     [ -z "$sent" ] || export GIT_OBJECT_DIRECTORY="$repo/objects"
     export GIT_DIR="$scratch/own" GIT_INDEX_FILE="$scratch/artifacts"
@@ -226,7 +240,7 @@ collect_artifacts() {
     number=0
     for one do
         number=$((number + 1))
-        git -C "$start" add -f --ignore-errors -- ":(glob)$one" 2>/dev/null && continue
+        add_artifact "$one" 2>/dev/null && continue
         case $? in
         1) left="${left}left files\n" ;;
         128) left="${left}unmatched $number\n" ;;
@@ -295,6 +309,7 @@ def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...
         spec.tree or "",
         start,
         str(blocks),
+        f"{folder}/{READY}" if spec.access.as_me else "",
         *spec.artifacts,
     ]
     return tuple(word.encode("utf-8", "surrogateescape") for word in words)
