@@ -130,7 +130,9 @@ def _stale_in_venv(tree: ChangedTree, at: int, venv: str, place: str, site: str)
             continue
         path = normpath(unquote(url.removeprefix("file://"), errors="surrogateescape"))
         source = next((path[len(top) + 1 :] for top in tree.tops if f"{path}/".startswith(f"{top}/")), None)
-        if source is None and "dir_info" not in origin:
+        # Whatever is sent to lie beside the tree is in the key.
+        is_beside = any(path.startswith(f"{dirname(top)}/") for top in tree.tops)
+        if source is None and (is_beside or "dir_info" not in origin):
             continue
         try:
             record = [row[0] for row in csv.reader(_text(at, f"{place}/{site}/{info}/RECORD").splitlines()) if row]
@@ -173,13 +175,14 @@ def _python_changes(tree: ChangedTree, source: str, record: Collection[str], *, 
             return True
         if name.endswith(_PROSE):
             return False
+        is_top_module = name == "__init__.py" or (name.endswith(".py") and dirname(path) == source)
         return (
             path in named
             or compiles_python
             or normpath(dirname(path)) in of_backend
             or (is_built and not name.endswith(".py"))
             or (has_open_version and _VERSION_FILE.fullmatch(name) is not None)
-            or (lists_modules and path in tree.added and (name == "__init__.py" or dirname(path) == source))
+            or (lists_modules and path in tree.added and is_top_module)
         )
 
     return [*filter(counts, changes), *(compiled if is_built else ())]

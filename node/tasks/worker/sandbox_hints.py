@@ -16,7 +16,7 @@ import trio
 from node.base.config.egress_rules import REFUSED_MARK, UPSTREAM_MARK, is_place
 from node.base.config.policy_rules import duration_text
 from node.base.config.sandbox_paths import refused_path
-from node.base.messages.tasks import has_setup
+from node.base.messages.tasks import has_setup, program_words
 from node.base.system.open_at import read_file
 from node.tasks.environment.toolchains import KNOWN, installation_of, is_shim
 from node.tasks.launcher.bwrap import NETWORK_OFF
@@ -58,7 +58,7 @@ async def failure_hint(context: TaskContext, task: Task, exit_: ExitStatus) -> s
         return ""
     if exit_.outcome == "unstarted":
         return (
-            await hidden_note(context, task, [os.fsdecode(word) for word in task.spec.argv[:1]])
+            await hidden_note(context, task, [os.fsdecode(word) for word in program_words(task.spec.argv)[:1]])
             if exit_.code == MISSING_CODE
             else ""
         )
@@ -163,12 +163,14 @@ def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
     if found is None or shutil.which(name, path=path):
         return ""
     has_option = task.spec.auto_setup is None and task.spec.tree is not None and not folder and not _is_trial(task)
-    is_shown_by_it = name in KNOWN or os.fsencode(name) in task.spec.argv[:1]
+    is_shown_by_it = name in KNOWN or os.fsencode(name) in program_words(task.spec.argv)[:1]
     option = ("run `hivemesh job profile edit setup auto`" if task.spec.step else "add --auto-setup") * (
         has_option and is_shown_by_it
     )
     if not option and could_run_as_me(context, task):
         option = "add --as-me"
+    elif could_run_as_me(context, task):  # Its user may have left the setup out because an install fails.
+        option += " (with --no-setup: --as-me)"
     if context.sandbox == "none":
         return (
             f"{found} is on the PATH of that machine's shell, but not of its node; "

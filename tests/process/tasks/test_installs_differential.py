@@ -64,6 +64,7 @@ def laptop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
         mini.environ = {name: one for name, one in mini.environ.items() if not name.startswith(("UV_", "PIP_"))}
         (mini.user / ".profile").write_text(f"export PATH={PATH}\n")
         mini.environ |= {"PATH": PATH, "SHELL": "/bin/bash"}
+        mini.settings = '[terminals]\nallow = "mine"\n'
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         yield laptop
 
@@ -114,13 +115,17 @@ def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path
         ran = laptop.run(*words, cwd=top, code=None, timeout_s=240)
         return ran.code, ran.out, ran.err
 
-    run("--warm")
+    kept = [["--warm"]]
+    if name == "uv":  # This uses the user's own cache of built packages.
+        kept.append(["--warm", "--as-me"])
+    for options in kept:
+        run(*options)
     edits = chance.sample(EDITS, len(EDITS))
     for kind in ("ordinary", *edits, "manifest"):
         edit(project, top, kind, chance)
         expected = in_place(project, top, tmp_path / kind)
         # A new checkout starts from the first install each time, so the last of these has to catch up with all edits.
-        for options in (["--warm"], []) if kind in ("ordinary", edits[0], edits[-1]) else (["--warm"],):
+        for options in [*kept, []] if kind in ("ordinary", edits[0], edits[-1]) else kept:
             code, out, err = run(*options)
             assert (code, out) == expected, f"after the edit {kind!r}, with {options}: {err}"
             if kind == "ordinary" and name != "npm":  # There, a build step writes into the tree.

@@ -227,10 +227,10 @@ async def test_a_hint_names_the_true_cause_and_no_folder_with_credentials(tmp_pa
     folder = make(tmp_path / "shop", {".hivemesh/setup": "uv sync\n"})
     async with pair(tmp_path, own) as two:
         assert (await two.run(folder, "true"))[0].detail.endswith(
-            f"add --auto-setup, or there: hivemesh config add tasks.sandbox_read {tools}"
+            f"add --auto-setup (with --no-setup: --as-me), or there: hivemesh config add tasks.sandbox_read {tools}"
         )
         assert (await two.run(folder, "cargo", setup=False))[0].detail.endswith(
-            "cargo exists but is hidden by the sandbox; to show it, add --auto-setup"
+            "cargo exists but is hidden by the sandbox; to show it, add --auto-setup (with --no-setup: --as-me)"
         )
         two.mini.settings = dataclasses.replace(two.mini.settings, sandbox_read=(str(tools),))
         assert (await two.run(folder, "true"))[0].detail == "the setup of the tree failed; see the output."
