@@ -110,7 +110,7 @@ AGENT_BYTES_MAX = 9 * 1024
 """Upper bound for the stored report about an agent's work; a longer one cannot be read back."""
 RESULT_BYTES_MAX = 1_024
 """Upper bound for the stored summary of a result; a longer one cannot be read back."""
-ANSWERS_BYTES_MAX = 16 * 1024
+ANSWERS_BYTES_MAX = 64 * 1024
 """Upper bound for the stored answers to requests of a task; longer ones cannot be read back."""
 TERMINAL_BYTES_MAX = 11 * 1024
 """Upper bound for the stored facts of a terminal; longer ones cannot be read back."""
