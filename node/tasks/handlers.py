@@ -242,6 +242,7 @@ class TaskHandlers:
             takes_input=takes_input,
             by_agent=call.agent is not None,
             login=login,
+            new_option="--with" if call.args.get("with") else "",
             access=_access(call),
         )
         others = f"; not {', '.join(choice.others)}" if choice.others else ""

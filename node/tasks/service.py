@@ -155,6 +155,7 @@ class Tasks:
         by_agent: bool = False,
         login: str = "",
         access: Access = DEFAULT_ACCESS,
+        new_option: str = "",
     ) -> Choice:
         """Choose one of the user's machines for a command or an agent; see
         :meth:`node.tasks.requester.placement.Placement.pick`.
@@ -169,7 +170,15 @@ class Tasks:
             requirements += (Requirement("gpu"),)
         kind = KIND_AGENT if agent else KIND_INPUT if takes_input else KIND_RUN
         return await self._placement.pick(
-            kind, agent, cwd, seconds, requirements, by_agent=by_agent, login=login, access=access
+            kind,
+            agent,
+            cwd,
+            seconds,
+            requirements,
+            by_agent=by_agent,
+            login=login,
+            access=access,
+            new_option=new_option,
         )
 
     async def retry(

@@ -255,6 +255,7 @@ class Placement:
         by_agent: bool = False,
         login: str = "",
         access: Access = DEFAULT_ACCESS,
+        new_option: str = "",
     ) -> Choice:
         """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
         one.
@@ -269,6 +270,7 @@ class Placement:
             by_agent: An agent submits the task.
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
+            new_option: A further option of the task that machines before ACCESS_REVISION lack, or empty.
 
         Returns:
             The choice.
@@ -289,18 +291,20 @@ class Placement:
         for members in rounds:
             async with trio.open_nursery() as nursery:
                 for member in members:
-                    nursery.start_soon(self._ask, member, request, found)
+                    nursery.start_soon(self._ask, member, request, found, new_option)
             if any(_starts_at_once(one, requirements) for one in found):
                 break
         return choose(sorted(found, key=lambda one: one.name), requirements)
 
-    async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate]) -> None:
+    async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate], new_option: str) -> None:
         """Ask one machine and add it to the candidates."""
         why_not = self._why_not_asked(member)
         if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
             why_not = "too old for --login"
-        if not why_not and request.access != DEFAULT_ACCESS and (member.revision or 0) < ACCESS_REVISION:
-            why_not = f"too old for {request.access.shell_option or '--isolated'}"
+        if request.access != DEFAULT_ACCESS:
+            new_option = request.access.shell_option or "--isolated"
+        if not why_not and new_option and (member.revision or 0) < ACCESS_REVISION:
+            why_not = f"too old for {new_option}"
         capacity = None
         if not why_not:
             why_not = "did not answer in time"

@@ -14,6 +14,7 @@ import re
 import stat
 from collections.abc import Collection, Iterator, Mapping
 from contextlib import contextmanager, suppress
+from itertools import groupby
 from pathlib import Path
 
 from trio.to_thread import run_sync
@@ -238,12 +239,14 @@ def _place(folder: Path, entries: Entries) -> None:
     placed = {}
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
-            for path, entry in entries.items():
-                with _named(path), inner_place(top, os.fsencode(path), make=True) as (at, name):
-                    placed[path] = entry, ""
-                    if name != EMPTY_MARK.encode():
-                        os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
-                        placed[path] = entry, _state(os.lstat(name, dir_fd=at))
+            for parent, paths in groupby(entries, os.path.dirname):
+                with _named(parent), inner_place(top, os.fsencode(f"{parent}/any"), make=True) as (at, _):
+                    for path in paths:
+                        entry, name, state = entries[path], os.path.basename(path), ""
+                        if name != EMPTY_MARK:
+                            os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
+                            state = _state(os.lstat(name, dir_fd=at))
+                        placed[path] = entry, state
     finally:
         (folder / EXTRA / "new").write_text(json.dumps(placed))
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
@@ -255,7 +258,7 @@ def _named(path: str) -> Iterator[None]:
         yield
     except OSError as error:
         name = escaped_exactly(shown_path(path.removeprefix(f"{EXTRA}/")))
-        raise Refused(f"{name} of --with cannot be written: {error.strerror}", reason="path") from error
+        raise Refused(f"the files of --with cannot be written in ./{name}: {error.strerror}", reason="path") from error
 
 
 def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> list[str]:
@@ -265,22 +268,28 @@ def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> list[str]
     ]
     below_changed = tuple(f"{path}/" for path in changed)
     with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
-        for path, (entry, state) in placed.items():
-            if path.startswith(below_changed):
-                continue
-            with suppress(FileNotFoundError), inner_place(top, os.fsencode(path)) as (at, name):
-                found = os.lstat(name, dir_fd=at)
-                if _state(found) == state:
-                    os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
-                elif state.split()[1:2] == [str(found.st_size)] and _blob_id(at, name) == entry.split()[1]:
-                    os.unlink(name, dir_fd=at)  # Only its mode, times or number of links have changed.
-                else:
-                    changed.append(path)
+        for parent, paths in groupby((path for path in placed if not path.startswith(below_changed)), os.path.dirname):
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{parent}/any")) as (at, _):
+                changed += [path for path in paths if not _take_file(at, store, path, *placed[path])]
     return changed
 
 
-def _blob_id(at: int, name: bytes) -> str:
-    with suppress(OSError), open(open_file(at, os.fsdecode(name)), "rb") as file:
+def _take_file(at: int, store: int, path: str, entry: str, state: str) -> bool:
+    """Take a file out of its open folder, unless its content has changed; returns True if it is gone."""
+    name = os.path.basename(path)
+    with suppress(FileNotFoundError):
+        found = os.lstat(name, dir_fd=at)
+        if _state(found) == state:
+            os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
+        elif state.split()[1:2] == [str(found.st_size)] and _blob_id(at, name) == entry.split()[1]:
+            os.unlink(name, dir_fd=at)  # Only its mode, times or number of links have changed.
+        else:
+            return False
+    return True
+
+
+def _blob_id(at: int, name: str) -> str:
+    with suppress(OSError), open(open_file(at, name), "rb") as file:
         start = b"blob %d\0" % os.fstat(file.fileno()).st_size
         return hashlib.file_digest(file, lambda: hashlib.sha1(start, usedforsecurity=False)).hexdigest()
     return ""
