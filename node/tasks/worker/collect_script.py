@@ -50,10 +50,8 @@ _BLOCK_BYTES = 512
 
 SCRIPT = r"""
 umask 077
-repo=$1 tree=$2 sent=$3 start=$4 blocks=$5
-shift 5
-since=$1
-shift
+repo=$1 tree=$2 sent=$3 start=$4 blocks=$5 since=$6
+shift 6
 tip= strays= artifacts= left= found=
 began=$sent branch= view=$repo
 [ ! -f "$repo/BEGAN" ] || IFS=: read -r began branch <"$repo/BEGAN"
