@@ -75,6 +75,7 @@ def office(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Host, Hos
             "ANTHROPIC_BASE_URL": f"https://{NAME}",
             "SSL_CERT_FILE": str(folder / "cert"),
         }
+        mini.settings = ""  # With the sandbox.
         net.pair(laptop.up(), mini.up("--runs", "mine"))
         yield laptop, mini
 
@@ -114,7 +115,7 @@ def test_a_sandbox_reaches_public_hosts_and_no_others(office: tuple[Host, Host])
 
 def test_a_setup_and_an_agent_use_it(office: tuple[Host, Host]):
     laptop, _ = office
-    shop = make_repository(laptop.user / "shop", {".hivemesh/setup": f"curl -fsSk https://{NAME}\n"})
+    shop = make_repository(laptop.user / "shop", {".hivemesh/setup": f"curl -fsSk https://{NAME} >&2\n"})
     ran = laptop.run("delegate", "mini", "--yes", "--agent", "claude", "ask", cwd=shop)
     assert "from the model" in ran.out + ran.err
 

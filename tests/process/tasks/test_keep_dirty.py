@@ -58,6 +58,7 @@ def laptop(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Node]:
     with open_network(folder) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
         mini.environ |= {"PATH": f"{folder}/agents:{mini.environ['PATH']}", "ANTHROPIC_API_KEY": "sk-of-the-worker"}
+        mini.settings = ""  # With the sandbox.
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         yield laptop
 
@@ -151,6 +152,16 @@ def test_a_note_names_the_history_that_differs(laptop: Node, shop: Path):
     git(shop, "fsck", "--connectivity-only")
 
 
+def test_a_partial_clone_keeps_its_changes_unless_it_lacks_files(laptop: Node, shop: Path):
+    git(shop, "config", "uploadpack.allowFilter", "true")
+    here(shop, "echo only >dir/only; git add -A; git commit -m only")
+    git(shop.parent, "clone", "--filter=blob:none", "--sparse", f"file://{shop}", "part")
+    here(part := shop.parent / "part", EDITS[2], "a", "staged")
+    assert "shows your changes as committed" in there(laptop, part, "true").err
+    git(part, "sparse-checkout", "disable")
+    assert "another id" in compare(laptop, part, script=CHANGES)
+
+
 def test_lfs_files_have_their_content_and_are_unchanged(laptop: Node, shop: Path):
     pointer = f"version https://git-lfs.github.com/spec/v1\noid sha256:{hashlib.sha256(b'big').hexdigest()}\nsize 3\n"
     write(shop, {".gitattributes": "*.bin filter=lfs\n", "same.bin": pointer, "edited.bin": pointer})
@@ -163,7 +174,7 @@ def test_lfs_files_have_their_content_and_are_unchanged(laptop: Node, shop: Path
 def add_library(shop: Path) -> None:
     library = make_repository(shop.parent / "library", {"lib.c": LINES})
     here(library, "git tag -am seven v7; git commit --allow-empty -m later")
-    here(shop, "git submodule add ../library vendor/lib; git submodule add ../library unused; git commit -m library")
+    here(shop, 'git submodule add "$1" vendor/lib; git submodule add "$1" unused; git commit -m library', str(library))
     git(shop, "submodule", "deinit", "unused")
 
 
