@@ -92,7 +92,7 @@ def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> F
     for spared, some in by_spared.items():
 
         def is_skipped(path: str, name: str, spared: frozenset[str] = spared) -> bool:
-            return path in sent or name in spared or name == ".git"
+            return path in sent or name in spared or path == ".git"
 
         matches = matcher(some)
         found |= {path: one for path, one in list_files(tree, is_skipped).items() if matches(path)}
