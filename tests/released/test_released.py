@@ -331,7 +331,7 @@ def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: 
 def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored_answer(fleet: Fleet) -> None:
     laptop, shop = fleet.laptop, repository(fleet.laptop, "answered-with-m")
     until("they are linked", lambda: laptop.sees(fleet.mini))
-    for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--keep-dirty"):
+    for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--with=a.txt", "--keep-dirty"):
         assert laptop.fault("run", "mini", flag, "--", "true", cwd=shop, code=125)["reason"] == "version"
     notes: list[Any] = []
     asked = {"node": "mini", "argv": ["A=1", "printenv", "A"], "cwd": str(shop), "tree": True}
