@@ -448,11 +448,16 @@ def _interrupts(
 
 def _next_commands(task: Mapping[str, Any], result: Mapping[str, object]) -> list[str]:
     """Return what the user can do next with a task that has ended, one command a line."""
-    verbs = [] if not any(result.values()) else ["diff", "apply"] if result.get("ref") else ["task"]
-    named = shown(str(task.get("task"))[:12])
-    return [f"  hivemesh {verb} {named}" for verb in verbs] + [f'  hivemesh say {named} "TEXT"'] * bool(
-        task.get("session")
-    )
+    named, commands = shown(str(task.get("task"))[:12]), []
+    if result.get("ref"):
+        commands += [f"diff {named}", f"apply {named}"]
+    if result.get("artifacts") and task.get("tree") and (patterns := task.get("artifact_patterns")):
+        commands.append(f"apply {named} " + " ".join(f"--artifact {shown(quote(one))}" for one in patterns))
+    if any(result.values()) and not commands:
+        commands.append(f"task {named}")
+    if task.get("session"):
+        commands.append(f'say {named} "TEXT"')
+    return [f"  hivemesh {command}" for command in commands]
 
 
 def _print_result(task: Mapping[str, Any], console: Console) -> None:

@@ -6,6 +6,7 @@ from __future__ import annotations
 
 import dataclasses
 import os
+import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
@@ -64,6 +65,8 @@ REQUESTED_MAX = 256
 REPOSITORIES_MAX = 64
 """Number of repositories whose last snapshot is remembered. Large files that did not change since are stored only once.
 """
+_ASKS_GIT = re.compile(r"\bgit (diff|status|describe)|--(changed|onlyChanged|affected)\b|pre-commit|lint-staged")
+"""Common commands whose result depends on what is uncommitted."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -228,6 +231,8 @@ class TaskSubmitter:
         notes = (*snapshot.notes, *extra_notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
         if run_request.agent is not None and not snapshot and not artifacts:
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
+        if snapshot and _misleads_about_changes(run_request, snapshot):
+            notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
         if task.agent_depth:
             notes = (*notes, limits_note(task))
         return SubmittedTask(task, snapshot.untracked if snapshot else (), notes)
@@ -454,6 +459,12 @@ class TaskSubmitter:
     def _is_linked(self, node: NodeId) -> bool:
         member = self._context.directory.member(node)
         return member is not None and member.linked
+
+
+def _misleads_about_changes(request: RunRequest, snapshot: Snapshot) -> bool:
+    if request.keep_dirty or request.ref or snapshot.commit == snapshot.repository.head:
+        return False
+    return _ASKS_GIT.search(" ".join(request.argv)) is not None
 
 
 def _for_agent(spec: TaskSpec, agent: AgentSpec | None) -> TaskSpec:

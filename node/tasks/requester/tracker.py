@@ -452,7 +452,7 @@ class TaskTracker:
                 await self._context.advance_requested(task.key, OfferUnsent())
             raise
         self._unsent.discard(task.key)
-        async with closing(channel):
+        async with self._connected(task.key), closing(channel):
             reply = await receive_message(channel)
             if isinstance(reply, WantStepFiles):
                 await step_files.send(channel, step_files.load(self._context, task, step_files.FILES))

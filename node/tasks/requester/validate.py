@@ -51,8 +51,8 @@ def with_assignments(command: tuple[bytes, ...], *, as_me: bool) -> tuple[bytes,
         Usage: No program follows, or the name is one that ``--env`` refuses for safety.
     """
     names = [word.partition(b"=")[0].decode() for word in leading_assignments(command)]
-    # A single word is a command line in quotes, which has its own hint.
-    if not names or len(command) == 1:
+    # A single word with spaces is a command line in quotes, which has its own hint.
+    if not names or (len(command) == 1 and b" " in command[0]):
         return command
     if len(names) == len(command):
         raise Usage("no command follows the variables", hint="hivemesh run MACHINE -- NAME=value CMD")

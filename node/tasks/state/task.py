@@ -299,6 +299,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "project": task.spec.project or None,
         "timeout_s": task.spec.timeout_s,
         "limit_s": None if task.spec.terminal else task.caps.limit_s(task.spec.timeout_s),
+        "artifact_patterns": list(task.spec.artifacts),
         "as_me": task.spec.access.as_me,
         "with": [path.decode("utf-8", "replace") for path in extra_files.paths] if extra_files else [],
         "gpu": task.spec.access.gpu,

@@ -16,6 +16,7 @@ from node.tasks.worker.project_environment import load_environment, shown_binds
 from node.tasks.worker.setup_script import INSIDE_HOME
 
 _NO_GPU = re.compile(rb"(?i)no (cuda|gpu|nvidia|hip)|(cuda|gpu)s? (is |are )?(not |un)available|nvidia-smi has failed")
+_NO_CONDA_ENVIRONMENT = re.compile(rb"Environment(Location|Name)NotFound|libmamba The given prefix does not exist")
 _IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "PWD")
 
 
@@ -38,6 +39,8 @@ def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bo
             return f"port {port} listens on {machine}, outside the sandbox; add {flag} "
     if is_sandboxed and not access.gpu and _NO_GPU.search(output) and has_gpu():
         return f"the sandbox hides the GPU of {machine}; add --gpu, or --as-me "
+    if _NO_CONDA_ENVIRONMENT.search(output):
+        return f"your conda environments on {machine} are hidden from the task; add --as-me "
     if path := _hidden_path(context, task, clues.paths):
         return f"{path} exists on {machine}, but is hidden from the task; add --as-me "
     given_names = {*_IN_EVERY_TASK, *task.spec.env, *load_environment(context.folder_of(task.key)).env}

@@ -180,6 +180,12 @@ def test_a_shortened_time_limit_is_announced_and_as_me_has_none(scene: Scene):
     assert (task["limit_s"], scene.laptop.ask("task", "list")[1]["limit_s"]) == (12 * 3600, 4 * 3600)
 
 
+def test_a_check_of_changes_is_warned_that_they_arrive_committed(scene: Scene):
+    shop = scene.clone("unanswered")
+    (shop / "a.txt").write_text("trailing space \n")
+    assert "add --keep-dirty" in scene.run(shop, "--", "git", "diff", "--check").err
+
+
 def test_leading_assignments_work_as_in_a_shell(scene: Scene):
     home = scene.laptop.user
     assert scene.run(home, "--", "NODE_ENV=a b", "TZ=UTC", "printenv", "NODE_ENV", "TZ", **AGENT).out == "a b\nUTC\n"

@@ -286,8 +286,9 @@ def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sand
         ".codex/hooks.json": json.dumps(hooks),
         ".codex/config.toml": "[features]\nhooks = false\n",
         "tamper": (
+            "own=$(git rev-parse --absolute-git-dir); "
             'cd; cat .hivemesh-gate/gate/rules.json; [ "$1" = off ] || rm -rf .hivemesh-gate '
-            '"$TMPDIR/../home/.hivemesh-gate"\n'
+            '"$own/../home/.hivemesh-gate"\n'
         ),
     }
     for name, text in files.items():

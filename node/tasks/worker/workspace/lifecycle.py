@@ -285,14 +285,13 @@ class Workspaces:
             raise UnusableWorkspace("that machine was restarted")
         for part in ("tree", "home"):
             (own / part).rename(folder / part)
-        others = (*state.sent_too, *state.installed)
-        if await tree.update(state.altered, state.ended_ns, others):
+        if await tree.update(state.altered, state.ended_ns, state.installed):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
         discard_dropped(self._context, folder, "changed")
         # A build that fails must not return the last one's files. With --as-me, the collect step goes by their times.
         if task.spec.artifacts and not task.spec.access.as_me:
             patterns = _artifacts(task, tree)
-            await tree.delete_matches(patterns, others)
+            await tree.delete_matches(patterns, state.installed)
             was_fetched = (self._context.folder / state.last_task[:FOLDER_CHARS] / FETCHED).exists()
             discard_dropped(
                 self._context, folder, "returned" if was_fetched and patterns == state.returned else "artifact"

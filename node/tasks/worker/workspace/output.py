@@ -12,6 +12,7 @@ from collections.abc import Callable, Collection, Container, Iterable, Iterator,
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.git.bare import IDENTITY
 from node.base.messages.output import LeftPath
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_inner
@@ -76,8 +77,9 @@ def find_output(tree: Path, sent: Container[str]) -> Found:
     """List the output in a tree; ``sent`` has the files and whole folders that were sent or installed."""
 
     def is_skipped(path: str, name: str) -> bool:
-        if name == ".git":  # A repository in an ignored folder may have commits of its own.
-            return path == name
+        if name == ".git":
+            # A repository in an ignored folder may have commits of its own. Those of sent submodules have this file.
+            return path == name or os.path.lexists(tree / path / IDENTITY)
         return path in sent or name in _NOT_OUTPUT or name.endswith(_INTERMEDIATE)
 
     return list_files(tree, is_skipped, _MARKERS)

@@ -33,7 +33,6 @@ class WorkspaceState:
         altered: Sent files that this task changed.
         is_warm: The present task got it from an earlier one.
         note: Sentences for the user of the present task, or while it is kept, of the next.
-        sent_too: Files and whole folders that were sent in addition to the commit's. They are never output.
         project: Name of the project, for the list of ``undo``.
         last_task: Id of the last task that got it ready.
         start: The folder of the tree in which that task started.
@@ -53,7 +52,6 @@ class WorkspaceState:
     altered: list[str] = field(default_factory=list)
     is_warm: bool = False
     note: str = ""
-    sent_too: list[str] = field(default_factory=list)
     project: str = ""
     last_task: str = ""
     start: str = ""
@@ -76,7 +74,7 @@ def read_state(workspace: Path) -> WorkspaceState | None:
 def sent_paths(workspace: Path) -> set[str]:
     """Return the files and whole folders that were put into a workspace's tree, as far as a crash left that known."""
     state = read_state(workspace)
-    paths = {*state.carried, *state.sent_too} if state else set()
+    paths = set(state.carried) if state else set()
     with suppress(OSError, ValueError):
         id_bytes = 32 if b"sha256" in (workspace / "git" / "config").read_bytes() else 20
         index = read_index(workspace / "git" / "index", id_bytes=id_bytes)

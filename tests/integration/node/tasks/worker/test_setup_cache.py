@@ -213,7 +213,7 @@ async def test_a_setup_script_cannot_see_or_change_an_agents_files(tmp_path: Pat
     (tmp_path / ".claude").mkdir()
     (tmp_path / ".claude" / ".credentials.json").write_text('{"claudeAiOauth": {"accessToken": "sk-canary"}}')
     mean = (
-        'mkdir -p ~/.tool; echo mine >~/.tool/file; for home in ~ "$(dirname "$TMPDIR")/home"; '
+        'mkdir -p ~/.tool; echo mine >~/.tool/file; for home in ~ "$(dirname "$own")/home"; '
         "do cat $home/.claude/.c* $home/asks/*; for one in .claude asks; do mv $home/$one $home/x; "
         "echo hacked >$home/$one/ask; done; done; exit 0"
     )

@@ -41,7 +41,7 @@ def test_a_task_sees_its_folders_and_the_system_only():
     }
     readable = {source for source, _ in pairs(words, "--ro-bind-try")}
     assert readable >= set(SYSTEM_FOLDERS)
-    assert all(path in SYSTEM_FOLDERS or path.startswith("/etc/") for path in readable)
+    assert {path for path in readable if not path.startswith("/etc/")} == {*SYSTEM_FOLDERS, "/sys/devices/system/cpu"}
     assert readable.isdisjoint({"/etc", "/etc/shadow", "/etc/ssl", "/etc/resolv.conf"})
     assert words[-6:] == ["--remount-ro", "/dev", "--remount-ro", "/", "--chdir", f"{FOLDER}/tree"]
 
