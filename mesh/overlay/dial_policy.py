@@ -109,6 +109,12 @@ class BackoffSchedule:
         tries.next_at_s = now_s + pause
         return pause
 
+    def pause(self, what: object, until_s: float) -> None:
+        """Set the time of the next attempt, without making later pauses longer."""
+        if what not in self._tries:
+            self.failed(what, until_s, 0.0)
+        self._tries[what].next_at_s = until_s
+
     def sighted(self, what: object, now_s: float) -> None:
         """Allow an attempt at once for a machine that was just seen, at most every SIGHTING_S_MIN."""
         tries = self._tries.get(what)

@@ -19,7 +19,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.db import Database
-from mesh.base.errors import MeshError, OurFault, Refused
+from mesh.base.errors import MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from mesh.link.connector import NOT_TRIED
@@ -67,6 +67,9 @@ URGENT_S = 30.0
 """Shortest time between two attempts that ignore the pauses of an own machine's addresses, for a command."""
 STALLED_S = 2.0
 """Age from which a running attempt gives way to such an attempt."""
+RESTART_S = 300.0
+"""Time after the loss of an own relay in which it is tried every second or two. A machine behind a NAT cannot be told
+that the relay is back, and nobody reaches it until it connects again."""
 FULL_S_MIN = 5.0
 """Upper limit of the first pause after a machine had no room for a link."""
 FULL_S_MAX = 300.0
@@ -188,6 +191,7 @@ class DialScheduler:
         self._order: tuple[Sequence[NodeId], dict[NodeId, None]] = ((), {})
         self._connecting: set[object] = set()
         self._attempts: dict[object, tuple[trio.CancelScope, float]] = {}
+        self._lost_relays_s: dict[NodeId, float] = {}
         self._urged_s: dict[NodeId, float] = {}
         self._urgent: set[NodeId | None] = set()
         self._sighted: dict[str, tuple[str, ...]] = {}
@@ -222,6 +226,16 @@ class DialScheduler:
         for other in named:
             self._members.sighted(other, now_s)
 
+    def lost(self, node: NodeId, reason: str) -> None:
+        """Record the end of a link that this machine had opened; an own relay is expected back soon."""
+        member = self._replica.member(node)
+        if member and member.mine and "relay" in member.roles and reason != MOVED and named_untrusted(reason) is None:
+            self._lost_relays_s[node] = self._read_clock().steady_s
+
+    def regained(self, node: NodeId) -> bool:
+        """Record a new direct link; returns whether it is to a relay that was lost."""
+        return self._lost_relays_s.pop(node, None) is not None
+
     async def remember(self, node: NodeId, address: str) -> None:
         """Store an address where a machine has proved its key; it is tried first from now on."""
         self._unproved.proved(address)
@@ -244,7 +258,8 @@ class DialScheduler:
             scope, since_s = self._attempts.get(node, (None, now_s))
             if scope is not None and now_s - since_s >= STALLED_S:
                 scope.cancel()
-        self._members.sighted(node, now_s)
+        for needed in (node, *self._lost_relays_s):
+            self._members.sighted(needed, now_s)
         self._look_now.set()
 
     def network_changed(self) -> None:
@@ -526,7 +541,12 @@ class DialScheduler:
             if expected is not None and (NOT_TRIED not in error.message or expected not in self.failures):
                 self.failures[expected] = error.with_traceback(None)
             await self._take_proof(error)
-            schedule.failed(what, self._read_clock().steady_s, self._draw())
+            now_s = self._read_clock().steady_s
+            lost_s = None if expected is None else self._lost_relays_s.get(expected)
+            if lost_s is not None and now_s - lost_s < RESTART_S and isinstance(error, Unreachable):
+                schedule.pause(what, now_s + LOOK_S * (0.5 + self._draw()))
+            else:
+                schedule.failed(what, now_s, self._draw())
             return None
         if expected is not None and link.peer != expected:
             self._became[expected] = link.peer

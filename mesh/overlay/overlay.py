@@ -318,6 +318,8 @@ class Overlay:
         fresh.reduced = fresh.exchange.reduced
         self.links[peer] = fresh
         self._scheduler.failures.pop(peer, None)
+        if fresh.is_direct and self._scheduler.regained(peer):
+            self.relaying.network_changed()
         way = f", {link.remote}" if via else f", connected at {fresh.address}" if fresh.address else ""
         log.info("link to %s is up%s", suffix(peer), way)
         self._links_changed()
@@ -339,6 +341,8 @@ class Overlay:
                     self._publisher.ended(peer)
             if fresh.is_direct:
                 self._scheduler.lived(peer, self._read_clock().steady_s - now.steady_s, link.close_reason)
+            if fresh.address and peer not in self.links:
+                self._scheduler.lost(peer, link.close_reason)
             log.info("link to %s is down: %s", suffix(peer), link.close_reason)
             self._links_changed()
 

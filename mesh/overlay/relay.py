@@ -28,6 +28,7 @@ from mesh.overlay.dial_policy import MOVED
 from mesh.overlay.peer_selection import DEGREE_MAX
 from mesh.overlay.relay_routes import (
     ASKED_S,
+    ROUTES_MAX,
     WORDS,
     Circuit,
     RefusalReason,
@@ -43,6 +44,7 @@ from mesh.overlay.relay_routes import (
 )
 from mesh.overlay.relay_transport import CircuitPipe
 from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
+from mesh.records.presence import states_link
 from mesh.replica.replica import Replica
 
 LARGE_S = 60.0
@@ -183,7 +185,7 @@ class RelayService:
         self._openings.ask_for(node, self._now_s())
 
     def network_changed(self) -> None:
-        """Open circuits without pauses, because this machine's network has changed."""
+        """Open circuits without pauses, because this machine's network has changed or its relay is back."""
         self._openings.reset()
         self._hurry_until_s = self._now_s() + HURRY_S
         self._look_now.set()
@@ -235,7 +237,8 @@ class RelayService:
                 if routes:
                     self._opening.add(target)
                     nursery.start_soon(self._open, target, routes)
-                elif self._openings.asked(target, now_s) and not hurries:
+                elif self._openings.asked(target, now_s) and not hurries and now_s < self._large_until_s:
+                    # Only in a large mesh does the search cost enough to pause it.
                     self._openings.failed(target, now_s, self._draw())
             wait_s = HURRY_LOOK_S if hurries else max(HURRY_LOOK_S, self._openings.wait_s(now_s))
             with trio.move_on_at(min(next_tick(LOOK_S), trio.current_time() + wait_s)):
@@ -262,7 +265,19 @@ class RelayService:
         members = self._replica.members()
         relays = [m.node for m in members if "relay" in m.roles and m.state not in ("expelled", "expired")]
         heard, false = self._replica.heard, self._openings.disbelieved(now_s)
-        return choose_routes(self._me, target, heard, self._direct(), relays, now_s, false)
+        direct = self._direct()
+        routes = choose_routes(self._me, target, heard, direct, relays, now_s, false)
+        if routes or not self._openings.asked(target, now_s):
+            return routes
+        # After a relay's restart the target lists that link only once it is stable, so an own relay's word is enough.
+        for relay in (m.node for m in members if m.mine and m.node in direct and m.node in relays):
+            if (
+                states_link(heard, relay, target)
+                and (self._me, relay) not in false
+                and not self._openings.refused_since((relay, target), heard[relay].at_s)
+            ):
+                routes.append((self._me, relay, target))
+        return routes[:ROUTES_MAX]
 
     async def _open(self, target: NodeId, routes: list[Route]) -> None:
         """Try the routes in order, and run the link over the first that works."""

@@ -269,6 +269,10 @@ class RouteBook:
             del self._false_links[next(iter(self._false_links))]
         self._false_links[link] = now_s + FALSE_LINK_S
 
+    def refused_since(self, link: tuple[NodeId, NodeId], since_s: float) -> bool:
+        """Return whether an excluded link proved not to exist at or after a time."""
+        return link in self._false_links and self._false_links[link] - FALSE_LINK_S >= since_s
+
     def disbelieved(self, now_s: float) -> frozenset[tuple[NodeId, NodeId]]:
         """Return the links that are excluded from routes now."""
         self._false_links = {link: until_s for link, until_s in self._false_links.items() if until_s > now_s}

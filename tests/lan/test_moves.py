@@ -106,3 +106,11 @@ def test_a_run_and_attach_go_on_through_both_moves(world: SimpleNamespace, lapto
             window.wait(f"70{number}")
             window.type(b"echo $((%d+400))\r" % number, f"40{number}")
     laptop.finish(running, code=7)
+
+
+def test_the_first_run_after_a_restart_of_the_relay_succeeds(world: SimpleNamespace, laptop: Host):
+    laptop.move(world.cafe)
+    until("the link is relayed", lambda: laptop.link_to(world.mini) == "circuit", WAIT_S)
+    world.vps.end()
+    world.vps.up()
+    assert laptop.run("run", "mini", "--no-tree", "--", "echo", "hi").out == "hi\n"

@@ -239,3 +239,29 @@ async def test_a_change_of_network_ends_only_links_that_are_dead(tmp_path: Path)
         one.overlay.network_changed({"127.0.0.1"})
         assert held.link.close_reason == room.MOVED
         await until(lambda: one.overlay.links.get(two.id, held) is not held)
+
+
+async def test_pauses_for_a_lost_relay_grow_only_after_the_time_for_a_restart(cast: Cast):
+    relay, node, unused = cast.mesh.machine("relay"), cast.node(), None
+    scheduler = room.DialScheduler(
+        node.replica,
+        node.database,
+        unused,
+        lambda: node.now,
+        lambda: 0.99,
+        gates=lambda: 1,
+        loopback=False,
+        links={},
+        keep=unused,
+    )
+
+    async def fail(*_):
+        raise Unreachable("no answer")
+
+    scheduler._dial = fail
+    scheduler.lost(relay.node, "the node stops")
+    for is_restarting in (True, False):
+        for _ in range(10):
+            await scheduler._try(unused, relay.node, (), relay.node)
+        assert scheduler._members.may_dial(relay.node, node.now.steady_s + 2) == is_restarting
+        node.pass_s(room.RESTART_S)

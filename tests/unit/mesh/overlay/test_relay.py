@@ -405,3 +405,16 @@ async def test_a_circuit_beyond_the_limit_of_links_is_closed_once_it_is_idle(
         await linked(left, between, right)
         link = left.overlay.links[right.id].link
         assert survives(1, 0), "needed by a command"
+
+
+async def test_a_command_does_not_wait_until_its_target_lists_the_link_to_an_own_relay(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr(circuits, "APART_S", 3600)
+    async with open_line(tmp_path) as (left, between, right):
+        monkeypatch.setattr(right.overlay._publisher, "_since_s", dict)
+        monkeypatch.setattr(right.overlay._publisher, "clusters", ("damped",))
+        right.overlay.speak()
+        await until(lambda: right.id in left.replica.heard and left.replica.heard[right.id].presence.clusters)
+        left.overlay.look_for(right.id)
+        await linked(left, between, right)
