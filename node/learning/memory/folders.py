@@ -24,7 +24,7 @@ from node.learning.memory.merge import INDEX, MARK, Layout, is_note_name, lines_
 from node.learning.sync import files
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.transcripts import folder_of_transcript
-from query.indexing.secret_scan import states_secret
+from query.indexing.secret_scan import has_key_block, states_secret
 
 MARKER = ".hivemesh"
 """File in each folder that was filled. A folder without it was lost as a whole, which deletes nothing elsewhere."""
@@ -102,6 +102,10 @@ def listing(folder: Path) -> dict[str, tuple[int, int, int]]:
     return found
 
 
+NO_SECRET = "<!-- no secret -->"
+"""Mark at the end of a line that only looks like a secret."""
+
+
 @dataclass(slots=True)
 class Reading:
     """The content of a memory folder.
@@ -147,6 +151,9 @@ def read_folder(folder: Path, shown: Layout) -> Reading:
 def _has_secret(text: str) -> bool:
     """Search Markdown, in which neither the stars after a label nor the session's id in a header are a value."""
     text = re.sub(r"originSessionId: [0-9a-f-]{36}\b", "", text).replace("**", "")
+    text = re.sub(r"(?i)\btokens?(?::| is) `?--[a-z]+(?:-[a-z]+)*-[0-9]{1,4}(?![\w-])", "", text)  # A name in CSS.
+    if not has_key_block(text):
+        text = "\n".join(line for line in text.split("\n") if not line.rstrip().endswith(NO_SECRET))
     return contains_secret(text) or states_secret(text)
 
 
@@ -165,6 +172,8 @@ def _checked_text(path: Path, data: bytes, before: str | None, found: Reading) -
         return "".join(f"{line}\n" for at, line in enumerate(lines) if at not in found.secret_lines) or None
     if _has_secret(text) or _has_secret(path.name):
         where = next((f" in line {at}" for at, line in enumerate(lines, 1) if _has_secret(line)), "")
+        if where and not has_key_block(text):
+            where += f"; if it has none, end that line with {NO_SECRET}"
         raise files.unusable(path, f"seems to have a secret{where}")
     return text
 

@@ -87,7 +87,7 @@ def test_secrets_links_and_other_files_stay_and_say_why(clones: Clones) -> None:
     there.wait_for(cents="whole cents\n", MEMORY=f"{LINE}- more\n", windows="one\ntwo\n")
     held = {one["name"]: one["reason"] for one in here.look()["held"]}
     assert held.keys() == {"cents.md", "MEMORY.md", "large.md", "link.md", "run.sh"}
-    assert held["cents.md"] == "seems to have a secret in line 2"
+    assert held["cents.md"] == "seems to have a secret in line 2; if it has none, end that line with <!-- no secret -->"
     before = here.notes()
     there.write(cents="other\n", MEMORY=LINE, windows="three\n")
     here.wait_for(**before | {"MEMORY": secret + LINE, "windows": "three\r\n"})
