@@ -60,8 +60,29 @@ gemini-3.7-flash    0.75   3.75    0.075       -         -
 gemini-3.6-flash    0.75   3.75    0.075       -         -
 gemini-3.5-flash    1.50   9       0.15        -         -
 gemini-2.5-flash    0.30   2.50    0.03        -         -
+gpt-6-cyber         20     100     2           25        -
+gpt-5.6-cyber       12.50  75      1.25        15.625    -
+gpt-5.5-cyber       12.50  75      1.25        -         -
+gpt-5.5-cyber-preview    12.50  75  1.25       -         -
+gpt-daybreak-red-latest  12.50  75  1.25       15.625    -
+daybreak-red-latest      12.50  75  1.25       15.625    -
+gpt-5.5-pro         30     180     -           -         -
+gpt-5.4-pro         30     180     -           -         -
+gpt-5.2-pro         21     168     -           -         -
+gpt-5-pro           15     120     -           -         -
+gpt-4               30     60      -           -         -
+gpt-4-0613          30     60      -           -         -
+o3-pro              20     80      -           -         -
+o1-pro              150    600     -           -         -
+o1                  15     60      7.50        -         -
 """
+PREMIUM = r"(?:gpt-|o[0-9]).*-(?:pro|cyber)\b.*|.*daybreak-red.*|o1|gpt-4(?:-0613)?"
+"""Models that cost several times the others. Their prices stand in only for an unknown model with such a name, since
+limits would otherwise be reached far too early."""
 
+_PREMIUM_LONG = (
+    *("gpt-6-cyber", "gpt-5.6-cyber", "gpt-daybreak-red-latest", "daybreak-red-latest", "gpt-5.5-pro", "gpt-5.4-pro"),
+)
 _GPT_LONG = (
     *("gpt-6.3-astra", "gpt-6.2-astra", "gpt-6.2-sol", "gpt-6.1-sol", "gpt-6.1-terra", "gpt-6-astra", "gpt-6-sol"),
     *("gpt-6-luna", "gpt-5.6", "gpt-5.6-sol", "gpt-5.6-terra", "gpt-5.6-luna", "gpt-5.5", "gpt-5.4"),
@@ -76,7 +97,7 @@ FAST_PCT = {
     "gpt-5-mini": 180,
 }
 """Price of a model's fast mode, in percent of its standard price."""
-LONG = {"claude-haiku-5-5": (100_000, 500, 500), **dict.fromkeys(_GPT_LONG, (272_000, 200, 150))}
+LONG = {"claude-haiku-5-5": (100_000, 500, 500), **dict.fromkeys(_GPT_LONG + _PREMIUM_LONG, (272_000, 200, 150))}
 """Tokens of a prompt above which the whole request costs more, and the percentages for its input and its output."""
 US_PCT = 110
 """Price of Claude's inference in the United States only, in percent."""

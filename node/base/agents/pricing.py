@@ -12,7 +12,7 @@ from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Protocol
 
-from node.base.agents.price_list import DATED, FAST_PCT, LINES, LONG, US_PCT, WEB_SEARCH_MICRO
+from node.base.agents.price_list import DATED, FAST_PCT, LINES, LONG, PREMIUM, US_PCT, WEB_SEARCH_MICRO
 
 _DATE = re.compile(r"[-@]20[0-9]{2}-?[0-9]{2}-?[0-9]{2}\Z")
 _PROVIDER = re.compile(r"\A(?:.*/)?(?:(?:[a-z-]+\.)?(?:anthropic|openai)\.)?|-v1(?::0)?\Z")
@@ -23,6 +23,7 @@ _TWO_WINDOWS = re.compile(r"claude-(?:sonnet-4|opus-4[-.]6)")
 _MODEL = re.compile(r"[A-Za-z][A-Za-z0-9._:/@\[\]-]{0,199}")
 _PRICE = re.compile(r"-|[0-9]{1,5}(\.[0-9]{1,6})?")
 _WINDOW = re.compile(r"[1-9][0-9]{3,8}")
+_PREMIUM = re.compile(PREMIUM)
 _CHEAP = "claude-haiku-4-5"
 """The smallest models cost so little that a budget at their prices would hardly ever end."""
 EVERY_MODEL = "*"
@@ -220,10 +221,16 @@ def estimate_micro(total: ModelTotal, table: PriceTable, *, high: bool) -> int:
     for kind in ("input", "output", "cache_read", "write_5m", "write_1h"):
         price = getattr(own, kind, None)
         if price is None:
-            models = table.models.values() if high else (PRICES.models[_CHEAP],)
+            models = _comparable(total.model, table) if high else [PRICES.models[_CHEAP]]
             price = max((getattr(prices, kind) or 0 for prices in models), default=0)
         nano += getattr(total, kind) * price
     return nano // NANO
+
+
+def _comparable(model: str, table: PriceTable) -> list[Prices]:
+    """List the prices that may stand in for a missing one of a model."""
+    is_premium = _PREMIUM.fullmatch(_listed_name(model))
+    return [prices for name, prices in table.models.items() if is_premium or not _PREMIUM.fullmatch(name)]
 
 
 def _priced(total: ModelTotal, prices: Prices | None) -> tuple[int, bool]:

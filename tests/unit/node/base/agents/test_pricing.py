@@ -1,6 +1,14 @@
 import pytest
 
-from node.base.agents.pricing import PRICES, Cost, ModelTotal, cost_of, parse_prices_untrusted, priced_name
+from node.base.agents.pricing import (
+    PRICES,
+    Cost,
+    ModelTotal,
+    cost_of,
+    estimate_micro,
+    parse_prices_untrusted,
+    priced_name,
+)
 from node.base.agents.transcript import StatedCost
 
 
@@ -101,3 +109,11 @@ def test_surcharges_multiply_and_follow_the_users_lines():
     table, _ = parse_prices_untrusted(b"gpt-5 1 1 1 1 1\ngpt-5.4:fast 7 7 7 7 7\ngpt-5.2 wrong", PRICES)
     assert (table.of("gpt-5:fast").input, table.of("gpt-5.4:fast").input) == (2_000, 7_000)
     assert table.doubts("gpt-5.2:fast")
+
+
+@pytest.mark.parametrize(
+    ("model", "usd"),
+    [("gpt-5.5-pro-2026-04-23", 180), ("gpt-5.5-pro:long", 270), ("gpt-9-pro", 600), ("gemini-9-pro", 50)],
+)
+def test_premium_prices_count_only_for_premium_models(model: str, usd: int):
+    assert estimate_micro(ModelTotal(model, input=0, output=1, cache_read=0, write_5m=0, write_1h=0), PRICES, high=True) == usd
