@@ -2,9 +2,9 @@
 
 from __future__ import annotations
 
-import hashlib
 from typing import Any
 
+from mesh.base.crypto import derive
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
@@ -15,7 +15,8 @@ from node.machines.port_mapping.mapper import PortMapper
 
 def _open(node: Node, nursery: Supervisor) -> PortMapper:
     reach = node.get(MESH).reach
-    nonce = hashlib.blake2b(node.identity.node_id, digest_size=12, person=b"pcp").digest()
+    # Whoever knows the nonce can remove the mapping (RFC 6887, section 11.1).
+    nonce = derive(node.identity.node.seed, "pcp nonce")[:12]
     mapper = PortMapper(reach, lambda: node.live.current.port_mapping, node.overlay.speak, nonce)
 
     async def status(handler: OperationHandler, call: Call) -> object:

@@ -19,7 +19,7 @@ from node.machines.reachability import Reachability
 
 LEASE_S = 1800
 """Lifetime that is asked for, after which the mapping of a node that was killed ends."""
-ASK_S_MIN, ASK_S_MAX = 2.0, 300.0
+ASK_S_MIN, ASK_S_MAX = 4.0, 300.0
 """Shortest and longest pause between requests to the router. It is half a lifetime, or doubles after each failure; the
 upper limit finds a router that has restarted or has a new address."""
 UNMAP_S = 3.0
