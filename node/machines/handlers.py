@@ -14,6 +14,7 @@ from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.discovery.announcements import Sighting
 from mesh.link.dial import ADDRESSES_MAX
+from mesh.link.transport import PIPED
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import RENEW_GRACE_S
 from mesh.records.offline_root import FILE_BYTES_MAX, read_file_untrusted
@@ -120,6 +121,7 @@ class MachineHandlers:
                     "kind": "direct" if held.is_direct else "circuit",
                     "via": ", ".join(self._name_of(relay) for relay in held.via) or None,
                     "address": held.address,
+                    "ssh": held.link.remote == PIPED,
                     "rtt_ms": _rounded(held.link.rtt_ms),
                     "since": rfc3339(held.since.wall_ms),
                 }
@@ -247,6 +249,7 @@ class MachineHandlers:
             "roles": sorted(member.roles),
             "state": member.state,
             "link": None if held is None else "direct" if held.is_direct else "circuit",
+            "ssh": held is not None and held.link.remote == PIPED,
             "rtt_ms": _rounded(held.link.rtt_ms) if held else None,
             "last_seen_s": seen_s,
             "addresses": list(member.addresses),

@@ -50,6 +50,8 @@ def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
             "ForwardAgent yes",
             "RequestTTY force",
             "RemoteCommand tmux",
+            "SessionType none",
+            "StdinNull yes",
             "RemoteForward 7000 localhost:7000",
             "ExitOnForwardFailure yes",
         )
@@ -70,6 +72,10 @@ def test_it_runs_tasks_also_after_restarts_and_learns_nothing_of_the_route(clust
     box.up("--runs", "mine")
     cluster.wait("linked")
     assert len(laptop.run("run", "box", "--", "seq", "200000", cwd=repository(laptop)).out.split()) == 200_000
+    for end in (laptop, box):
+        assert "through ssh" in end.run("status").out
+        assert "ssh" in end.run("machine", "list").out.split()
+    assert laptop.fault("connect", "box", "me@login-node", code=2)["hint"].endswith("box ssh://me@login-node")
     assert (box.user / "agents").read_text() == ""
     assert b"login-node" not in box.bytes_at_rest()
     assert not any(b"login-node" in path.read_bytes() for path in laptop.home.glob("mesh.db*"))

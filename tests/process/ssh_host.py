@@ -45,7 +45,7 @@ class SshHost:
         (self.home / ".config/pip/pip.conf").write_text("[install]\nno-compile = true\nno-index = true\n")
         self.python = PYTHON.format(python=sys.executable, packages=sysconfig.get_path("purelib"))
         self.program("python3", self.python)
-        for version in range(11, 15):
+        for version in range(11, 20):
             (self.programs / f"python3.{version}").symlink_to("python3")
         self.environ = {"HOME": str(self.home), "PATH": f"{self.programs}:/usr/bin:/bin"}
         self.server = [

@@ -31,6 +31,18 @@ OPTIONS = (
 )
 """Options of every login. They undo what the user's configuration has for interactive use: a terminal, commands, and
 the forwarding of the agent, X11, ports and tunnels."""
+ADD_LOGIN_PATH = (
+    "command -v hivemesh >/dev/null || { paths=$(mktemp); "
+    '"$SHELL" -lic "echo; printenv PATH" </dev/null >"$paths"; '
+    'more=$(tail -n 1 "$paths"); rm -f "$paths"; PATH=$PATH${more:+:$more}; }'
+)
+"""Line of sh that adds the login shell's PATH if ``hivemesh`` is not found, since a command that ssh runs reads no
+profile. The output goes through a file, because a profile may start programs that keep a pipe open."""
+_OVERRIDES = {
+    "sessiontype none": "-oSessionType=default",
+    "sessiontype subsystem": "-oSessionType=default",
+    "stdinnull yes": "-oStdinNull=no",
+}
 SOCKET_BYTES_MAX = 80
 """Bytes of the path of ssh's control socket; with a longer one the socket is in /tmp. A Unix socket's path may have 103
 bytes on macOS, and ssh appends 17 while it creates the socket."""
@@ -91,6 +103,14 @@ def parse_target(text: str) -> SshTarget:
     return SshTarget((found["user"] or "") + host, int(found["port"]) if found["port"] else None)
 
 
+def overrides_for(configuration: str) -> list[str]:
+    """Return the options that undo the settings in the output of ``ssh -G`` which keep a command from running.
+
+    They are not among OPTIONS, because an older ssh refuses them.
+    """
+    return [_OVERRIDES[line] for line in configuration.splitlines() if line in _OVERRIDES]
+
+
 class Output(NamedTuple):
     """Output of a script.
 
@@ -109,6 +129,8 @@ class SshConnection:
     def __init__(self, destination: str, socket: str, *, batch: bool) -> None:
         self.destination = destination
         self._ssh = ["ssh", *OPTIONS, *(["-oBatchMode=yes"] if batch else [])]
+        self._configuration = self._query("-G") or ""
+        self._ssh += overrides_for(self._configuration)
         # The user's own master connection has passed a second factor already.
         self._is_shared = self._query("-O", "check") is not None
         if not self._is_shared:
@@ -191,7 +213,7 @@ class SshConnection:
 
     def host_name(self) -> str:
         """Return the name or address that the user's configuration has for the destination; empty if ssh fails."""
-        found = re.search(r"^hostname (\S+)$", self._query("-G") or "", re.MULTILINE)
+        found = re.search(r"^hostname (\S+)$", self._configuration, re.MULTILINE)
         return found[1] if found else ""
 
     def close(self) -> None:
@@ -229,6 +251,7 @@ def open_ssh(destination: str, *, batch: bool) -> Iterator[SshConnection]:
 
     Args:
         destination: The machine, as ``ssh`` takes it: a host or alias, ``user@host`` or ``ssh://user@host:port``.
+            The last needs no ``ssh://``.
         batch: Never ask for a password, or if the key of an unknown host is right.
 
     Raises:
@@ -238,6 +261,8 @@ def open_ssh(destination: str, *, batch: bool) -> Iterator[SshConnection]:
         raise Usage(
             f"{destination[:80]!r} is not a machine for ssh", hint="write USER@HOST, or a host from ~/.ssh/config"
         )
+    if (found := _TARGET.fullmatch(destination)) and found["port"]:
+        destination = str(parse_target(destination))
     folder = tempfile.mkdtemp(prefix="hivemesh-")
     if len(os.fsencode(folder)) + 2 > SOCKET_BYTES_MAX:
         os.rmdir(folder)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import shlex
 from typing import Any
 
 from mesh.base.errors import Usage
@@ -43,6 +44,9 @@ def _connect(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("the address is missing", hint=f"write HOST[:PORT] after the machine, or: {_ADD}")
     if address.startswith(SCHEME):
         found = add_ssh_route(console, node, address)
+    elif "@" in address and "://" not in address:
+        command = shlex.join(["hivemesh", "machine", "connect", node, str(parse_target(address))])
+        raise Usage("an address with a user needs ssh:// before it", hint=command)
     else:
         address = _checked(address)
         found = call(console.home, "connect", {"node": node, "address": address})

@@ -24,7 +24,7 @@ from mesh.overlay.dial_policy import dialable
 from node import VERSION
 from node.base.operations.caller import agents_behind_me
 from node.base.system.launchd import INSTALL_DAEMON
-from node.base.system.ssh import OnReply, Output, SshConnection, open_ssh
+from node.base.system.ssh import ADD_LOGIN_PATH, OnReply, Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
 from node.cli.client import ANSWER_S, Conversation, NodeError, call
 from node.cli.console import Console, counted, shown
@@ -151,7 +151,7 @@ class RemoteMachine:
     def __init__(self, connection: SshConnection, console: Console) -> None:
         self._connection = connection
         self._console = console
-        self._script = SCRIPT.read_text()
+        self._script = f"add_login_path() {{ {ADD_LOGIN_PATH}; }}\n{SCRIPT.read_text()}"
         self._host = connection.destination
         self._command = ""
         """Path of ``hivemesh`` there; empty if it is not installed."""

@@ -120,12 +120,18 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
         machine(row),
         _person(row),
         row["roles"],
-        "relayed" if row["link"] == "circuit" else row["link"],
+        _link(row),
         None if row["rtt_ms"] is None else f"{row['rtt_ms']:.0f} ms",
         age(row["last_seen_s"]),
         str(row["version"] or "").removeprefix("hivemesh "),
         row["addresses"],
     )
+
+
+def _link(row: Any) -> str | None:
+    if row.get("ssh"):
+        return "ssh"
+    return "relayed" if row["link"] == "circuit" else row["link"]
 
 
 def _forget(arguments: argparse.Namespace, console: Console) -> int:

@@ -10,6 +10,8 @@ link=$HOME/.local/bin/hivemesh
 # A command that ssh runs gets a short PATH.
 given_path=$PATH
 PATH=$PATH:$HOME/.local/bin:$HOME/.cargo/bin:/usr/local/bin:/opt/homebrew/bin
+# The sender defines this, so that links search in the same way.
+add_login_path
 
 reply() {
   printf 'hivemesh-reply %s %s\n' "$1" "$2"
@@ -25,11 +27,21 @@ find_command() {
   done
 }
 
+# Print the names such as python3.12 that are on PATH, the newest first.
+list_pythons() (
+  IFS=:
+  for folder in $PATH; do
+    for found in "$folder"/python3.[1-9][0-9]; do
+      [ ! -x "$found" ] || echo "${found##*/}"
+    done
+  done | sort -ru
+)
+
 # Find a Python that can make virtual environments, or uv, which brings its own.
 find_installer() {
   reply python "$(python3 -c 'import platform; print(platform.python_version())')"
   lacks=python
-  for name in python3 python3.14 python3.13 python3.12 python3.11; do
+  for name in python3 $(list_pythons); do
     "$name" -c 'import sys; sys.exit(sys.version_info < (3, 11))' || continue
     lacks=venv
     if "$name" -c 'import ensurepip, venv'; then

@@ -383,6 +383,20 @@ def judge(facts: Mapping[str, Any]) -> Check:
 def check_service(console: Console) -> Check:
     """Check the service of this home; see :func:`judge`. The service manager is called only if one is installed."""
     try:
-        return judge(_facts(console, find_service(console.home, console.environ)))
+        facts = _facts(console, find_service(console.home, console.environ))
     except MeshError as error:
         return Check("service", "warn", error.message, error.hint, "service")
+    check = judge(facts)
+    if check.state == "ok" and not (facts["installed"] and facts["linger"]) and _is_relay(console):
+        fix = "hivemesh self service install" if facts["manager"] == "systemd" else INSTALL_DAEMON
+        return Check("service", "warn", "this relay does not start at boot", fix, "service")
+    return check
+
+
+def _is_relay(console: Console) -> bool:
+    """Return whether the running node is only a relay, at which nobody logs in."""
+    try:
+        status: Any = call(console.home, "status", timeout_s=2)
+    except MeshError:
+        return False
+    return bool(status["mesh"]["roles"] == ["relay"])

@@ -90,6 +90,8 @@ def _print_status(console: Console, found: Any) -> None:
         console.text(f"  sleep     may interrupt tasks: {shown(found['sleep_reason'])}", indent=12)
     for link in found["links"]:
         how = f"via {shown(link['via'])}" if link["via"] else shown(link["kind"])
+        if link.get("ssh"):
+            how = "through ssh"
         rtt = f", {link['rtt_ms']:.0f} ms" if link["rtt_ms"] is not None else ""
         console.text(f"  link      {shown(link['name'])} {how}{rtt}", indent=12)
     for warning in found["warnings"]:

@@ -13,7 +13,7 @@ import trio
 
 from mesh.base.errors import Unreachable
 from node.base.system.disk import replace_file
-from node.base.system.ssh import OPTIONS, PIPE_OPEN, SshTarget
+from node.base.system.ssh import ADD_LOGIN_PATH, CLOSE_S, OPTIONS, PIPE_OPEN, SshTarget, overrides_for
 from node.machines.ssh.failures import ASKED, explain_login_untrusted
 
 LOGIN_S = 45.0
@@ -26,8 +26,7 @@ _UNATTENDED = ("-oBatchMode=yes", "-oControlMaster=no", "-oConnectTimeout=15", "
 _COMMAND = (
     "exec /bin/sh -c '"
     "PATH=$HOME/.local/bin:$PATH:/usr/local/bin:/opt/homebrew/bin:$HOME/.local/lib/hivemesh/bin; "
-    'command -v hivemesh >/dev/null || PATH=$PATH:$("$SHELL" -lic "echo; printenv PATH" </dev/null | tail -n 1); '
-    "exec hivemesh pipe'"
+    f"{ADD_LOGIN_PATH}; exec hivemesh pipe'"
 )
 # BatchMode does not reach the ssh for a jump host, which would send empty passwords until the account is locked.
 _ASKPASS = f"""#!/bin/sh
@@ -88,11 +87,28 @@ def _is_mine(path: str) -> bool:
         return False
 
 
+async def _read_overrides(target: SshTarget) -> list[str]:
+    with trio.move_on_after(CLOSE_S):
+        words = ["ssh", *OPTIONS, "-G", *target.options, "--", target.login]
+        done = await trio.run_process(words, capture_stdout=True, stderr=subprocess.DEVNULL, check=False)
+        return overrides_for(done.stdout.decode(errors="replace"))
+    return []
+
+
 async def _start(target: SshTarget, agent: str, askpass: Path, stdio: socket.socket) -> trio.Process:
     try:
         await trio.to_thread.run_sync(lambda: replace_file(askpass, _ASKPASS.encode(), durable=False, mode=0o700))
         return await trio.lowlevel.open_process(
-            ["ssh", *OPTIONS, *_UNATTENDED, *target.options, "--", target.login, _COMMAND],
+            [
+                "ssh",
+                *OPTIONS,
+                *_UNATTENDED,
+                *await _read_overrides(target),
+                *target.options,
+                "--",
+                target.login,
+                _COMMAND,
+            ],
             stdin=stdio,
             stdout=stdio,
             stderr=subprocess.PIPE,

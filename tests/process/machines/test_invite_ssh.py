@@ -172,3 +172,21 @@ def test_every_failure_says_how_to_fix_it_and_leaves_no_invite(laptop: Node, min
 def test_what_does_not_fit_is_refused_before_anything_happens(tmp_path: Path, words: tuple[str, ...]) -> None:
     with open_network(tmp_path) as network:
         assert network.node("laptop").ask("invite", *words, code=2)["error"]["kind"] == "usage"
+
+
+def test_a_relay_is_found_on_the_path_of_its_login_shell_and_told_to_start_at_boot(tmp_path: Path) -> None:
+    with (
+        open_network(tmp_path) as network,
+        closing(SshHost(laptop := network.node("laptop"), tmp_path / "ssh")) as mini,
+    ):
+        mini.environ["PATH"] = f"{ServiceManagers(tmp_path / 'managers', works=False).folder}:{mini.environ['PATH']}"
+        mini.environ["SHELL"] = "/bin/sh"
+        mini.write()
+        mini.command = mini.home / "tools/hivemesh"
+        mini.command.parent.mkdir()
+        mini.command.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m node.cli.entry "$@"\n')
+        mini.command.chmod(0o755)
+        (mini.home / ".profile").write_text("PATH=$HOME/tools:$PATH\n")
+        added = laptop.up().ask("invite", "--ssh", "mini:22", "--role", "relay", timeout_s=180)
+        assert (added["installed"], added["joined"]) == (False, True)
+        assert "this relay does not start at boot" in mini.run("--json", "doctor").stdout

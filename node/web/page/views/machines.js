@@ -10,7 +10,8 @@ const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions
 
 function cells(machine) {
   const link = state.topology?.links.find((one) => [machine.node, state.status.node.id].every((id) => id === one.from || id === one.to));
-  const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ") || "a relay"}` : (machine.link ?? (machine.state === "live" ? "by others" : ""));
+  const kind = machine.ssh ? "ssh" : machine.link;
+  const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ") || "a relay"}` : (kind ?? (machine.state === "live" ? "by others" : ""));
   return [
     h("b", machine.name),
     badge(machine.state),
