@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from node.cli.client import NodeError, answered
 from tests.fakes.windows import open_window
 from tests.features.fleet import open_fleet
 from tests.features.jobs.test_job_service import item_of, start, starts, step, waits_for
@@ -110,6 +111,9 @@ def test_several_matches_are_listed_to_a_script_and_offered_to_a_person(fleet: F
     refusal = laptop.fault("logs", "mini", code=2)
     assert "matches several sessions" in refusal["message"]
     assert [one.id[:13] in refusal["hint"] for one in (session, second)] == [True, True]
+    assert refusal["reason"] == "ambiguous"
+    with open_window(["sh", "-c", '"$@"; exit $?', "sh", *laptop.words("stop", "mini")], laptop.environ) as window:
+        assert window.end() == 2
     with open_window(laptop.words("stop", "mini"), laptop.environ) as window:
         window.wait("Which one? [1-2]")
         line = next(line for line in window.shown.decode().splitlines() if second.id[:13] in line)
@@ -256,3 +260,33 @@ def test_the_commands_of_one_kind_take_what_fits_and_say_what_anything_else_is(f
     for word in ("show", "retry", "cancel"):
         assert laptop.ask("task", word, names["task"])["task"] == task
     laptop.run("wait", task, code=None)
+
+
+@pytest.mark.parametrize(
+    ("operation", "args", "reason"),
+    [
+        ("task", {"task": "zzzz"}, "not_found"),
+        ("job.show", {"job": "zzzz"}, "not_found"),
+        ("session.show", {"session": "zzzz"}, "not_found"),
+        ("terminal.new", {"resume": "z"}, "bad_name"),
+    ],
+)
+def test_the_node_gives_the_reason_for_an_unknown_name(fleet: Fleet, monkeypatch, operation, args, reason) -> None:
+    monkeypatch.setattr("node.cli.client._reason_of_older_node", lambda _: "")
+    with pytest.raises(NodeError) as failed:
+        operate(fleet.nodes[0], operation, **args)
+    assert (failed.value.kind, failed.value.reason) == ("usage", reason)
+
+
+@pytest.mark.parametrize(
+    ("message", "reason"),
+    [
+        ("no task 'a' on this machine", "not_found"),
+        ("on mini: no session has an id that starts with 'a'", "not_found"),
+        ("'a' matches several jobs: ab, ac", "ambiguous"),
+        ("'a b' is no role", "bad_name"),
+        ("the prompt is empty", ""),
+    ],
+)
+def test_the_reason_of_an_older_node_is_read_from_its_message(message: str, reason: str) -> None:
+    assert answered({"kind": "usage", "message": message, "exit": 2}).reason == reason

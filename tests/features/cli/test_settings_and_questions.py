@@ -38,8 +38,9 @@ def test_deleting_work_asks_only_on_a_terminal(tmp_path: Path, monkeypatch: pyte
     with open_network(tmp_path) as network:
         mini = network.node("mini").up()
         one, two = (mini.ask("hive", "learn", f"use the {word} database")["lesson"] for word in ("staging", "small"))
-        mini.run("hive", "forget", one)
+        mini.run("lesson", "remove", one)
         monkeypatch.setattr(Console, "may_ask", lambda _: True)
-        for line in (f"hive forget {two}", "job discard abcd", "hive import --clear", "config unset rules"):
+        monkeypatch.setattr(Console, "is_typed", lambda _: True)
+        for line in (f"lesson remove {two}", "job discard abcd", "lesson import --clear", "config unset rules"):
             assert "[y/N] hivemesh: nothing was deleted" in mini.run(*line.split(), stdin="\n", code=5).err
-        assert mini.run("hive", "forget", two, stdin="y\n").out.startswith(f"forgot {two}")
+        assert mini.run("lesson", "remove", two, stdin="y\n").out.startswith(f"forgot {two}")

@@ -259,3 +259,15 @@ def test_an_agent_reads_the_decisions_of_its_own_project(node):
         assert json.loads(subprocess.check_output([agent, "-c", script], cwd=folder, env=node.environ)) == ask(
             node, f"{line} --project acme"
         )
+
+
+def test_a_home_that_denies_dangers_hears_once_how_to_deny_no_verify(tmp_path):
+    with open_network(tmp_path) as network:
+        node = network.node("mini").up()
+        assert ask(node, "rule suggest") == []
+        here(node, "config set danger deny")
+        (insight,) = ask(node, "rule suggest")
+        assert ask(node, "rule suggest") == []
+        node.run(*shlex.split(insight["command"])[1:])
+        assert "deny" in node.run("rule", "test", "git commit -n -m fix", code=None).out
+        assert ask(node, "rule suggest --all") == []
