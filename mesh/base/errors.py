@@ -50,6 +50,10 @@ class PortTaken(OurFault):
 
     kind = "port_taken"
 
+    def __init__(self, message: str, *, port: int = 0, hint: str = "") -> None:
+        super().__init__(message, hint=hint)
+        self.port = port
+
 
 class PeerFault(MeshError):
     """The peer broke the protocol. At most its own connection is closed.

@@ -24,23 +24,23 @@ from mesh.link.address import Address
 from mesh.link.http_proxy import PROXY, SET_PROXY, Blocked, Proxy
 from mesh.link.transport import (
     MESSAGE_BYTES_MAX,
-    WEB_SERVER,
     NotAdmitted,
     Pipe,
     PipeLost,
     Stream,
+    WebServerAnswer,
     open_client_pipe,
     tune,
 )
 
 HEAD_START_S = 0.5
 """Time for which only the direct way is tried; if it fails earlier, the proxy is asked at once."""
-NOT_TRIED = "is not tried now"
-"""End of the message for an address that the policy does not allow at present."""
+NOT_TRIED = "not_tried"
+"""Reason of the error for an address that the policy does not allow at present."""
 RESOLVED_MAX = 4
 """Maximum number of addresses of one host name that are tried, one after the other."""
-MAY_BE_DENIED = "no route to host, or macOS denies access to the local network"
-"""Message for an error that has both meanings since macOS 15 (Apple's technical note TN3179)."""
+MAY_BE_DENIED = "local_network"
+"""Reason for "no route to host", which can also mean a denial since macOS 15 (Apple's technical note TN3179)."""
 _DARWIN = sys.platform == "darwin"
 
 
@@ -91,7 +91,9 @@ class Connector:
         if not direct or direct[0].message == last.message:
             return last
         hint = direct[0].hint or last.hint
-        return (Blocked if hint else Unreachable)(f"{last.message}; without it, {direct[0].message}", hint=hint)
+        return (Blocked if hint else Unreachable)(
+            f"{last.message}; without it, {direct[0].message}", hint=hint, reason=common_reason([last, *direct])
+        )
 
     def open(self, path: str, headers: list[tuple[bytes, bytes]]) -> AbstractAsyncContextManager[Pipe]:
         """Open the websocket at ``path`` below the address.
@@ -181,7 +183,7 @@ class Connector:
         try:
             stream = await _connect(address.host, address.port)
         except Unreachable as failed:
-            raise Blocked(f"the proxy {failed.message}", hint=SET_PROXY) from None
+            raise Blocked(f"the proxy {failed.message}", hint=SET_PROXY, reason=failed.reason) from None
         stack.callback(stream.socket.close)
         self._faults[proxy] = Unreachable(f"the proxy {address} did not reach {self._target} in time")
         await proxy.tunnel(stream, self._target)
@@ -192,7 +194,7 @@ class Connector:
         host, port = self._target.host, self._target.port
         if self._policy is None:
             return await _connect(host, port)
-        fault: MeshError = NotTried(f"{self._target} {NOT_TRIED}")
+        fault: MeshError = NotTried(f"{self._target} is not tried now", reason=NOT_TRIED)
         try:
             ips = await _resolve(host, port)
         except Unreachable:
@@ -214,7 +216,9 @@ class Connector:
 
 def _is_final(result: Pipe | MeshError) -> bool:
     """Return whether a node or the policy has answered, so that another way would end the same."""
-    return isinstance(result, Pipe | NotTried) or (isinstance(result, Refused) and WEB_SERVER not in result.message)
+    return isinstance(result, Pipe | NotTried) or (
+        isinstance(result, Refused) and not isinstance(result, WebServerAnswer)
+    )
 
 
 def _peer_of(stream: trio.SocketStream) -> Address:
@@ -255,7 +259,7 @@ async def _resolve(host: str, port: int) -> list[str]:
         try:
             found = await trio.socket.getaddrinfo(host, port, type=trio.socket.SOCK_STREAM)
         except (OSError, UnicodeError) as error:
-            raise Unreachable(f"{Address(host, port)}: {_why(error, host)}") from None
+            raise _failed(error, Address(host, port)) from None
         return list(dict.fromkeys(str(entry[4][0]) for entry in found))[:RESOLVED_MAX]
     return [host]
 
@@ -265,14 +269,20 @@ async def _connect(host: str, port: int) -> trio.SocketStream:
     try:
         stream = await trio.open_tcp_stream(host, port)
     except (OSError, UnicodeError) as error:
-        raise Unreachable(f"{Address(host, port)}: {_why(error, host)}") from None
+        raise _failed(error, Address(host, port)) from None
     tune(stream)
     return stream
 
 
+def common_reason(faults: list[MeshError]) -> str:
+    """Choose the reason of an error that sums up several failed connections."""
+    reasons = {fault.reason for fault in faults}
+    return next((reason for reason in (MAY_BE_DENIED, NOT_TRIED) if reason in reasons), "")
+
+
 def may_be_denied(failure: MeshError | None) -> bool:
     """Return whether a connection may have failed because macOS keeps this process from the local network."""
-    return failure is not None and MAY_BE_DENIED in failure.message
+    return failure is not None and failure.reason == MAY_BE_DENIED
 
 
 def _is_local(host: str) -> bool:
@@ -282,13 +292,15 @@ def _is_local(host: str) -> bool:
         return "." not in host or host.endswith(".local")
 
 
-def _why(error: BaseException, host: str) -> str:
+def _failed(error: BaseException, address: Address) -> Unreachable:
     """Describe why a connection failed; trio hides the system's message in an exception group."""
     cause = error.__cause__ or error
     while isinstance(cause, BaseExceptionGroup):
         cause = cause.exceptions[0]
     number = getattr(cause, "errno", None)
-    if _DARWIN and number == errno.EHOSTUNREACH and _is_local(host):
-        return MAY_BE_DENIED
+    if _DARWIN and number == errno.EHOSTUNREACH and _is_local(address.host):
+        return Unreachable(
+            f"{address}: no route to host, or macOS denies access to the local network", reason=MAY_BE_DENIED
+        )
     text = os.strerror(number) if number and number > 0 else getattr(cause, "strerror", None) or str(cause)
-    return str(text).lower() or "no connection"
+    return Unreachable(f"{address}: {str(text).lower() or 'no connection'}")

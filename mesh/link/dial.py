@@ -18,7 +18,7 @@ import trio
 from mesh.base.clock import Now, read_clock
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.link.address import Address, read_url
-from mesh.link.connector import AddressPolicy, Connector, NotTried
+from mesh.link.connector import AddressPolicy, Connector, NotTried, common_reason
 from mesh.link.handshake import Session
 from mesh.link.http_proxy import Blocked
 from mesh.link.link import Link, confirm_link, run_link
@@ -291,5 +291,9 @@ def _verdict(faults: Sequence[MeshError]) -> MeshError:
     faults = sorted(faults, key=lambda fault: not isinstance(fault, Blocked))
     hint = faults[0].hint if isinstance(faults[0], Blocked) else ""
     if len(faults) == 1:
-        return Unreachable(faults[0].message, hint=hint)
-    return Unreachable("no address answered: " + "; ".join(fault.message for fault in faults[:4]), hint=hint)
+        return Unreachable(faults[0].message, hint=hint, reason=faults[0].reason)
+    return Unreachable(
+        "no address answered: " + "; ".join(fault.message for fault in faults[:4]),
+        hint=hint,
+        reason=common_reason(faults[:4]),
+    )

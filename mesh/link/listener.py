@@ -150,6 +150,7 @@ async def _listen(family: int, address: str, port: int, *, optional: bool) -> tr
         if error.errno == errno.EADDRINUSE:
             raise PortTaken(
                 f"port {port} is taken: another program listens on {shown}",
+                port=port,
                 hint="stop that program, or choose another port with --listen HOST:PORT",
             ) from None
         if optional and error.errno == errno.EADDRNOTAVAIL:

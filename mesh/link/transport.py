@@ -44,7 +44,6 @@ MESH_PATH = "/mesh"
 JOIN_PATH = "/join"
 PIPED = "ssh"
 """Stands for the address of a peer whose connection comes through ssh, on a Unix socket."""
-WEB_SERVER = "is a web server that answers with HTTP status"
 HELLO_HEADER = "Hivemesh-Hello"
 MESSAGE_BYTES_MAX = PAYLOAD_BYTES_MAX + STREAM_OVERHEAD_BYTES
 """The largest message of a link; a larger one ends the link."""
@@ -112,6 +111,10 @@ class NotAdmitted(Refused):
     def __init__(self, message: str, *, notice: bytes, hint: str = "") -> None:
         super().__init__(message, reason="not_let_in", hint=hint)
         self.notice = notice
+
+
+class WebServerAnswer(NotAdmitted):
+    """A web server answered in place of a node."""
 
 
 class PipeLost(Unreachable):
@@ -458,7 +461,11 @@ def _refusal(fault: BaseException | None, remote: str, wire: _Wire) -> MeshError
         return Refused(f"{remote}: {reason_shown}", reason="version", hint="update hivemesh on the older machine")
     status, notice = fault.status_code, read_notice_untrusted(fault.headers)
     if status != 404 or bytes(fault.body or b"") != NOT_FOUND.partition(_HEAD_END)[2]:
-        return NotAdmitted(f"{remote} {WEB_SERVER} {status}", notice=notice, hint=_WEB_SERVER_MENDS.get(status, ""))
+        return WebServerAnswer(
+            f"{remote} is a web server that answers with HTTP status {status}",
+            notice=notice,
+            hint=_WEB_SERVER_MENDS.get(status, ""),
+        )
     hint = _PASS_ON if wire.has_web_server() else ""
     return NotAdmitted(f"{remote} refuses connections from this machine", notice=notice, hint=hint)
 

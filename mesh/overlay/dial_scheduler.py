@@ -538,7 +538,7 @@ class DialScheduler:
             link = await self._dial(nursery, addresses, expected, policy)
         except MeshError as error:
             log.debug("dialling %s failed: %s", ", ".join(addresses), error.message)
-            if expected is not None and (NOT_TRIED not in error.message or expected not in self.failures):
+            if expected is not None and (error.reason != NOT_TRIED or expected not in self.failures):
                 self.failures[expected] = error.with_traceback(None)
             await self._take_proof(error)
             now_s = self._read_clock().steady_s

@@ -95,7 +95,7 @@ def require_own_files() -> None:
         OurFault: The program's files were replaced.
     """
     if is_replaced():
-        raise OurFault(REPLACED, hint=RESTART_HINT)
+        raise OurFault(REPLACED, reason="files_replaced", hint=RESTART_HINT)
 
 
 def _leaves(error: BaseException) -> list[BaseException]:
@@ -114,7 +114,7 @@ def report_bug(what: str, error: BaseException) -> OurFault:
     error = next((one for one in leaves if _foreseen(one) is None), leaves[0])
     if is_replaced():  # Old and new code have met, which is no bug.
         _log.warning("%s failed (%s), and the node's files were replaced", what, type(error).__name__)
-        return OurFault(REPLACED, hint=RESTART_HINT)
+        return OurFault(REPLACED, reason="files_replaced", hint=RESTART_HINT)
     fault = OurFault(f"an unexpected error of HiveMesh ({type(error).__name__})", hint=REPORT_HINT)
     # The 1st, 2nd, 4th... time, so that repetitions do not push all else out of the log.
     if _warn(what, fault).bit_count() == 1:
@@ -132,7 +132,7 @@ def explain(what: str, error: BaseException) -> MeshError:
     bug = report_bug(what, error)
     return (
         bug
-        if bug.message == REPLACED
+        if bug.reason == "files_replaced"
         else OurFault(
             f"{what} failed because of an error in the node", hint="see its log; hivemesh doctor shows the file"
         )

@@ -12,7 +12,7 @@ from mesh.base.ports import Member
 from mesh.discovery.interfaces import LocalAddress, choose_networks, is_bridge
 from mesh.link.address import endpoint_of
 from mesh.link.connector import may_be_denied
-from mesh.link.transport import WEB_SERVER
+from mesh.link.transport import WebServerAnswer
 from mesh.overlay.dial_policy import NOT_YOURS
 from mesh.records.certificates import LIFE_S, Certified
 from node.base.config.addresses import MESH_PORT
@@ -147,7 +147,7 @@ def _judge_place(name: str, where: Whereabouts) -> tuple[str, str] | None:
 def _judge_answer(name: str, failure: Refused, local_hosts: set[str], addresses: Sequence[str]) -> Check:
     """Explain an answer that was no link."""
     found, connect = f"{name} is not reached: ", f"hivemesh machine connect {name} HOST:PORT"
-    if WEB_SERVER in failure.message:
+    if isinstance(failure, WebServerAnswer):
         there = failure.hint or "let that server pass websockets on to the running node"
         mend = f"{there}; or name the node's own address: {connect}"
     elif failure.reason in ("self", "other_machine", "handshake"):

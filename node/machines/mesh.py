@@ -139,7 +139,7 @@ async def _listen(settings: Settings) -> tuple[list[trio.SocketListener], list[E
         listeners = await open_listeners([(endpoint.host, endpoint.port) for endpoint in settings.listen])
     except PortTaken as taken:
         for endpoint in settings.listen:
-            if str(endpoint.port) in taken.message:
+            if endpoint.port == taken.port:
                 raise port_taken(endpoint.host, endpoint.port) from None
         raise
     names = [listener.socket.getsockname() for listener in listeners]

@@ -87,7 +87,7 @@ async def _serve_channel(purpose: Purpose, handler: Handler, incoming: Incoming)
                 error = mesh_error_in(errors)
                 assert error is not None
                 _log.log(_level(error), "%s: a request of another machine failed: %s", purpose.name, error.message)
-                words = REPLACED if error.message == REPLACED else words
+                words = REPLACED if error.reason == "files_replaced" else words
         if failure.error is not None:
             words = failure.error.message if failure.is_unforeseen else failure.error.kind
     finally:

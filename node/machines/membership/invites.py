@@ -11,7 +11,8 @@ from typing import TYPE_CHECKING
 import trio
 
 from mesh.base.clock import Now, rfc3339
-from mesh.base.errors import MeshError, Refused, Unreachable, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, Refused, Unreachable, Usage
+from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, base32, clean_name
 from mesh.base.quantities import parse_duration_s
 from mesh.join.client import JoinUnfinished, join_over
@@ -22,7 +23,7 @@ from mesh.join.pipe import JoinPipe
 from mesh.join.protocol import Joined
 from mesh.join.short_code import Code, read_code_untrusted
 from mesh.link.http_proxy import Blocked
-from mesh.link.transport import WEB_SERVER, NotAdmitted
+from mesh.link.transport import NotAdmitted, WebServerAnswer
 from mesh.records.invite import (
     ADDRESSES_MAX,
     LIFE_S_MAX,
@@ -237,10 +238,11 @@ class InviteHandlers:
         join with it.
         """
         text = call.text("id", bytes_max=64).strip().lower()
-        found = [invite for invite in self.pairing.open() if text and base32(invite.body.invite).startswith(text)]
-        if len(found) != 1:
-            problem = f"{len(found)} open invites begin" if found else "no open invite begins"
-            raise Usage(f"{problem} with {text[:40]!r}", hint="list them: hivemesh invite list")
+        found = find_by_id("open invites", text, self.pairing.open(), lambda invite: base32(invite.body.invite))
+        if not found:
+            raise Usage(
+                f"no open invite begins with {text[:40]!r}", reason=NOT_FOUND, hint="list them: hivemesh invite list"
+            )
         await self.pairing.close(found[0].body.invite)
         return self._open_json(found[0])
 
@@ -501,7 +503,7 @@ def _join_failure(failures: list[MeshError], invite: InviteBody) -> MeshError:
     """Choose the error to report from those at the invite's own addresses; errors of other machines on the LAN do not
     matter.
     """
-    refusals = [error for error in failures if isinstance(error, Refused) and WEB_SERVER not in error.message]
+    refusals = [error for error in failures if isinstance(error, Refused) and not isinstance(error, WebServerAnswer)]
     if refusals:
         # A forwarder that has restarted knows no invite until the inviting machine is back.
         is_silent = any(isinstance(error, Unreachable) for error in failures)

@@ -192,7 +192,7 @@ async def test_join_explains_a_connection_that_macos_may_have_denied(autojump_cl
     class Denied(Issuer):
         async def dial(self, address: str, converse: Any) -> None:
             await trio.lowlevel.checkpoint()
-            raise Unreachable(f"{address}: {MAY_BE_DENIED}")
+            raise Unreachable(f"{address}: macOS denies access", reason=MAY_BE_DENIED)
 
     with pytest.raises(Unreachable, match="macOS denies") as failed:
         await Denied(0).join()
