@@ -81,6 +81,14 @@ async def estimate_history(git: Git, sent: Path, top: Path, commit: str) -> int:
     return size
 
 
+async def rest_fits(git: Git, sent: Path, commit: str, known: str) -> bool:
+    """Return whether a commit's history fits into a pack for a receiver that has the history of ``known``."""
+    try:
+        return fits(await _disk_usage(git, sent, [commit, f"^{known}"]))
+    except GitFailed:  # That commit is no longer here.
+        return False
+
+
 async def _disk_usage(git: Git, sent: Path, revisions: Sequence[str], env: Mapping[str, str] = {}) -> int:
     args = ["rev-list", "--disk-usage", "--objects-edge-aggressive", *revisions, "--"]
     return int((await git.run(args, cwd=sent, env={"GIT_DIR": str(sent), **env})).split()[-1])

@@ -26,7 +26,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.command import Git, GitFailed, last_line
-from node.base.git.history import History, estimate_history, find_boundary, fits
+from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
 from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
@@ -91,6 +91,7 @@ async def take_snapshot(
     earlier: Path | None = None,
     history: History = "all",
     keep_dirty: bool = False,
+    find_known: Callable[[], str] | None = None,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -104,6 +105,7 @@ async def take_snapshot(
         earlier: ``sent`` of an earlier snapshot of this repository; large objects in both are stored once.
         history: How much history is sent.
         keep_dirty: Also record the branch, HEAD and index; a ``ref`` has none.
+        find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
 
     Returns:
         The snapshot.
@@ -123,7 +125,9 @@ async def take_snapshot(
             stage = _Stage(git, repository, sent, Path(folder), commit)
             shallow = (own_boundary(repository) or ()) if keep_dirty else ()
             cut_history(sent, shallow)
-            parent, notes = await _choose_parent(git, repository, sent, commit or repository.head, history, shallow)
+            parent, notes = await _choose_parent(
+                git, repository, sent, commit or repository.head, history, shallow, find_known
+            )
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 untracked = () if commit else stage.list_untracked()
@@ -157,7 +161,13 @@ async def take_snapshot(
 
 
 async def _choose_parent(
-    git: Git, repository: Repository, sent: Path, base: str | None, history: History, shallow: tuple[bytes, ...]
+    git: Git,
+    repository: Repository,
+    sent: Path,
+    base: str | None,
+    history: History,
+    shallow: tuple[bytes, ...],
+    find_known: Callable[[], str] | None,
 ) -> tuple[str | None, list[str]]:
     """Return the commit whose history goes with the tree, or None; and a note if the user did not ask for that."""
     if base is None or history == "none":
@@ -165,6 +175,8 @@ async def _choose_parent(
     if repository.shallow and not shallow:
         return None, ["this repository is a shallow clone, so the tree is sent without its history"]
     if history == "auto" and not fits(size := await estimate_history(git, sent, repository.top, base)):
+        if find_known and (known := find_known()) and await rest_fits(git, sent, base, known):
+            return base, []
         return None, [
             f"the history is too large to send (about {size >> 20} MiB), so the task gets no earlier commits and no "
             "tags, and a version taken from git will be wrong; --history N sends the last N commits"

@@ -9,6 +9,7 @@ import os
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -45,6 +46,7 @@ from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.clone_answer import applicable_options, store_answer, stored_answer, stored_options
 from node.tasks.requester.extra_files import checked_names, git_for, open_plain_folder, prepare_extra_files
 from node.tasks.requester.send_pack import copy_all_objects
+from node.tasks.requester.sent_history import last_sent_history
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import (
     check_variables,
@@ -392,6 +394,9 @@ class TaskSubmitter:
                 )
             return None
         sent, earlier = folder / "sent", self._sent.pop(repository.top, None)
+        # A task that waits for its machine keeps a copy of all its objects, which must fit as a whole.
+        is_copied = run_request.detach and not self._is_linked(run_request.node)
+        find_known = partial(last_sent_history, self._context, run_request.node, repository.top)
         snapshot = await take_snapshot(
             git_for(self._context, repository),
             repository,
@@ -400,6 +405,7 @@ class TaskSubmitter:
             ref=run_request.ref,
             earlier=earlier,
             history=run_request.history,
+            find_known=None if is_copied else find_known,
             keep_dirty=run_request.keep_dirty,
         )
         self._sent[repository.top] = sent

@@ -78,6 +78,17 @@ async def test_a_history_is_sent_again_once_git_has_packed_it_small_enough(tmp_p
         assert seen(p, (await run(p, "auto"))[0]) == {"one", "change"}
 
 
+async def test_only_the_history_that_the_worker_lacks_counts(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        for number in range(3):
+            (p.shop / "large").write_bytes(random.Random(number).randbytes(LIMIT_BYTES * 2 // 3))
+            commit(p.shop, f"part{number}")
+            if number:
+                (p.shop / "untracked").write_text(str(number))
+            task, notes = await run(p, "auto")
+            assert (seen(p, task), notes) == (set(git(p.shop, "log", "--format=%f").split()), "")
+
+
 async def test_too_much_is_refused_before_a_pack_is_written(tmp_path: Path):
     async with pair(tmp_path) as p:
         add_and_delete_large_file(p.shop)
