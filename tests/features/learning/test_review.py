@@ -269,5 +269,5 @@ def test_a_home_that_denies_dangers_hears_once_how_to_deny_no_verify(tmp_path):
         (insight,) = ask(node, "rule suggest")
         assert ask(node, "rule suggest") == []
         node.run(*shlex.split(insight["command"])[1:])
-        assert "deny" in node.run("rule", "test", "git commit -n -m fix", code=None).out
+        assert "deny" in node.run("rule", "test", "Bash", "git commit -n -m fix", code=None).out
         assert ask(node, "rule suggest --all") == []
