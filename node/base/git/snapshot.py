@@ -242,7 +242,7 @@ def explain(failed: GitFailed) -> Refused:
     """Convert a git error into a refusal that tells the user how to fix the repository."""
     if _MISSING.search(failed.text):
         return Refused(
-            f"objects of the tree are missing in this repository: {last_line(failed.text)}",
+            f"objects of the tree or its history are missing in this repository: {last_line(failed.text)}",
             reason="incomplete",
             hint=(
                 "fetch what is missing (in a partial clone: git archive HEAD >/dev/null; in a shallow one: "

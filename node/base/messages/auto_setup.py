@@ -4,10 +4,10 @@ toolchains.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Size
+from mesh.base.codec import LATER, Count, Size
 
 AUTO_SETUP_REVISION = 4
 """First presence revision of machines that know automatic setup."""
@@ -51,6 +51,8 @@ class AutoSetup:
 
     Attributes:
         installs: Empty if the tree has a setup script, or nothing to install.
+        python: Series of the requester's virtual environment, such as ``3.12``, for a tree without a pin.
     """
 
     installs: Annotated[tuple[Install, ...], Count(INSTALLS_MAX)] = ()
+    python: Annotated[str, Size(0, 8)] = field(default="", metadata=LATER)

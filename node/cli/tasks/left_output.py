@@ -48,7 +48,9 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
 
 
 def _apply_command(task: str, found: Mapping[str, Any]) -> str:
-    patterns = [one["pattern"] for one in found.get("paths", [])[:SHOWN_MAX]] or ["."]
+    patterns = [one["pattern"] for one in found.get("paths", [])]
+    if not patterns or len(patterns) > SHOWN_MAX:  # The first few alone would bring half of a build.
+        return shown(f"hivemesh apply {quote(task[:12])} --artifact PATH (. for all)")
     return shown(f"hivemesh apply {quote(task[:12])} " + " ".join(f"--artifact {quote(one)}" for one in patterns))
 
 

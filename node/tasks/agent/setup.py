@@ -241,7 +241,10 @@ def _inspect_program(path: str, own: Mapping[str, str]) -> AgentProgram | None:
     # pnpm keeps each package in a directory of its own below .pnpm, with links between them.
     around = next((folder for folder in ("/.pnpm/", "/node_modules/") if folder in real), "")
     packages = real.split(around)[0] + around.rstrip("/") if around else real
-    needs = (packages, *words[:-1])
+    needs = [packages, *words[:-1]]
+    prefix = os.path.dirname(os.path.dirname(words[0]))
+    if os.path.isdir(f"{prefix}/conda-meta") and os.path.isdir(f"{prefix}/lib"):
+        needs.append(f"{prefix}/lib")  # Conda's programs load their libraries from there.
     return AgentProgram(
         words, tuple(one for one in needs if not any(is_below(one, folder) for folder in SYSTEM_FOLDERS))
     )

@@ -117,6 +117,7 @@ class Results:
                 why = "it changed nothing that git tracks" if task.result else why
                 options = " ".join(f"--artifact {shlex.quote(one)}" for one in patterns)
                 hint = f"for its other files: hivemesh apply {task.text_id[:12]} {options}"
+                hint += "; hivemesh undo brings back files that this replaces"
             raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=hint)
         return task
 

@@ -45,7 +45,7 @@ class Installer:
 
 _COREPACK = ("node_modules", "~/.cache/node/corepack")
 _QUIET_COREPACK = {"COREPACK_ENABLE_DOWNLOAD_PROMPT": "0"}
-_PNPM_STORE = dict.fromkeys(("npm_config_store_dir", "pnpm_config_store_dir"), "~/.local/share/pnpm/store")
+PNPM_STORE = dict.fromkeys(("npm_config_store_dir", "pnpm_config_store_dir"), "~/.local/share/pnpm/store")
 
 INSTALLERS: Mapping[str, Installer] = {
     # The cache and the tree are different mounts, so uv would warn about hard links at every install.
@@ -86,7 +86,7 @@ INSTALLERS: Mapping[str, Installer] = {
         command="pnpm install --frozen-lockfile",
         unlocked="pnpm install --no-lockfile",
         kept=(*_COREPACK, "~/.local/share/pnpm"),
-        env={**_QUIET_COREPACK, **_PNPM_STORE},
+        env={**_QUIET_COREPACK, **PNPM_STORE},
         get="npm install -g pnpm",
     ),
     "yarn": Installer(

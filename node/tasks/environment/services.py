@@ -6,6 +6,7 @@ Only known services count. Any other port may be one on which the project itself
 from __future__ import annotations
 
 import re
+from collections.abc import Iterable
 
 SERVICE_PORTS = {
     "postgres": 5432,
@@ -33,10 +34,16 @@ _PORT_VARIABLE = re.compile(rf"(?:\b|_)({_NAMES}|pg|db|database)[a-z]{{0,3}}_?po
 _IMAGE = re.compile(rf"image: *[\"']?(?:[\w.-]{{1,60}}/){{0,3}}({_NAMES})()")
 
 
-def service_ports_untrusted(content: bytes) -> set[int]:
-    """List the ports that one of :data:`SERVICE_FILES` names; those of the system, below 1024, are left out."""
+def service_ports_untrusted(content: bytes, overriding: Iterable[bytes] = ()) -> set[int]:
+    """List the ports that one of :data:`SERVICE_FILES` names, but for services that ``overriding`` files name too."""
+    overridden = {service for other in overriding for service, _ in _services(other)}
+    return {port for service, port in _services(content) if service not in overridden}
+
+
+def _services(content: bytes) -> set[tuple[int, int]]:
+    """List the usual and the named port of each service; ports of the system, below 1024, are left out."""
     text = content.decode("utf-16" if content[:2] in (b"\xff\xfe", b"\xfe\xff") else "utf-8-sig", "replace").lower()
     text = "\n".join(line for line in text.splitlines() if not line.lstrip().startswith("#"))
     found = (one for pattern in (_LOCAL_URL, _PORT_VARIABLE, _IMAGE) for one in pattern.findall(text))
-    ports = {int(port or SERVICE_PORTS[name]) for name, port in found}
-    return {port for port in ports if 1024 <= port <= 65_535}
+    ports = {(SERVICE_PORTS.get(name, 0), int(port or SERVICE_PORTS[name])) for name, port in found}
+    return {(usual, port) for usual, port in ports if 1024 <= port <= 65_535}

@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import posixpath
+import re
+from collections.abc import Iterable
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -15,13 +17,18 @@ from mesh.base.names import NodeId
 from mesh.base.printable import escaped_exactly
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
+from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
+from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
-from node.tasks.requester.clone_answer import CloneOptions, stored_answer
+from node.tasks.environment.installers import INSTALLERS, PYTHON
+from node.tasks.requester.clone_answer import CloneOptions, stored_answer, stored_options
+from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 
 MANIFEST_BYTES_MAX = 64 << 20
 """Largest manifest or `yarn.lock` that is read to choose an install's options; a larger one counts as empty."""
+_VENV_VERSION = re.compile(rb"(?m)^version(?:_info)? *= *(3\.\d{1,2})\b")
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +85,12 @@ async def decide_auto_setup(
             stored
         )
     if choice.is_forced or stored:
-        return AutoSetup(() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)), ()
+        installs = () if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)
+        # Scripts and the answers of 0.3.0 keep the Python that they had.
+        is_new_answer = stored_options(context.store, snapshot.repository) != CloneOptions()
+        if is_new_answer and (revision_of(context, worker) or 0) >= ACCESS_REVISION:
+            return AutoSetup(installs, _local_python(snapshot.repository.top, installs)), ()
+        return AutoSetup(installs), ()
     if stored is None and choice.may_ask:
         listed = ", ".join(
             f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}"
@@ -92,6 +104,17 @@ async def decide_auto_setup(
             hint="add --auto-setup or --no-setup",
         )
     return None, ()
+
+
+def _local_python(top: Path, installs: Iterable[Install]) -> str:
+    """Return the series of the virtual environment beside a Python install; empty without one."""
+    for install in installs:
+        if INSTALLERS[install.tool].language != PYTHON:
+            continue
+        for name in (".venv", "venv", "env"):
+            if found := _VENV_VERSION.search(read_plain(top / install.folder / name / "pyvenv.cfg", 8192) or b""):
+                return found[1].decode()
+    return ""
 
 
 async def find_installs(

@@ -35,7 +35,9 @@ async def offers_json(git: Git, cwd: Path) -> dict[str, object]:
 
 
 def _ports_in(files: set[Path]) -> list[int]:
+    contents = {file: read_plain(file, _SETTINGS_BYTES_MAX, follow=True) or b"" for file in files}
+    own = {file: one for file, one in contents.items() if file.suffix not in (".example", ".yml", ".yaml")}
     ports: set[int] = set()
-    for file in files:
-        ports |= service_ports_untrusted(read_plain(file, _SETTINGS_BYTES_MAX, follow=True) or b"")
+    for file, content in contents.items():
+        ports |= service_ports_untrusted(content, () if file in own else own.values())
     return sorted(ports)[:REACHED_PORTS_MAX]

@@ -113,7 +113,8 @@ def _too_much(limit: str, path: str) -> Refused:
     return Refused(
         f"--with sends at most {limit}, and with {escaped_exactly(path)} it is more",
         reason="limit",
-        hint="keep the data on that machine, and use its path there with run --as-me",
+        hint="keep the data on that machine, and use its path there with run --as-me; "
+        "if the clone's answer names it, --ask-setup asks again",
     )
 
 

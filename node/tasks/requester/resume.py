@@ -20,7 +20,6 @@ from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
 from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
-from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.tasks import STATES, Hop
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
@@ -128,7 +127,8 @@ async def _continue(
         setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
         auto_setup = before.spec.auto_setup
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
-            auto_setup = AutoSetup(await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder)))
+            installs = await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder))
+            auto_setup = dataclasses.replace(auto_setup, installs=installs)
         earlier = context.with_fleet_use(before.spec, before.worker)
         spec = dataclasses.replace(
             earlier,

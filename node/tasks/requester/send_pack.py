@@ -239,7 +239,11 @@ async def write_pack(
                 raise
             await _pack(git, sent, env, commit, [], pack, may_be_large=True)
     except GitFailed as failed:
-        raise explain(failed) from failed
+        refused = explain(failed)
+        if refused.reason == "incomplete":  # A task's record keeps the message without the hint.
+            message = f"{refused.message}; fetch them, or if only old commits need them, add --history none"
+            refused = Refused(message, reason=refused.reason, hint=refused.hint)
+        raise refused from failed
 
 
 def _recent_on_same_parent(sent: Path, commit: str, earlier: Mapping[bytes, Path]) -> list[bytes]:

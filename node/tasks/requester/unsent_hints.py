@@ -41,11 +41,13 @@ async def unsent_hint(context: TaskContext, task: Task, *, with_tip: bool) -> st
     # Another person's machine could name any file in the output, to have it sent.
     if task.state != "failed" or not task.origin or spec.agent or spec.step or not context.is_mine(task.worker):
         return ""
+    if spec.access.isolated:  # So could code that the person does not trust.
+        return ""
     top = os.fsdecode(task.origin)
     with context.opened(task) as at:
         output = read_tail(at, task.output_bytes, SEARCHED_BYTES)
     clues = find_clues_untrusted(TreePaths(spec.project, top).replace(output))
-    wants_tip = with_tip and task.caps.sandbox and not (task.detail or spec.access.isolated or spec.cluster)
+    wants_tip = with_tip and task.caps.sandbox and not (task.detail or spec.cluster)
     if not (clues.paths or clues.variables or wants_tip):
         return ""
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.

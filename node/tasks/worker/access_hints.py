@@ -23,7 +23,7 @@ _IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "
 def could_run_as_me(context: TaskContext, task: Task) -> bool:
     """Check that a task is a command of the owner in person; others must not learn from hints what exists here."""
     spec = task.spec
-    is_other = task.agent_depth or spec.agent or spec.step or spec.cluster or spec.access.as_me
+    is_other = task.agent_depth or spec.agent or spec.step or spec.cluster or spec.access.as_me or spec.access.isolated
     return not is_other and context.is_mine(task.key.requester)
 
 

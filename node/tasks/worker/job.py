@@ -15,7 +15,7 @@ from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
-from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup
+from node.base.messages.tasks import KIND_INPUT, KIND_RUN, KIND_TTY, has_result, has_setup, program_words
 from node.base.system.files import inner_place, opened_folder
 from node.tasks.agent.setup import AgentSetup, prepare_agent
 from node.tasks.environment.toolchains import manager_variables
@@ -163,7 +163,7 @@ def build_job_spec(
         _SETUP_MAY_HAVE_FAILED * (before is not None and _setup_may_fail(task)),
     )
     job = JobSpec(
-        argv=agent_setup.argv,
+        argv=_with_home(agent_setup.argv, context.shell.home) if task.spec.access.as_me else agent_setup.argv,
         env=own,
         cwd=cwd,
         timeout_s=context.limit_s(task),
@@ -182,6 +182,14 @@ def build_job_spec(
     )
     job = with_hidden_login(context, task, job)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
+
+
+def _with_home(argv: tuple[bytes, ...], home: str) -> tuple[bytes, ...]:
+    """Expand ``~/`` in a command's program, as the shell behind ssh would."""
+    at = len(argv) - len(program_words(argv))
+    if not argv[at].startswith(b"~/"):
+        return argv
+    return (*argv[:at], os.fsencode(home) + argv[at][1:], *argv[at + 1 :])
 
 
 def _with_limits(job: JobSpec, settings: RunSettings, *, is_mine: bool) -> JobSpec:

@@ -31,7 +31,7 @@ from node.base.system.files import inner_place, opened_folder, read_plain
 from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
-from node.tasks.environment.installers import INSTALLERS, NODE, PROJECT_PROGRAMS, PYTHON, Installer
+from node.tasks.environment.installers import INSTALLERS, NODE, PNPM_STORE, PROJECT_PROGRAMS, PYTHON, Installer
 from node.tasks.environment.left_out import is_needless, left_out_notes
 from node.tasks.environment.pins import PIN_FILES, UNREADABLE, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
@@ -308,6 +308,8 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
             for one in spec.auto_setup.installs
         )
         _add_installs(project, installs, path, context.directory.me.name)
+        if spec.access.as_me:  # The user's own store has most packages already.
+            project.env = {name: value for name, value in project.env.items() if name not in PNPM_STORE}
         if not is_own:
             project.skipped += left_out_notes(os.fsdecode(spec.folder), program, read)
     if _builds_java(context, task, read):
@@ -335,6 +337,8 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         )
         for name in TITLES
     }
+    if pins[PYTHON] is None and spec.auto_setup and re.fullmatch(r"3\.[0-9]+", spec.auto_setup.python):
+        pins[PYTHON] = Pin(spec.auto_setup.python, "your virtual environment")
     wanted = "" if "/" in _program(task) else _program(task)
     uses_uv = any(INSTALLERS["uv"] in _installers_of(one) for one in installs) or "uv" in programs_in(
         read(SETUP_PATH)[:SETUP_BYTES_MAX]

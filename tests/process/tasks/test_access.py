@@ -126,7 +126,9 @@ def test_as_me_shares_neither_workspace_nor_setup_with_other_tasks(scene: Scene)
 @pytest.mark.parametrize(("key", "reached"), [(b"y", {"env", "port"}), (b"m", {"env", *WORKER})])
 def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached: set[str]):
     shop = scene.clone(f"answer-{key.decode()}")
+    (shop / "compose.yml").write_text("services:\n  db:\n    image: postgres\n")
     screen = scene.answer(shop, key)
+    assert "5432" not in screen.replace(str(scene.port), ""), ".env names another port for that service"
     assert ".env (ignored" in screen
     assert f"port {scene.port}" in screen
     assert str(shop) in screen.split(), "on a terminal, pwd shows the local path"
@@ -140,6 +142,21 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     (shop / ".env").rename(scene.laptop.user / "key")
     (shop / ".env").symlink_to("../key")
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
+
+
+def test_a_project_without_a_pin_asks_for_the_python_of_its_virtual_environment(scene: Scene):
+    shop = scene.clone("venv")
+    scene.answer(shop, b"y")
+    (shop / "poetry.lock").touch()
+    (shop / "pyproject.toml").write_text("[tool.poetry]\n")
+    (shop / ".venv").mkdir()
+    (shop / ".venv/pyvenv.cfg").write_text("home = /usr/bin\nversion = 3.2.6\n")
+    assert "your virtual environment pins Python 3.2, but" in " ".join(scene.run(shop, "--", "true").err.split())
+
+
+def test_as_me_starts_a_program_of_the_workers_home(scene: Scene):
+    (scene.mini.user / "env").symlink_to("/usr/bin/env")
+    assert scene.run(scene.laptop.user, "--as-me", "--", "A=1", "~/env", "printenv", "A").out == "1\n"
 
 
 def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
@@ -170,6 +187,8 @@ def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
         scene.run(shop, *flags.split(), "--", "bash", "-c", line)
     for line, environ in (("cat ~/absent out/absent", {}), ("cat ~/data.csv", AGENT)):
         assert scene.run(shop, "--", "sh", "-c", line, code=1, **environ).err.endswith("with exit code 1\n")
+    untrusted = scene.run(shop, "--isolated", "--", "sh", "-c", "cat .env ~/data.csv", code=1)
+    assert untrusted.err.endswith("with exit code 1\n")
 
 
 def test_a_shortened_time_limit_is_announced_and_as_me_has_none(scene: Scene):
