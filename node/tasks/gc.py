@@ -32,7 +32,7 @@ from node.tasks.worker.left_work import has_files, has_work
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, sweep_uncollected
 from node.tasks.worker.workspace.discard import delete_old_notes, discard_kept, discard_taken, save_discarded
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 SWEEP_S = 3_600.0
 """Interval at which old tasks and unused caches are deleted."""

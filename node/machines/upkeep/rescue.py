@@ -22,7 +22,7 @@ from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
 from node.tasks.worker.workspace.discard import DISCARDED, output_in
 from node.tasks.worker.workspace.state import read_state
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 README = """\
 `hivemesh init --purge` moved these out of HiveMesh's home, because they may exist nowhere else.

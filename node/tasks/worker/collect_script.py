@@ -23,7 +23,7 @@ from __future__ import annotations
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.tasks.state.result import COLLECTOR_EMAIL
-from node.tasks.worker.workspace.tree import READY
+from node.tasks.worker.workspace_parts import READY
 
 COLLECT_S_MAX = 300.0
 """Longest time to collect a result; after it the collection is stopped and the run has no result."""

@@ -42,9 +42,9 @@ from node.hooks.undo.loss import Loss
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
+from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
-from node.tasks.worker.workspace.files import delete_empty_folders, delete_paths, find_states
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 _PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
 """Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""

@@ -69,7 +69,7 @@ from node.tasks.worker.workspace.discard import note_for_old_requester
 from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.stable_folder import move_back
 from node.tasks.worker.workspace.state import load_state
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 if TYPE_CHECKING:
     from node.tasks.cluster.gateway import Gateway

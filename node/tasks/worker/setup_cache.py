@@ -64,7 +64,7 @@ from node.tasks.worker.setup_sources import (
     renew,
 )
 from node.tasks.worker.siblings import has_siblings
-from node.tasks.worker.workspace.tree import WORKSPACE, UnusableWorkspace
+from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
 
 LOCK_BYTES_MAX = 64 << 20
 """Bytes of a list of requirements that are searched for the files that it includes."""

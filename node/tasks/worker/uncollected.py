@@ -31,7 +31,7 @@ from node.tasks.state.set_aside import has_only_copies, keep_only_copies
 from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
 from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 MARK = "uncollected"
 WORK = ("repo", "tree", WORKSPACE)

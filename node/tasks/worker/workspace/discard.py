@@ -32,7 +32,8 @@ from node.tasks.state.task import Task
 from node.tasks.worker.workspace.output import find_output, list_files, move_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import not_output, read_state
-from node.tasks.worker.workspace.tree import DROPPED, WORKSPACE
+from node.tasks.worker.workspace.tree import DROPPED
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 DISCARDED = ".out"
 REASONS = {

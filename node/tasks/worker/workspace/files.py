@@ -13,6 +13,7 @@ from node.base.git.tree_check import is_git_name
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_name
+from node.tasks.worker.listed_paths import delete_empty_folders
 
 DEPENDENCIES = (".venv", "node_modules")
 _SOURCES = (".c", ".cc", ".cpp", ".cxx", ".cu", ".m", ".mm", ".s", ".f", ".f90", ".go", ".rs", ".java", ".py", ".pyx")
@@ -94,32 +95,6 @@ def delete_or_list(tree: Path, paths: Iterable[str], keep: Collection[str]) -> t
                         else:
                             inside.append(f"{path}/{name}")
     return deleted, inside
-
-
-def delete_paths(tree: Path, paths: Iterable[str]) -> None:
-    """Delete files and whole folders; missing ones are skipped."""
-    with opened_folder(tree) as top:
-        for path in paths:
-            with suppress(FileNotFoundError), inner_place(top, os.fsencode(path)) as (at, name):
-                remove_name(at, os.fsdecode(name))
-
-
-def delete_empty_folders(tree: Path, paths: Iterable[str]) -> None:
-    """Delete the empty folders among some paths, the innermost first."""
-    with opened_folder(tree) as top:
-        for path in sorted(paths, reverse=True):
-            with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
-                os.rmdir(name, dir_fd=at)
-
-
-def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
-    """Return the states of those paths that exist."""
-    found = {}
-    with opened_folder(tree) as top:
-        for path in paths:
-            with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
-                found[path] = os.lstat(name, dir_fd=at)
-    return found
 
 
 def outdate_outputs(

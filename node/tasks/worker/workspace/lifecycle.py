@@ -40,6 +40,7 @@ from node.tasks.state.task import FOLDER_CHARS, Key, Task
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
+from node.tasks.worker.listed_paths import delete_paths, find_states
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
 from node.tasks.worker.setup_cache import (
     SetupState,
@@ -65,7 +66,8 @@ from node.tasks.worker.workspace.discard import (
 from node.tasks.worker.workspace.output import find_output, lost_in_home, move_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, not_output, read_state
-from node.tasks.worker.workspace.tree import WORKSPACE, KeptTree, UnusableWorkspace
+from node.tasks.worker.workspace.tree import KeptTree
+from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
 
 WORKSPACES_MAX = 32
 """Workspaces that a machine keeps; beyond that, the least recently used one is deleted."""
@@ -319,14 +321,12 @@ class Workspaces:
             raise UnusableWorkspace("the tools of that machine changed")
         if not (task.spec.setup or project.installs):
             if state.setup:
-                await run_sync(files.delete_paths, tree.path, state.installed)
+                await run_sync(delete_paths, tree.path, state.installed)
                 state.installed = []
             return None
         carried = self._context.settings.carry
         key = await run_sync(
-            lambda: cache_key(
-                self._context, task, project, [*tree.sent_files(), *files.find_states(tree.path, carried)]
-            )
+            lambda: cache_key(self._context, task, project, [*tree.sent_files(), *find_states(tree.path, carried)])
         )
         if key == state.setup:
             again = await resume_setup(
@@ -335,7 +335,7 @@ class Workspaces:
             return SetupState(None, True, again, key)
         if task.spec.setup:  # A script may count on a new checkout.
             raise UnusableWorkspace("its setup script has to run again")
-        await run_sync(files.delete_paths, tree.path, state.installed)
+        await run_sync(delete_paths, tree.path, state.installed)
         state.installed = []
         return SetupState(None, False, await restart_setup(self._context, task, project), key)
 
@@ -345,7 +345,7 @@ class Workspaces:
         # The clock may have been set back while the task ran.
         state.ended_ns = max(tree.now_ns(), time.monotonic_ns() + state.clock_ns)
         if state.carried:
-            await run_sync(lambda: files.delete_paths(tree.path, set(state.carried).difference(tree.sent_files())))
+            await run_sync(lambda: delete_paths(tree.path, set(state.carried).difference(tree.sent_files())))
         state.altered, others, deleted = await tree.clean(written)
         built = next(filter(_BUILD_OUTPUT.search, deleted), "")
         state.note = built and f"build output such as {escaped_exactly(built)[:80]} is only kept if .gitignore has it. "
@@ -354,7 +354,7 @@ class Workspaces:
         if state.setup:
             await run_sync(keep_record, folder)
         is_set_up = exit_.outcome == "unstarted" or has_started(folder)
-        if not is_set_up or len(await run_sync(files.find_states, tree.path, state.installed)) < len(state.installed):
+        if not is_set_up or len(await run_sync(find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""
         state.installed = sorted(
             {*state.installed, *(one for one in others if os.path.basename(one) in files.DEPENDENCIES)}

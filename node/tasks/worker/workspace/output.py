@@ -87,7 +87,7 @@ def find_output(tree: Path, sent: Container[str]) -> Found:
 
 def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> Found:
     """List the unsent files that match patterns from the top of a tree; in dependencies only if one names them."""
-    found = {}
+    found: Found = {}
     by_spared = defaultdict[frozenset[str], list[str]](list)
     for one in patterns:
         by_spared[frozenset(DEPENDENCIES).difference(one.split("/")[:-1])].append(one)

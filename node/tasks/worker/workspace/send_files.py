@@ -37,7 +37,7 @@ from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.output import find_matches
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 _READ_BYTES = 16 * CHUNK_BYTES_MAX
 

@@ -9,7 +9,7 @@ from pathlib import Path
 
 from node.base.git.index import SUBMODULE_MODE, read_index
 from node.base.system.files import read_plain
-from node.tasks.worker.workspace.tree import WORKSPACE
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 STATE_BYTES_MAX = 64 << 20
 """Size of a workspace's state, which lists the files that its last task changed; a larger one is not used."""

@@ -25,15 +25,13 @@ from node.base.git.index import FileState, read_index
 from node.base.git.unpack import check_out
 from node.base.system.processes import LINUX
 from node.tasks.state.left_output import folders_of, parents
+from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
 from node.tasks.worker.workspace import files
 from node.tasks.worker.workspace.output import find_matches, find_output, move_files
+from node.tasks.worker.workspace_parts import READY, WORKSPACE, UnusableWorkspace
 
-WORKSPACE = "workspace"
-"""Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
 DROPPED = "dropped"
 """Folder in it whose ``files`` has the output that was taken out of the tree, until that is set aside."""
-READY = f"{WORKSPACE}/ready"
-"""File in a task's folder that is older than all that the task writes, and not older than anything else in its tree."""
 IGNORED_S_MAX = 10.0
 """Longest time in which git reads the ignore rules that a task left; after it, all new files count as output."""
 SECOND_NS = 1_000_000_000
@@ -43,10 +41,6 @@ checkout.
 """
 UNIGNORED_DEPTH_MAX = 64
 """Levels of new folders that git does not ignore; a workspace with more is not kept."""
-
-
-class UnusableWorkspace(Exception):
-    """A workspace could give a stale result; the text says why, for the user."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -166,7 +160,7 @@ class KeptTree:
         matches = await run_sync(lambda: list(find_matches(self.path, patterns, self.sent_files())))
         if matches:
             await run_sync(lambda: self._drop(self._output(not_output), matches))
-            await run_sync(files.delete_paths, self.path, matches)
+            await run_sync(delete_paths, self.path, matches)
 
     async def _changes(self) -> dict[str, str]:
         """Return git's letter for each file in which the commit differs from the last one."""
@@ -191,17 +185,17 @@ class KeptTree:
         if self._disk_time_ns() >= next_ns:
             await self.check_out()
             return
-        before = await run_sync(files.find_states, self.path, paths)
+        before = await run_sync(find_states, self.path, paths)
         await self.check_out()
         unnoticed = [
             path
-            for path, now in (await run_sync(files.find_states, self.path, paths)).items()
+            for path, now in (await run_sync(find_states, self.path, paths)).items()
             if not LINUX
             or (old := before.get(path)) is None
             or (old.st_mtime_ns // SECOND_NS >= second and now.st_size <= old.st_size)
         ]
         if unnoticed:
-            await run_sync(files.delete_paths, self.path, unnoticed)
+            await run_sync(delete_paths, self.path, unnoticed)
             await self._wait_past(next_ns)
             await self.check_out()
 
@@ -230,7 +224,7 @@ class KeptTree:
         for _ in range(UNIGNORED_DEPTH_MAX):
             if not paths:
                 await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
-                await run_sync(files.delete_empty_folders, self.path, set(seen).difference(deleted))
+                await run_sync(delete_empty_folders, self.path, set(seen).difference(deleted))
                 return deleted
             ignored = await self._ignored(paths)
             unignored = [path for path in paths if f"./{path}" not in ignored]

@@ -18,7 +18,8 @@ import trio
 from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.tasks.state.artifact_patterns import from_top
-from node.tasks.worker.workspace.tree import SECOND_NS, KeptTree, UnusableWorkspace
+from node.tasks.worker.workspace.tree import SECOND_NS, KeptTree
+from node.tasks.worker.workspace_parts import UnusableWorkspace
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair

@@ -1,0 +1,12 @@
+"""What a task's setup and result need to know of its workspace: where it lies, and how to reject it."""
+
+from __future__ import annotations
+
+WORKSPACE = "workspace"
+"""Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
+READY = f"{WORKSPACE}/ready"
+"""File in a task's folder that is older than all that the task writes, and not older than anything else in its tree."""
+
+
+class UnusableWorkspace(Exception):
+    """A workspace could give a stale result; the text says why, for the user."""
