@@ -93,7 +93,7 @@ def rights(machine: Machine) -> list[str]:
 
 
 def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machines) -> None:
-    window = begin(machines["laptop"], "sh", "-c", "hivemesh dashboard; cat")
+    window = begin(machines["laptop"], "sh", "-ic", "hivemesh dashboard; cat")
     answer(window, r"force push.* Set this machine up\?", "y")
     find(window, r"http://127\.0\.0\.1:9876/#code=")
 

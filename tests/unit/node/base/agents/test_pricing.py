@@ -116,4 +116,7 @@ def test_surcharges_multiply_and_follow_the_users_lines():
     [("gpt-5.5-pro-2026-04-23", 180), ("gpt-5.5-pro:long", 270), ("gpt-9-pro", 600), ("gemini-9-pro", 50)],
 )
 def test_premium_prices_count_only_for_premium_models(model: str, usd: int):
-    assert estimate_micro(ModelTotal(model, input=0, output=1, cache_read=0, write_5m=0, write_1h=0), PRICES, high=True) == usd
+    assert (
+        estimate_micro(ModelTotal(model, input=0, output=1, cache_read=0, write_5m=0, write_1h=0), PRICES, high=True)
+        == usd
+    )
