@@ -16,16 +16,18 @@ from query.search.spans import FILE_SPANS_MAX
 
 ADDED_LANGUAGES = ("csharp", "kotlin", "php", "ruby", "swift")
 """Languages that earlier versions left out, so the owner of an older index had no reason to exclude their files."""
+OPTIONAL_FORMATS = ("notebooks", "openapi")
+"""Formats that even a new index takes only on request, since they often hold private work or internal routes."""
 
 
 class Approvals(NamedTuple):
-    """The approved ones of ADDED_LANGUAGES, and for each path the digests of its allowed quotes."""
+    """The approved ADDED_LANGUAGES and OPTIONAL_FORMATS, and for each path the digests of its allowed quotes."""
 
     languages: list[str]
     quotes: dict[str, list[str]]
 
     def changed(
-        self, ledger: Ledger | None, add_languages: bool, allow: Sequence[str], disallow: Sequence[str]
+        self, ledger: Ledger | None, add: Sequence[str], allow: Sequence[str], disallow: Sequence[str]
     ) -> Approvals:
         """Apply the owner's changes; a ``PATH:LINE`` in ``allow`` means the text that the last run dropped there.
 
@@ -49,7 +51,7 @@ class Approvals(NamedTuple):
                     hint = f"give the line at which the quote begins: {starts}" if starts else hint
                     raise Usage(f"{place} is not the FILE:LINE of a quote with a secret", hint=hint)
                 quotes[path] = sorted({*quotes.get(path, ()), *digests})
-        return Approvals(list(ADDED_LANGUAGES) if add_languages else self.languages, quotes)
+        return Approvals(list(dict.fromkeys((*self.languages, *add))), quotes)
 
     def restore(self, path: str, blob: bytes, found: Screened) -> tuple[Screened, list[str]]:
         """Put a file's allowed quotes back, and return the digests of those that stay dropped.

@@ -10,8 +10,8 @@ from contextlib import closing, suppress
 from pathlib import Path
 
 from mesh.base.errors import Damaged, OurFault
-from query.indexing.approvals import ADDED_LANGUAGES, Approvals, read_approvals
-from query.indexing.git_source import FILE_BYTES_MAX, BlobReader, blob_sizes, list_tree, open_blobs
+from query.indexing.approvals import ADDED_LANGUAGES, OPTIONAL_FORMATS, Approvals, read_approvals
+from query.indexing.git_source import NOTEBOOK_BYTES_MAX, BlobReader, blob_sizes, bytes_max_of, list_tree, open_blobs
 from query.indexing.ledger import Ledger, Outcome, Screened
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
@@ -19,7 +19,7 @@ from query.indexing.selection import excluded_files, rule_files
 from query.indexing.unmatched_ignores import check_ignores
 from query.indexing.writer import IndexedFile, number_files, update_index, write_index
 from query.search.index import IndexMeta
-from query.search.not_indexed import UNREADABLE, phrase_of
+from query.search.not_indexed import NOTEBOOKS, OPENAPI, UNREADABLE, phrase_of
 
 SPANS_MAX = 200_000
 """Spans of one index; further ones are left out, and counted in the report."""
@@ -29,6 +29,7 @@ Progress = Callable[[int, int], None]
 
 _PASSING = ("missing", "parser_crashed")
 """Reasons that may not hold at the next run, although the blob is the same."""
+_UNAPPROVED = {"unapproved_notebooks": NOTEBOOKS, "unapproved_openapi": OPENAPI}
 _UNREADABLE = (*_PASSING, "too_large", "lfs", "encoding", "unparsable", "parser_timeout")
 
 
@@ -101,7 +102,7 @@ class _Run:
         self._entries = entries = list_tree(git, meta.commit)
         self._rules = rule_files(entries)
         self._excluded = excluded_files(
-            entries, self._rules, blobs, old, set(ADDED_LANGUAGES) - set(approvals.languages)
+            entries, self._rules, blobs, old, {*ADDED_LANGUAGES, *OPTIONAL_FORMATS} - set(approvals.languages)
         )
         self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
         known = old.read if old else {}
@@ -111,7 +112,7 @@ class _Run:
         changed = {path: sha for path, sha in self._shas.items() if path not in self._read}
         sizes = blob_sizes(git, list(changed.values()))
         for path, sha in changed.items():
-            if sha not in sizes or sizes[sha] > FILE_BYTES_MAX:
+            if sha not in sizes or sizes[sha] > bytes_max_of(path):
                 self._read[path] = Outcome(sha, "too_large" if sha in sizes else "missing")
         kept = {path: one.number for path, one in self._read.items() if one.spans}
         self._numbers = number_files(
@@ -143,12 +144,15 @@ class _Run:
 
     def _lacks(self) -> list[str]:
         phrases = {phrase_of(path) for path, reason in self._excluded.items() if reason in ("format", "unapproved")}
+        phrases |= {_UNAPPROVED.get(reason) for reason in self._excluded.values()}
         phrases |= {UNREADABLE for outcome in self._read.values() if outcome.reason in _UNREADABLE}
         return sorted(filter(None, phrases))
 
     def _contents(self) -> Iterator[tuple[str, bytes]]:
         for path, blob in zip(
-            self._numbers, self._blobs.read_all(self._shas[path] for path in self._numbers), strict=True
+            self._numbers,
+            self._blobs.read_all((self._shas[path] for path in self._numbers), NOTEBOOK_BYTES_MAX),
+            strict=True,
         ):
             if blob is None:
                 raise OurFault(f"git cannot read the blob {self._shas[path]}", hint="check the repository: git fsck")

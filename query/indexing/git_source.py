@@ -22,6 +22,8 @@ from mesh.base.git_environment import git_environment
 from mesh.base.names import project_from, project_name
 from mesh.base.printable import one_line
 
+NOTEBOOK_BYTES_MAX = 16 << 20
+"""Bytes of a notebook, most of which are pictures in its output; a larger one is left out."""
 FILE_BYTES_MAX = 1 << 20
 """Bytes of a source file; a larger one is not indexed."""
 ENTRIES_MAX = 200_000
@@ -252,6 +254,11 @@ def list_tree(repository: Path, commit: str) -> list[Entry]:
     return [Entry(head[:6], head[-len(commit) :], path) for head, _, path in lines]
 
 
+def bytes_max_of(path: str) -> int:
+    """Return the size above which a file is not indexed."""
+    return NOTEBOOK_BYTES_MAX if path.lower().endswith(".ipynb") else FILE_BYTES_MAX
+
+
 def blob_sizes(repository: Path, shas: Sequence[str]) -> dict[str, int]:
     """Return the bytes of each blob that the repository has, without reading its content."""
     output = run_git(repository, "cat-file", "--batch-check", "--buffer", lines=shas) if shas else None
@@ -308,18 +315,19 @@ class BlobReader:
         assert process.stdout
         self._input, self._output = process.stdin, process.stdout
 
-    def read(self, sha: str) -> bytes | None:
+    def read(self, sha: str, bytes_max: int = FILE_BYTES_MAX) -> bytes | None:
         """Read one blob; see :meth:`read_all`."""
-        return next(self.read_all([sha]))
+        return next(self.read_all([sha], bytes_max))
 
-    def read_all(self, shas: Iterable[str]) -> Iterator[bytes | None]:
+    def read_all(self, shas: Iterable[str], bytes_max: int = FILE_BYTES_MAX) -> Iterator[bytes | None]:
         """Read blobs in order, requested in batches, so that git reads the next ones while the first are indexed.
 
         Args:
             shas: Hex ids of the blobs.
+            bytes_max: Size of the largest blob that is read.
 
         Yields:
-            The content of each; None if it is missing, not a blob, or larger than FILE_BYTES_MAX.
+            The content of each; None if it is missing, not a blob, or too large.
 
         Raises:
             OurFault: The git process has ended.
@@ -334,16 +342,16 @@ class BlobReader:
                     "git ended while the repository was read", hint="check the repository: git fsck"
                 ) from None
             for _ in batch:
-                yield self._receive()
+                yield self._receive(bytes_max)
 
-    def _receive(self) -> bytes | None:
+    def _receive(self, bytes_max: int) -> bytes | None:
         words = self._output.readline().split()
         if len(words) == 2 and words[1] == b"missing":
             return None
         if len(words) != 3:
             raise OurFault("git ended while the repository was read", hint="check the repository: git fsck")
         left = int(words[2])
-        if words[1] == b"blob" and left <= FILE_BYTES_MAX:
+        if words[1] == b"blob" and left <= bytes_max:
             data = self._output.read(left)
             self._output.read(1)
             return data if len(data) == left else None

@@ -81,6 +81,7 @@ def index_repository(
     vector_progress: Progress | None = None,
     admit: Callable[[str, Path], None] | None = None,
     add_languages: bool = False,
+    add_formats: Sequence[str] = (),
     allow: Sequence[str] = (),
     disallow: Sequence[str] = (),
 ) -> IndexReport:
@@ -98,6 +99,7 @@ def index_repository(
         vector_progress: Called after each vector that is computed.
         admit: Called under the lock with the project and the repository's folder; it raises to keep the index as it is.
         add_languages: Approve ADDED_LANGUAGES. The caller checks that a person asks for this, and for ``allow``.
+        add_formats: Approve these of OPTIONAL_FORMATS, likewise.
         allow: ``PATH:LINE`` of quotes to index although the secret scan dropped them.
         disallow: Paths whose allowed quotes are dropped again.
 
@@ -128,7 +130,8 @@ def index_repository(
             raise no_commit
         if follow and not branch:
             raise Usage("HEAD is detached, so there is no branch to follow", hint="check out a branch first")
-        approvals = read_approvals(files).changed(read_ledger(files) if allow else None, add_languages, allow, disallow)
+        add = (*ADDED_LANGUAGES, *add_formats) if add_languages else add_formats
+        approvals = read_approvals(files).changed(read_ledger(files) if allow else None, add, allow, disallow)
         if admit:
             admit(files.project, root)
         if list(approvals) != read_json(files.approvals):
@@ -209,7 +212,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
     files = _existing(index_dir, project)
     with files.open_lock(on_wait):
         # Grants outlive the index, so removing it and building it again must not stand in for the owner's approval.
-        languages = read_approvals(files).languages
+        languages = [name for name in read_approvals(files).languages if name in ADDED_LANGUAGES]
         write_json(files.approvals, Approvals(languages, {}), durable=True)
         for path in (
             vectors_path(index_dir, files.project),

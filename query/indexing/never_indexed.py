@@ -29,7 +29,7 @@ _NAMES = """
 *.tfstate* *.tfvars* .terraformrc *.tfplan .vault-token *vault_pass* service[-_]account*.json *-credentials.json
 *firebase-adminsdk* google-services.json client_secret*.json application_default_credentials.json *.sqlite* *.db *.db-*
 *.mdb *.dump *.sql.gz *.bak *.rdb *.har *.pcap* *.log *.jsonl *.session .*_history wp-config.php local_settings.py
-appsettings.*.json master.key *.yml.enc .sops.y*ml auth.json *.ipynb *.parquet *.pkl *.npz core.[0-9]* *.hprof
+appsettings.*.json master.key *.yml.enc .sops.y*ml auth.json *.parquet *.pkl *.npz core.[0-9]* *.hprof
 .secrets.baseline transcript.md *-transcript.md claude.local.md agents.local.md
 """
 _DATA_NAMES = """

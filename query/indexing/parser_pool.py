@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import itertools
 import json
 import os
 import queue
@@ -27,6 +26,8 @@ AHEAD = 64
 """Files that are handed to the parsers before the first result is taken; also the files that justify one more process.
 """
 
+AHEAD_BYTES = 64 << 20
+"""Bytes of those files from which no further one is read."""
 _CODE = (
     "import sys; sys.path[:] = sys.argv[2:]; from query.indexing import parser_process as p; "
     "p.serve(float(sys.argv[1]))"
@@ -50,13 +51,20 @@ class ParserPool:
             OurFault: A parser cannot be started or is not installed.
         """
         requests = self._submit(files)
-        waiting = deque(itertools.islice(requests, AHEAD))
+        waiting: deque[tuple[str, bytes, _Reply]] = deque()
+
+        def fill() -> None:
+            while len(waiting) < AHEAD and sum(len(blob) for _, blob, _ in waiting) < AHEAD_BYTES:
+                if (request := next(requests, None)) is None:
+                    return
+                waiting.append(request)
 
         def results() -> Iterator[tuple[str, bytes, Screened]]:
             while waiting:
                 yield _result(*waiting.popleft())
-                waiting.extend(itertools.islice(requests, 1))
+                fill()
 
+        fill()
         return results()
 
     def _submit(self, files: Iterable[tuple[str, bytes]]) -> Iterator[tuple[str, bytes, _Reply]]:
@@ -138,9 +146,7 @@ class _Parser:
             if isinstance(found, str):
                 raise OurFault(f"a parser is not installed: {found}", hint=_HINT)
             for name in ("spans", "secret_spans"):
-                found[name] = [
-                    Span(kind, heading, tuple(trail), start, end) for kind, heading, trail, start, end in found[name]
-                ]
+                found[name] = [Span(kind, heading, tuple(trail), *rest) for kind, heading, trail, *rest in found[name]]
             return Screened(**found)
         except (OSError, ValueError, TypeError, KeyError):
             return Screened("parser_timeout" if self._stop() == -signal.SIGPROF else "parser_crashed")

@@ -42,7 +42,7 @@ def serve(cpu_s_max: float) -> None:
         _send(
             found._asdict()
             | {
-                name: [(span.kind, span.heading, span.trail, span.start, span.end) for span in spans]
+                name: [(span.kind, span.heading, span.trail, span.start, span.end, span.is_escaped) for span in spans]
                 for name, spans in (("spans", found.spans), ("secret_spans", found.secret_spans))
             }
         )

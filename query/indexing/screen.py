@@ -5,7 +5,8 @@ from __future__ import annotations
 import bisect
 
 from query.indexing.encoding import decode_untrusted
-from query.indexing.extract.formats import allows_long_lines, extract_untrusted
+from query.indexing.extract.embedded.prose import TooLong
+from query.indexing.extract.formats import allows_long_lines, embedded_prose, extract_untrusted
 from query.indexing.extract.manifests.facts import Malformed
 from query.indexing.extract.sections import line_end
 from query.indexing.ledger import Screened
@@ -32,13 +33,18 @@ def screen_untrusted(path: str, blob: bytes) -> Screened:
     if not allows_long_lines(path) and max(map(len, data.splitlines()), default=0) > LINE_BYTES_MAX:
         return Screened("long_line")
     try:
-        spans = extract_untrusted(path, data, text)
+        prose = embedded_prose(path, data)
+        spans = prose.spans if prose else extract_untrusted(path, data, text)
+    except TooLong:
+        return Screened("too_large")
     except Malformed as error:
         cause, at = error.args
         return Screened("unparsable", cause=f"line {len(data[: at + 1].splitlines()) or 1}: {cause}")
     if not spans:
         return Screened("unparsable" if spans is None else "no_text")
-    clean, secret = _split(data, spans)
+    clean, secret = _split(bytes(prose.data) if prose else data, spans)
+    if prose:
+        clean, secret = list(map(prose.in_file, clean)), list(map(prose.in_file, secret))
     table = LineTable(data if secret else b"")
     lines = [table.lines(span.start, span.end)[0] for span in secret]
     return Screened(

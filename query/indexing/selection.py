@@ -8,6 +8,7 @@ import time
 from collections.abc import Collection, Mapping, Sequence
 
 from mesh.base.errors import OurFault
+from query.indexing.approvals import OPTIONAL_FORMATS
 from query.indexing.git_source import BlobReader, Entry
 from query.indexing.ledger import Ledger
 from query.search.not_indexed import phrase_of
@@ -41,7 +42,7 @@ def excluded_files(
         rules: Its :func:`rule_files`.
         blobs: Reader for those.
         old: Ledger of an earlier run; its verdicts on paths hold while the rules are the same.
-        unapproved: Languages that the owner has not added to this index.
+        unapproved: Languages and formats that the owner has not added to this index.
     """
     denied, allowed = (old.excluded, old.read) if old and old.rule_files == rules else ({}, {})
     excluded: dict[str, str] = {}
@@ -89,7 +90,9 @@ def _by_path(
             return "test"
         if has_secret(path):
             return "secret"
-        return exclusions.reason(path) or ("unapproved" if name in unapproved else None)
+        if (reason := exclusions.reason(path)) or name not in unapproved:
+            return reason
+        return f"unapproved_{name}" if name in OPTIONAL_FORMATS else "unapproved"
 
     return {path: reason for path in paths if (reason := reason_of(path))}
 

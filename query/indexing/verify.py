@@ -12,8 +12,11 @@ from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.errors import Usage
+from query.indexing.approvals import OPTIONAL_FORMATS
 from query.indexing.encoding import decode_untrusted
-from query.indexing.git_source import commit_of, list_tree, open_blobs
+from query.indexing.extract.embedded.prose import unescape
+from query.indexing.extract.formats import format_of
+from query.indexing.git_source import bytes_max_of, commit_of, list_tree, open_blobs
 from query.search.index import Index
 
 INPUT_BYTES_MAX = 1 << 20
@@ -118,7 +121,7 @@ def verify(git: Path, citations: Iterable[Citation]) -> Iterator[tuple[Citation,
                 problem = (
                     "commit" if tree is None else "path" if path not in tree else "blob" if tree[path] != sha else None
                 )
-                blob = None if problem else blobs.read(sha)
+                blob = None if problem else blobs.read(sha, bytes_max_of(path))
                 decoded = decode_untrusted(blob) if blob else None
                 for one in of_file:
                     yield one, _compare(one, blob, decoded[1]) if blob and decoded else problem or "unreadable"
@@ -132,4 +135,7 @@ def _compare(citation: Citation, blob: bytes, encoding: str) -> str | None:
     first = blob[:start].decode(encoding, errors="replace").count("\n") + 1
     if citation.lines != (first, first + text[:-1].count("\n")):
         return "lines"
-    return None if citation.text in (None, text) else "text"
+    if citation.text in (None, text):
+        return None
+    is_decoded = format_of(citation.path) in OPTIONAL_FORMATS and citation.text == unescape(text.encode()).decode()
+    return None if is_decoded else "text"

@@ -14,6 +14,7 @@ from typing import Any, NamedTuple
 from mesh.base.db import Connection
 from mesh.base.readonly_db import change_whole, write_whole
 from query.indexing.encoding import blob_positions
+from query.indexing.extract.embedded.prose import unescape
 from query.search import terms
 from query.search.index import FORMAT, IndexMeta
 from query.search.quotes import TRAIL_MARK
@@ -170,7 +171,8 @@ def _add_file(connection: Connection, number: int, file: IndexedFile) -> None:
         data, file.encoding, (position for span in file.spans for position in (span.start, span.end))
     )
     for row, span in enumerate(file.spans, number * FILE_SPANS_MAX):
-        text, trail = data[span.start : span.end].decode(), TRAIL_MARK.join(span.trail)
+        raw, trail = data[span.start : span.end], TRAIL_MARK.join(span.trail)
+        text = (unescape(raw) if span.is_escaped else raw).decode()
         start, end = positions[span.start], positions[span.end]
         prior = terms.add_span(connection, row, _span_text(file.path, span.kind, span.heading, trail, start, text))
         connection.execute(

@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 UNREADABLE = "files that could not be read"
+NOTEBOOKS = "Jupyter notebooks"
+OPENAPI = "OpenAPI descriptions"
 _EXTENSIONS = {
     "C# source": "cs",
     "Clojure source": "clj cljs cljc",
@@ -16,7 +18,7 @@ _EXTENSIONS = {
     "HTML pages": "html htm",
     "Haskell source": "hs",
     "Julia source": "jl",
-    "Jupyter notebooks": "ipynb",
+    NOTEBOOKS: "ipynb",
     "Kotlin source": "kt",
     "LaTeX documents": "tex",
     "Lua source": "lua",
@@ -41,7 +43,7 @@ _EXTENSIONS = {
     "office documents": "doc docx odt rtf ppt pptx odp xls xlsx ods",
     "shell scripts": "sh bash zsh fish ps1",
 }
-PHRASES = (*_EXTENSIONS, UNREADABLE)
+PHRASES = (*_EXTENSIONS, OPENAPI, UNREADABLE)
 _BY_EXTENSION = {extension: phrase for phrase, row in _EXTENSIONS.items() for extension in row.split()}
 
 

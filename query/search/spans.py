@@ -63,6 +63,7 @@ class Span:
         trail: The headings above that one, outermost first, at most TRAIL_MAX.
         start: Position of the first byte.
         end: Position after the last byte.
+        is_escaped: The bytes are a part of JSON strings, and the quote is their decoded text.
     """
 
     kind: str
@@ -70,6 +71,7 @@ class Span:
     trail: tuple[str, ...]
     start: int
     end: int
+    is_escaped: bool = False
 
 
 class LineTable:

@@ -44,7 +44,11 @@ def escaped(text: str, words: re.Pattern[str] | None = None) -> str:
 
 def quoted(text: str, path: str, words: re.Pattern[str] | None) -> str:
     """Show a quote as preformatted text, but the tables of a Markdown file as tables."""
-    lines = _find_rows(text.split("\n")) if path.lower().endswith((".md", ".mdx", ".markdown")) else [(False, text)]
+    lines = (
+        _find_rows(text.split("\n"))
+        if path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb"))
+        else [(False, text)]
+    )
     parts = []
     for is_table, group in groupby(lines, itemgetter(0)):
         block = [line for _, line in group]

@@ -29,6 +29,9 @@ WATCH_S = 0.5
 RETRY_S = 30.0
 """Seconds after which ``--watch`` tries a failed update again."""
 
+_WIDENING = ("allow", "add-languages", "add-notebooks", "add-openapi")
+"""Options that let outsiders read more, and are refused to agents."""
+
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare ``query index`` and its arguments."""
@@ -44,6 +47,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     index.add_argument(
         "--add-languages", action="store_true", help="add C#, Kotlin, PHP, Ruby and Swift to an older index"
     )
+    index.add_argument("--add-notebooks", action="store_true", help="from now on, add the Markdown cells of notebooks")
+    index.add_argument("--add-openapi", action="store_true", help="from now on, add the descriptions in OpenAPI files")
     index.add_argument(
         "--allow",
         metavar="FILE:LINE",
@@ -75,6 +80,10 @@ def remedy(noun: str, reason: str, command: str) -> list[str]:
     """Return the lines that tell how to index files or quotes that were left out, if the owner can."""
     if reason == "unapproved":
         return ["    to share their doc comments and public signatures:", f"      {command} --add-languages"]
+    if reason == "unapproved_notebooks":
+        return ["    to share their Markdown cells, without code or output:", f"      {command} --add-notebooks"]
+    if reason == "unapproved_openapi":
+        return ["    to share their routes and descriptions:", f"      {command} --add-openapi"]
     if (noun, reason) == ("quote", "secret"):
         return ["    to share one whose secret is only an example:", f"      {command} --allow FILE:LINE"]
     if reason == "export_ignored":
@@ -83,6 +92,7 @@ def remedy(noun: str, reason: str, command: str) -> list[str]:
 
 
 def _index(arguments: argparse.Namespace, console: Console) -> int:
+    from query.indexing.approvals import OPTIONAL_FORMATS
     from query.indexing.indexer import index_repository
 
     def on_wait() -> None:
@@ -95,10 +105,10 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
 
     if arguments.remove or arguments.no_follow:
         return _withdraw(arguments, console, on_wait)
-    if arguments.add_languages or arguments.allow:
+    if widening := [flag for flag in _WIDENING if getattr(arguments, flag.replace("-", "_"))]:
         from node.base.operations.caller import refuse_agents_here
 
-        refuse_agents_here(f"share index build {'--allow' if arguments.allow else '--add-languages'}", console.home)
+        refuse_agents_here(f"share index build --{widening[0]}", console.home)
     make_home(console.home)
     with (
         open_progress(console, "indexing", "files") as progress,
@@ -115,6 +125,7 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
             vector_progress=vector_progress,
             admit=admit,
             add_languages=arguments.add_languages,
+            add_formats=[name for name in OPTIONAL_FORMATS if getattr(arguments, f"add_{name}")],
             allow=arguments.allow or (),
             disallow=arguments.disallow or (),
         )
@@ -218,7 +229,7 @@ def _withdraw(arguments: argparse.Namespace, console: Console, on_wait: Callable
     from node.cli.query.local_grants import publication_of
     from query.indexing.indexer import remove_index, stop_following
 
-    for flag in ("rebuild", "add-languages", "allow", "disallow"):
+    for flag in ("rebuild", *_WIDENING, "disallow"):
         if getattr(arguments, flag.replace("-", "_")):
             raise Usage(
                 f"--{flag} goes with neither --remove nor --no-follow", hint="hivemesh share index build --help"

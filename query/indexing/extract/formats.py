@@ -8,6 +8,7 @@ from __future__ import annotations
 import re
 
 from query.indexing.extract.code import languages
+from query.indexing.extract.embedded.prose import Prose
 from query.search.spans import Span, hidden_ranges, without
 
 _DOCUMENTS = {
@@ -26,6 +27,8 @@ _CI = re.compile(
     r"(?:(?P<github>\.github/workflows/[^/]+)|(?P<forgejo>\.(?:forgejo|gitea)/workflows/[^/]+)|(?P<gitlab>.*\.gitlab-ci|\.gitlab/ci/.+)"
     r"|(?P<circleci>\.circleci/config)|(?P<azure>\.?azure-pipelines)|(?P<travis>\.travis))\.ya?ml"
 )
+_OPENAPI = re.compile(r"(?:^|[/_.-])(?:open-?api|swagger|oas)[0-9]*[/_.-]|(?:^|/)api(?:[-_](?:docs?|spec))?\.[a-z]+\Z")
+_EMBEDDED = ("notebooks", "openapi")
 _WELL_KNOWN = re.compile(
     r"(?:(?P<license>(?i:(?:mit-|un)?licen[sc]e|copying))|(?i:readme|changelog)|Changes|INSTALL|NEWS|CHANGES|HISTORY|NOTICE|COPYRIGHT"
     r"|AUTHORS|CONTRIBUTING|HACKING|BUILDING|UPGRADING|FAQ|USAGE|SECURITY|PATENTS|RELEASE[-_]?NOTES)"
@@ -52,8 +55,12 @@ def format_of(path: str) -> str | None:
     stem, _, extension = name.rpartition(".")
     if known := _PACKAGES.get(name) or _TASKS.get(name) or (stem and _DOCUMENTS.get(extension)):
         return known
-    if extension in ("yml", "yaml"):
-        return found.lastgroup if (found := _CI.fullmatch(folded)) else None
+    if stem and extension == "ipynb":
+        return "notebooks"
+    if extension in ("yml", "yaml", "json"):
+        if found := _CI.fullmatch(folded):
+            return found.lastgroup
+        return "openapi" if _OPENAPI.search(folded) and not _DATA_TEXT.search(folded) else None
     if _WELL_KNOWN.fullmatch(path.rpartition("/")[2]):
         return "text"
     if stem and extension == "txt":
@@ -65,7 +72,20 @@ def format_of(path: str) -> str | None:
 def allows_long_lines(path: str) -> bool:
     """Return whether a very long line is normal in a file, and no sign of generated code."""
     name = format_of(path)
-    return name in _PROSE or name in _MANIFESTS
+    return name in _PROSE or name in _MANIFESTS or name in _EMBEDDED
+
+
+def embedded_prose(path: str, data: bytes) -> Prose | None:
+    """Extract a notebook or an OpenAPI file, which :func:`extract_untrusted` does not; None for other formats.
+
+    Raises:
+        Malformed, TooLong: The file cannot be indexed.
+    """
+    if (name := format_of(path)) not in _EMBEDDED:
+        return None
+    from query.indexing.extract.embedded import notebook, openapi
+
+    return notebook.extract_untrusted(data) if name == "notebooks" else openapi.extract_untrusted(data)
 
 
 def extract_untrusted(path: str, data: bytes, text: str) -> list[Span] | None:
@@ -83,7 +103,7 @@ def extract_untrusted(path: str, data: bytes, text: str) -> list[Span] | None:
         Malformed: A manifest has a syntax error.
     """
     name = format_of(path)
-    if name is None:
+    if name is None or name in _EMBEDDED:
         return []
     if name in _PROSE:
         return _text(path, data) if name == "text" else _document(name, data)

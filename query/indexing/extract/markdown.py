@@ -57,15 +57,20 @@ def extract_untrusted(data: bytes, *, is_mdx: bool = False) -> list[Span]:
     view = view_of(data)
     layout = layout_of(view, is_mdx=is_mdx)
     title = plain_heading(layout.title)
-    sections = Sections(view, layout.hidden, title)
+    spans = scan(Sections(view, layout.hidden, title), layout.fences)
+    return spans or [Span("section", title, (), *piece) for piece in cut(view, *layout.title_range)]
+
+
+def scan(sections: Sections, fences: dict[int, int]) -> list[Span]:
+    """Find the headings and blocks of a document, given the start and end of each fenced example."""
     end = 0
     while (start := sections.next_line(end)) is not None:
-        if start in layout.fences:
-            end = layout.fences[start]
+        if start in fences:
+            end = fences[start]
             sections.add(start, end, is_example=True)
         else:
             end = _heading(sections, start) or _block(sections, start)
-    return sections.finish() or [Span("section", title, (), *piece) for piece in cut(view, *layout.title_range)]
+    return sections.finish()
 
 
 def _heading(sections: Sections, start: int) -> int | None:

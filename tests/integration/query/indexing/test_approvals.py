@@ -6,10 +6,12 @@ from query.indexing.approvals import read_approvals
 from query.indexing.head import read_meta
 from query.indexing.indexer import catch_up, index_repository, remove_index, stop_following
 from query.indexing.project_files import ProjectFiles
+from query.indexing.verify import stored_citations, verify
 from query.search.not_indexed import UNREADABLE
 from query.search.stale import is_stale
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.indexes import commit, git, rows
+from tests.unit.query.indexing.extract.test_embedded import API, notebook
 
 LOGIN = "# Login\n\nUse ghp_" + "a1B2" * 9 + "\n"
 
@@ -51,7 +53,7 @@ def test_an_allowed_quote_may_move_but_not_change(tmp_path):
     assert not is_indexed(None, "--disallow", "a.md")
 
 
-@pytest.mark.parametrize("flag", ["--add-languages", "--allow=a.md:1"])
+@pytest.mark.parametrize("flag", ["--add-languages", "--add-notebooks", "--add-openapi", "--allow=a.md:1"])
 def test_an_agent_approves_nothing(tmp_path, flag):
     home, files = tmp_path / "h", ProjectFiles(tmp_path / "h/index", "r")
     commit(tmp_path / "r", {"a.md": LOGIN})
@@ -92,3 +94,24 @@ def test_only_the_followed_branch_is_indexed_and_decides_staleness(tmp_path):
     assert catch_up(folder, "r").commit == second
     stop_following(folder, "r")
     assert is_stale(folder, read_meta(folder, "r"))
+
+
+def test_notebooks_and_openapi_files_are_named_until_they_are_added_and_then_verify(tmp_path):
+    repository, files = tmp_path / "r", ProjectFiles(tmp_path / "index", "r")
+    book = notebook('# Caf\u00e9\n\nSay "hello"\nto generators.', output="CANARY" * 200_000)
+    commit(repository, {"a.md": "Words.", "a.ipynb": book, "openapi.yaml": API.encode("utf-16")})
+    for flag, lacks in (
+        ("--add-languages", ("Jupyter notebooks", "OpenAPI descriptions")),
+        ("--add-notebooks", ("OpenAPI descriptions",)),
+        ("--add-openapi", ()),
+    ):
+        assert call_here(tmp_path, "query", "index", str(repository), flag).code == 0
+        assert read_meta(files.index_dir, "r").not_indexed == lacks
+    assert b"canary" not in files.index.read_bytes().lower()
+    citations = list(stored_citations(files.index))
+    assert citations[0].text == '# Caf\u00e9\n\nSay "hello"\nto generators.'
+    assert citations[-1].path == "openapi.yaml"
+    found = verify(repository / ".git", [*citations, citations[0]._replace(text="Say goodbye")])
+    assert [problem for _, problem in found] == [*(None for _ in citations), "text"]
+    remove_index(files.index_dir, "r")
+    assert index_repository(repository, "r", files.index_dir).files_indexed == 1

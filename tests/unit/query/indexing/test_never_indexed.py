@@ -9,7 +9,7 @@ SENSITIVE_TEXT = """
 tls/server.key ca.crt store.jks vault.kdbx notes.asc backup.age client.ovpn kubeconfig-prod main.tfstate prod.tfvars
 service-account-prod.json app-credentials.json client_secret_1.json app.sqlite3 users.db dump.sql.gz site.bak trace.har
 server.log rows.jsonl .bash_history wp-config.php local_settings.py appsettings.Production.json master.key auth.json
-model.ipynb frame.parquet core.1234 transcript.md run-transcript.md secrets.yaml token.txt cookies.json credentials
+.ipynb_checkpoints/model.ipynb frame.parquet core.1234 transcript.md run-transcript.md secrets.yaml token.txt cookies.json credentials
 .git/config .ssh/readme.md .aws/notes.md node_modules/a/readme.md vendor/lib/doc.md .venv/x.py secrets/readme.md
 private/plan.md keys/how.md a/.claude/notes.md .aider.chat/notes.md build/page.md certs/x.md credentials/use.md
 """  # noqa: E501

@@ -1,0 +1,1 @@
+"""Prose inside data files: the Markdown cells of notebooks, and the descriptions of OpenAPI files."""
