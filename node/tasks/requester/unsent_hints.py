@@ -48,6 +48,8 @@ async def unsent_hint(context: TaskContext, task: Task, *, with_tip: bool) -> st
         output = read_tail(at, task.output_bytes, SEARCHED_BYTES)
     clues = find_clues_untrusted(TreePaths(spec.project, top).replace(output))
     wants_tip = with_tip and task.caps.sandbox and not (task.detail or spec.cluster)
+    if b"assert" in output.lower():  # An ordinary failure of a test is no reason to give up the sandbox.
+        wants_tip = False
     if not (clues.paths or clues.variables or wants_tip):
         return ""
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.

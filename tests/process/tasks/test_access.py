@@ -160,12 +160,12 @@ def test_as_me_starts_a_program_of_the_workers_home(scene: Scene):
 
 
 def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
-    words = ["env", "-C", str(scene.clone("script")), *scene.laptop.words("run", "mini", "--", "false")]
+    words = ["env", "-C", str(scene.clone("script")), *scene.laptop.words("run", "mini", "--", "sh", "-c")]
     with open_windows() as windows:
-        for is_first in (True, False):
-            window = windows.open(words, scene.laptop.environ)
+        for line, has_tip in (("echo AssertionError; false", False), ("false", True), ("false", False)):
+            window = windows.open([*words, line], scene.laptop.environ)
             window.wait("exit=1")
-            assert ("--as-me" in window.screen()) == is_first
+            assert ("--as-me" in window.screen()) == has_tip
 
 
 def test_the_last_line_of_a_failure_names_a_flag_that_works(scene: Scene):
