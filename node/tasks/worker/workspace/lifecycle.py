@@ -318,7 +318,7 @@ class Workspaces:
         """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""
         project = await prepare_tree(self._context, task)
         if _tools(project) != state.tools:
-            raise UnusableWorkspace("the tools of that machine changed")
+            raise UnusableWorkspace("its toolchains changed")
         if not (task.spec.setup or project.installs):
             if state.setup:
                 await run_sync(delete_paths, tree.path, state.installed)
