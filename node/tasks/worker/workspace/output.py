@@ -25,7 +25,7 @@ DEPTH_MAX = 100
 """Folders within each other that are searched."""
 HOME_BYTES_MIN = 5_000_000
 """Size from which the loss of a hidden folder in a task's home is named; nearly every tool leaves a smaller one."""
-_NOT_OUTPUT = frozenset({*DEPENDENCIES, *TOOL_FOLDERS, ".pixi", ".eggs", "CMakeFiles", "autom4te.cache"})
+_NOT_OUTPUT = frozenset({*DEPENDENCIES, *TOOL_FOLDERS, ".pixi", ".eggs", ".husky", "CMakeFiles", "autom4te.cache"})
 _INTERMEDIATE = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".coverage", ".eslintcache", ".DS_Store")
 _MARKERS = frozenset({"CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"})
 _SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")

@@ -56,6 +56,8 @@ def test_a_script_needs_its_packages_and_its_interpreter(tmp_path: Path, own: di
     found = find_program("codex", own)
     assert found is not None
     assert (found.words, found.needs) == ((str(node), str(script)), (str(packages), str(node)))
+    (node.parents[1] / "conda-meta").mkdir()
+    assert str(packages.parent) in find_program("codex", own).needs, "conda's node loads libnode.so from there"
     system = find_program("python3", {"PATH": "/usr/bin"})
     assert system is None or system.needs == (), "what every sandbox shows is not shown again"
 
