@@ -37,7 +37,10 @@ def parse_duration_s(text: str) -> int:
     values = [_scaled(part, _SECONDS) for part in parts]
     seconds = sum(value or 0 for value in values)
     if None in values or re.search(r"M(?![A-Za-z])|[A-Za-z]\.", text) or not 0 < seconds <= DURATION_S_MAX:
-        raise Usage(f"{text[:40]!r} is not a duration", hint="write a number and a unit: 90s, 15m, 1h30m, 30d, 2w")
+        hint = "write a number and a unit: 90s, 15m, 1h30m, 30d, 2w"
+        if re.search(r"[.,][0-9]+ ?s", text):
+            hint = "write whole seconds, such as 2s"
+        raise Usage(f"{text[:40]!r} is not a duration", hint=hint)
     return seconds
 
 

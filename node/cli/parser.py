@@ -117,7 +117,10 @@ class ArgumentParser(argparse.ArgumentParser):
         typed = words[0].partition("=")[0]
         close = closest(typed.lstrip("-").lower(), [option[2:] for option in options if option.startswith("--")])
         is_mistyped = typed.startswith("-") and close not in ("", typed[2:])
-        self.error(f"unrecognized arguments: {' '.join(words)}", f"--{close}" if is_mistyped else "")
+        message = f"unrecognized arguments: {' '.join(words)}"
+        if typed.removesuffix("s") in ("sec", "second", "min", "minute", "hour", "day", "week"):
+            message += "; put a duration with a space in quotes"
+        self.error(message, f"--{close}" if is_mistyped else "")
 
     def arguments(self) -> list[argparse.Action]:
         """List the operands and options that are not hidden."""

@@ -177,7 +177,7 @@ def expiry_from(text: str) -> tuple[int | None, int | None]:
         return parse_duration_s(text), None
     except Usage:
         hint = "every grant expires: write 90m, 12h, 30d, 2w or 2030-01-31T18:00:00Z"
-        raise Usage(f"{text[:40]!r} is not a duration or a time with its zone", hint=hint) from None
+        raise Usage(f"{text[:40]!r} is not a duration or a valid time", hint=hint) from None
 
 
 def check_limits(life_s: int, rate_per_min: int, per_day: int) -> None:

@@ -29,7 +29,7 @@ def machines() -> Iterator[Machines]:
 
 
 def begin(machine: Machine, *words: str) -> Window:
-    return machine.stack.enter_context(open_window(machine, [*machine.prefix, *words], cwd=machine.shop))
+    return machine.stack.enter_context(open_window(machine, [*machine.prefix, *words], cwd=machine.shop, typed=True))
 
 
 def find(window: Window, pattern: str) -> re.Match[str]:
@@ -93,7 +93,7 @@ def rights(machine: Machine) -> list[str]:
 
 
 def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machines) -> None:
-    window = begin(machines["laptop"], "sh", "-ic", "hivemesh dashboard; cat")
+    window = begin(machines["laptop"], "hivemesh", "dashboard")
     answer(window, r"force push.* Set this machine up\?", "y")
     find(window, r"http://127\.0\.0\.1:9876/#code=")
 

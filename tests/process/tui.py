@@ -66,7 +66,7 @@ class Window:
 
 @contextmanager
 def open_window(
-    node: Node, words: Sequence[str], size: tuple[int, int] = (80, 24), cwd: Path | None = None
+    node: Node, words: Sequence[str], size: tuple[int, int] = (80, 24), cwd: Path | None = None, *, typed: bool = False
 ) -> Iterator[Window]:
     """Run a command line as a machine's user; the program does not know that it is in a tmux."""
     with tempfile.TemporaryDirectory(prefix="tui-") as folder:
@@ -74,6 +74,8 @@ def open_window(
         options = ("set", "-g", "status", "off", ";")
         # Like an interactive shell, this one outlives a Ctrl-C.
         command = f"trap : INT; env -u TMUX {shlex.join(words)}; echo exit=$?=; exec cat"
+        if typed:  # With job control, as at an interactive shell.
+            command = f"set -m; {command}"
         window.tmux(
             *options, "new-session", "-d", "-x", str(size[0]), "-y", str(size[1]), "-c", str(cwd or node.user), command
         )

@@ -81,7 +81,7 @@ _FORMS = {
     "health": ("|".join(HEALTH), f"one of {', '.join(HEALTH)}"),
     **dict.fromkeys(("cost_usd", "cost_usd_below"), (r"[0-9]{1,7}(\.[0-9]{1,6})?", "an amount such as 5 or 2.50")),
     **dict.fromkeys(("recent_errors", "recent_errors_below"), ("10|[0-9]", "a whole number from 0 to 10")),
-    "usd": (r"(?=.*[1-9])[0-9]{1,7}(\.[0-9]{1,6})?", "an amount above 0 such as 5 or 2.50"),
+    "usd": (r"(?=.*[1-9])[0-9]{1,7}(\.[0-9]{1,6})?", "dollars above 0, such as 2.50 or 1000 (no thousands separator)"),
     "tokens": (r"[1-9][0-9]{0,11}[km]?", "a whole number above 0 such as 500000, 500k or 20m"),
     "quota": (r"100|[1-9][0-9]?", "a percentage from 1 to 100, without %"),
     "per": ("session|task|project|day|week", "session, task, project, day or week"),

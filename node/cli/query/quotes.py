@@ -43,7 +43,7 @@ def print_answer(console: Console, found: Mapping[str, Any], *, whole: bool) -> 
                 f"  {shown(topic['path'])}:{shown(topic['line'])}  {shown(topic['heading'])}".rstrip(), quotes=True
             )
     if found.get("confidence") == "low" and (unknown := found.get("unknown_words")):
-        console.note(f"the project never uses: {shown(', '.join(unknown))}; --also takes other words")
+        console.note(f"the indexed text never uses: {shown(', '.join(unknown))}; --also takes other words")
     if missing := found.get("not_indexed"):
         console.note(f"not indexed: {shown(', '.join(missing))}")
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 import time
 from collections.abc import Mapping
 from typing import Any
@@ -40,6 +41,8 @@ def period_of(since: str | None, until: str | None) -> dict[str, int]:
     for name, text in (("since", since), ("until", until)):
         if text:
             period[f"{name}_ms"] = min(TIME_MS_MAX, parse_since_ms(text, now_ms, f"--{name}"))
+    if since and until and period["since_ms"] > period["until_ms"]:
+        print("warning: --since is later than --until, so the period is empty", file=sys.stderr)
     return period
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import AsyncIterator
 from pathlib import Path
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import trio
 
@@ -55,9 +55,9 @@ async def test_logs_show_answers_between_the_lines_that_they_divide():
 async def test_a_detached_task_says_that_it_waits_for_approval(tmp_path: Path):
     fleet = Fleet(tmp_path)
     laptop, mini = fleet.machine("laptop"), fleet.machine("mini", settings=RunSettings(runs="ask"))
-    call = AsyncMock()
+    call = AsyncMock(texts=Mock(return_value=[]))
     async with laptop.up() as asks, mini.up():
         task = (await asks.start(RunRequest(mini.node, ["true"], tree=False, detach=True))).task
         await until(lambda: asks.task(task.text_id).state == "asking")
-        await TaskHandlers(None, asks, None)._tell_approval(call, task.key)  # type: ignore[arg-type]
+        await TaskHandlers(None, asks, None)._tell_approval(call, task.key, 5)  # type: ignore[arg-type]
     call.event.assert_awaited_once_with({"kind": "state", "state": "asking"})
