@@ -39,7 +39,7 @@ def parse_duration_s(text: str) -> int:
     if None in values or re.search(r"M(?![A-Za-z])|[A-Za-z]\.", text) or not 0 < seconds <= DURATION_S_MAX:
         hint = "write a number and a unit: 90s, 15m, 1h30m, 30d, 2w"
         if re.search(r"[.,][0-9]+ ?s", text):
-            hint = "write whole seconds, such as 2s"
+            hint = "write whole seconds, such as 2s or 90s"
         raise Usage(f"{text[:40]!r} is not a duration", hint=hint)
     return seconds
 

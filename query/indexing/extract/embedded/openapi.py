@@ -19,9 +19,9 @@ _MAPS = frozenset(("properties", "responses", "headers", "schemas", "definitions
 """Fields whose keys are names that the author chose, such as a property called ``default``."""
 _STRUCTURE = re.compile(r"paths|components|properties|content|schema|items|(all|any|one)Of|\w+/.+")
 _METHODS = frozenset(("get", "put", "post", "delete", "options", "head", "patch", "trace", "query"))
-_DASH = re.compile(rb"\n[ ]*+(?:-\s++)++(?:&\S++\s++)?(?:\{\s*+)?\Z")
-_BLOCK = re.compile(rb"[ \t]++(?:[&!]\S*+[ \t]++)*+[|>].*+\n(?:[ \t]*+\n)*+( *+)")
-_CONTINUED = re.compile(rb"(?:[ \t]*+\n\s*+(?<= )[^\s#,\]}-](?>\S|[ \t]++(?=[^\s#]))*+)*+")
+_DASH = re.compile(rb"\n[ ]*+(?>-\s++)++(?>&\S++\s++)?(?>\{\s*+)?\Z")
+_BLOCK = re.compile(rb"[ \t]++(?>[&!]\S*+[ \t]++)*+[|>].*+\n(?>[ \t]*+\n)*+( *+)")
+_CONTINUED = re.compile(rb"(?>[ \t]*+\n\s*+(?<= )[^\s#,\]}-](?>\S|[ \t]++(?=[^\s#]))*+)*+")
 """The further lines of a plain scalar of YAML, up to a comment."""
 
 

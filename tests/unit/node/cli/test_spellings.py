@@ -18,7 +18,9 @@ from tests.unit.node.cli.test_released_lines import LINES
 
 
 def parsed(words: list[str]) -> dict[str, object]:
-    return vars(commands.parse_line(GlobalOptions(words))) | {"command_line": None, "subparser": None}
+    return vars(commands.parse_line(GlobalOptions(words))) | dict.fromkeys(
+        ("command_line", "subparser", "is_old_spelling")
+    )
 
 
 def test_every_released_line_has_the_same_arguments_in_the_words_of_the_help(monkeypatch):

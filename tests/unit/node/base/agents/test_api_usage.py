@@ -3,10 +3,12 @@
 from __future__ import annotations
 
 import json
+import re
 
 import pytest
 
 from node.base.agents.api_usage import DOCUMENT_BYTES_MAX, UsageMeter
+from node.base.agents.price_list import PREMIUM
 from node.base.agents.pricing import PRICES
 
 ANTHROPIC = [
@@ -53,10 +55,11 @@ def test_a_document_is_counted_too():
     assert spent(data).spent_micro == 8_000
 
 
-def test_an_unknown_model_counts_as_the_most_expensive():
+def test_an_unknown_model_counts_as_the_most_expensive_of_its_class():
     data = json.dumps({"model": "new", "usage": {"output_tokens": 1000}}).encode()
-    dearest = max(prices.output or 0 for prices in PRICES.models.values())
-    assert spent(data).spent_micro == dearest
+    outputs = {name: prices.output or 0 for name, prices in PRICES.models.items()}
+    assert spent(data).spent_micro == max(price for name, price in outputs.items() if not re.fullmatch(PREMIUM, name))
+    assert spent(data.replace(b"new", b"gpt-new-pro")).spent_micro == max(outputs.values())
 
 
 def test_a_budget_is_used_up():

@@ -217,10 +217,11 @@ def test_agents_submit_work_without_the_options_of_users(tmp_path):
         assert guard.admit(OPERATIONS[verb], {}, 77, tuple) == CallingAgent(ProcessKey(0, 0)), (
             "one that has ended counts as an agent"
         )
+        command = OPERATIONS[verb].command or verb.replace(".", " ")
         for name, option in options.items():
             assert guard.admit(OPERATIONS[verb], {name: ["x"]}, 1, tuple) is None
             for pid in (5, 9, 77):
-                with pytest.raises(Refused, match=f"{verb.replace('.', ' ')} {option} was refused"):
+                with pytest.raises(Refused, match=f"{command} {option} was refused"):
                     guard.admit(OPERATIONS[verb], {name: ["x"]}, pid, tuple)
     assert (
         CallerGuard(frozenset({ProcessKey(5, 50)}), proc).admit(OPERATIONS["run"], {"yes": True}, 5, tuple) is None

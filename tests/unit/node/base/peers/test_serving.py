@@ -111,7 +111,7 @@ async def test_every_purpose_is_served_with_its_closing_words_its_time_limit_and
         if incoming.request == b"garbage":
             raise PeerFault("that is garbage")
         if incoming.request == b"replaced":
-            raise OurFault(REPLACED)
+            raise OurFault(REPLACED, reason="files_replaced")
         if incoming.request == b"bug":
             raise KeyError("a secret")
         if incoming.request == b"wait":

@@ -38,11 +38,7 @@ class Site:
         self.faults, self.jobs_max, self.accounted = [], 1_000, ""
         signals = SimpleNamespace(next=lambda key: trio.Event(), wake_output=lambda key: None)
         self.context = SimpleNamespace(
-            entropy=os.urandom,
-            signals=signals,
-            store=self.tasks,
-            settings=SimpleNamespace(timeout_s=60),
-            folder_of=top.joinpath,
+            entropy=os.urandom, signals=signals, store=self.tasks, limit_s=lambda task: 60, folder_of=top.joinpath
         )
         self.gateway = Gateway(self.context, Cluster("hpc", "slurm", str(top)), self)
 
