@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.base.git.tree_refs import _find, stored_tree_refs
+from node.base.git.tree_refs import find_tree_refs, stored_tree_refs
 from node.tasks.requester.resume import _prepare_tree
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import find, make, own_git
@@ -80,5 +80,5 @@ async def test_remembered_refs_follow_every_change_of_tags_remotes_and_branch(tm
     for command, expected in steps.items():
         git(shop, *command.split())
         repository = await find(shop)
-        refs = await _find(own, repository, str(repository.head))
+        refs = await find_tree_refs(own, repository, str(repository.head))
         assert {ref.name.rpartition("/")[2]: ref.commit.hex() for ref in refs} == expected, command

@@ -386,7 +386,7 @@ def test_a_machine_that_falls_silent_is_named_once_and_again_when_it_is_back(tmp
 
 
 def test_outside_a_repository_it_is_said_that_no_files_went_along(tmp_path):
-    said = "no files were sent, because this directory is not in a git repository"
+    said = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
     with FakeDaemon(find_home(str(tmp_path), {}), {"run": TASK}):
         assert call_here(tmp_path, "run", "mini", "--", "x").err.splitlines() == [said]
         assert call_here(tmp_path, "run", "mini", "--no-tree", "--", "x").err == ""
