@@ -19,8 +19,9 @@ SPREAD = (
     "tests/process/jobs/test_job_work_agents.py",
     "tests/process/machines/test_doctor.py",
     "tests/process/machines/test_doctor_fleet.py",
+    "tests/process/terminals/test_move.py::test_a_fault_at_any_step",
 )
-"""Long files whose tests share nothing. All workers take part in them, in spite of ``--dist loadfile``."""
+"""Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
 
 
 def shard_of(file: str, count: int) -> int:

@@ -170,7 +170,8 @@ async def test_forms_offer_no_relay_and_no_folder_that_only_a_sandbox_has(tmp_pa
         ("session.say", ("i", *"hi"), {"text": "hi"}),
         ("terminal.new", ("n", "right", "up", *"hi"), {"agent": "claude", "prompt": "hi"}),
         ("job.start", ("G", *"hi", "shift+tab", *"$2.50"), {"text": "hi", "budget_usd": 2.5}),
-        ("job.start", ("G", *"hi", "shift+tab", *"2,5"), {"budget_usd": "2,5"}),
+        ("job.start", ("G", *"hi", "shift+tab", *"2,5"), {"budget_usd": 2.5}),
+        ("job.start", ("G", *"hi", "shift+tab", *"2,500"), {"budget_usd": "2,500"}),
     ],
 )
 @on_asyncio
