@@ -231,15 +231,15 @@ def test_sessions_keep_their_checkpoint_message_and_pause(opened: Opened) -> Non
     )
 
 
-def test_the_cached_setup_is_used(opened: Opened) -> None:
+def test_the_cached_setup_runs_once_more_and_is_then_used(opened: Opened) -> None:
+    """The old entry does not say from which sources it was made, so it could hold old code."""
     home, runs = opened.home, opened.home.network.folder / "setups"
     before = runs.read_text()
     until("they are linked", partial(home.mini.up().sees, home.laptop))
-    assert (
-        home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop).out
-        == "installed\nMODE=test\n"
-    )
-    assert runs.read_text() == before
+    for _ in range(2):
+        ran = home.mini.run("run", "laptop", "--", "cat", "node_modules/lib", ".env.test", cwd=home.far_shop)
+        assert ran.out == "installed\nMODE=test\n"
+        assert runs.read_text() == before + "ran\n"
 
 
 @pytest.fixture(scope="module")

@@ -75,6 +75,11 @@ class Fleet:
     formats: dict[str, int]
 
 
+def is_0_3_0(fleet: Fleet) -> bool:
+    """That version has the options which the two before it must refuse."""
+    return "-0.3.0-" in fleet.wheel.name
+
+
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
     """Run a script on the tree there; gives the task."""
     node.run("run", "--yes", other.name, "--", "sh", "-c", script, cwd=shop, code=code)
@@ -302,6 +307,9 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
     laptop, shop = fleet.laptop, repository(fleet.laptop, "with-a-lock-file")
     (shop / "go.mod").write_text("module shop\n")
     until("they are linked", lambda: laptop.sees(fleet.mini))
+    if is_0_3_0(fleet):
+        assert laptop.ask("run", "mini", "--auto-setup", "--", "true", cwd=shop)["auto_setup"]
+        return
     assert laptop.fault("run", "mini", "--auto-setup", "--", "true", cwd=shop, code=125)["reason"] == "version"
     notes: list[Any] = []
     asked = {"node": "mini", "argv": ["cat", "go.mod"], "cwd": str(shop), "tree": True, "may_install": True}
@@ -312,6 +320,10 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
 def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(fleet: Fleet) -> None:
     laptop, shop = fleet.laptop, repository(fleet.laptop, "without-a-workspace")
     until("they are linked", lambda: laptop.sees(fleet.mini))
+    if is_0_3_0(fleet):
+        for flag, workspace in (("--fresh", "fresh"), ("--warm", "warm")):
+            assert laptop.ask("run", "mini", flag, "--", "true", cwd=shop)["workspace"] == workspace
+        return
     assert "keeps no workspace" in laptop.run("run", "mini", "--warm", "--", "true", cwd=shop).err
     assert laptop.ask("tasks")[0]["workspace"] == "fresh"
     assert laptop.fault("run", "mini", "--fresh", "--", "true", cwd=shop, code=125)["reason"] == "version"
@@ -320,6 +332,10 @@ def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(
 def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: Fleet) -> None:
     laptop = fleet.laptop
     until("they are linked", lambda: laptop.sees(fleet.mini))
+    if is_0_3_0(fleet):  # It knows the option, and lacks that login.
+        task = laptop.ask("delegate", "mini", "--agent", "claude", "--login", "absent", "--no-tree", "Work.", code=125)
+        assert "absent" in task["detail"]
+        return
     for code, *words in (
         (125, "delegate", "mini", "--agent", "claude", "--login", "work", "--no-tree", "Work."),
         (5, "new", "mini", "--login", "work"),
@@ -343,7 +359,7 @@ def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
     laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
     until("they are linked", lambda: laptop.sees(mini))
-    assert "mini is not bound: it is too old" in laptop.run(*line).err
+    assert ("mini, tower" if is_0_3_0(fleet) else "mini is not bound: it is too old") in laptop.run(*line).err
     assert laptop.run("run", "mini", "--no-tree", "--", "echo", "free").out == "free\n"
     laptop.run("spend", "limit", "--remove", "--per", "week")
 
@@ -354,6 +370,9 @@ def test_a_released_worker_takes_a_tree_without_history_but_not_a_shortened_one(
     until("they are linked", lambda: laptop.sees(fleet.mini))
     count = ("--", "git", "rev-list", "--count", "HEAD")
     assert laptop.run("run", "mini", "--history", "none", *count, cwd=shop).out == "1\n"
+    if is_0_3_0(fleet):
+        assert laptop.run("run", "mini", "--history", "1", *count, cwd=shop).out == "1\n"
+        return
     assert "too old for --history N" in laptop.run("run", "mini", "--history", "1", *count, cwd=shop, code=125).err
 
 

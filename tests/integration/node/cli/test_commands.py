@@ -457,6 +457,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                 {
                     "project": "p",
                     "scopes": ["query"],
+                    "query_by_default": True,
                     "expires": "2d",
                     "label": "l",
                     "rate_per_min": 3,
