@@ -27,7 +27,7 @@ from node.sessions.sample import write_sample
 from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.released.comparison import lost
-from tests.released.installation import RELEASED, V0_1_0, Installation, build
+from tests.released.installation import RELEASED, V0_1_0, V0_3_0, Installation, build
 
 AGENT = """#!/bin/sh
 # Stands in for Claude Code: it keeps its conversation where that does, and says all of it.
@@ -77,7 +77,7 @@ class Fleet:
 
 def is_0_3_0(fleet: Fleet) -> bool:
     """That version has the options which the two before it must refuse."""
-    return "-0.3.0-" in fleet.wheel.name
+    return fleet.wheel == V0_3_0
 
 
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
@@ -308,7 +308,8 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
     (shop / "go.mod").write_text("module shop\n")
     until("they are linked", lambda: laptop.sees(fleet.mini))
     if is_0_3_0(fleet):
-        assert laptop.ask("run", "mini", "--auto-setup", "--", "true", cwd=shop)["auto_setup"]
+        laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=shop)
+        assert laptop.ask("tasks")[0]["auto_setup"]
         return
     assert laptop.fault("run", "mini", "--auto-setup", "--", "true", cwd=shop, code=125)["reason"] == "version"
     notes: list[Any] = []
