@@ -81,7 +81,7 @@ async def test_an_unforeseen_error_before_or_after_the_start_fails_only_its_task
     with trio.fail_after(DEADLINE_S):
         async with worker(tmp_path, RunSettings(runs="mine", slots=1)).up() as works:
             with monkeypatch.context() as patch:
-                patch.setattr(runner, broken, fails_later if broken == "enforce_budget" else lambda *_: "".secret)
+                patch.setattr(runner, broken, fails_later if broken == "enforce_budget" else lambda *_, **__: "".secret)
                 task = offered(works, 1, b"sleep", b"600")
                 over = await works.wait_final((await admit(works, task)).key)
             assert (over.state, over.reason) == ("failed", "our_fault")
