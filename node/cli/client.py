@@ -50,11 +50,14 @@ class _SocketReader(io.RawIOBase):
 
     def __init__(self, connection: _socket.socket) -> None:
         self._socket = connection
+        self.before_read: Callable[[int], None] | None = None
 
     def readable(self) -> bool:
         return True
 
     def readinto(self, buffer: WriteableBuffer) -> int:
+        if self.before_read is not None:
+            self.before_read(self._socket.fileno())
         return self._socket.recv_into(buffer)
 
 
@@ -73,7 +76,8 @@ class Conversation:
     ) -> None:
         self._socket = connect(home)
         self._socket.settimeout(timeout_s)
-        self._file = io.BufferedReader(_SocketReader(self._socket), 1 << 16)
+        self._reader = _SocketReader(self._socket)
+        self._file = io.BufferedReader(self._reader, 1 << 16)
         self.result: object = None
         has_data = sends_later or data is not None
         request = {"v": VERSION, "verb": operation, "args": args, **({"data": True} if has_data else {})}
@@ -119,6 +123,10 @@ class Conversation:
                 raise OurFault(
                     "the node's answer is invalid", hint="restart the node: hivemesh down, then hivemesh up -d"
                 ) from None
+
+    def while_waiting(self, work: Callable[[int], None]) -> None:
+        """Have a function called with the socket's descriptor whenever all received events have been read."""
+        self._reader.before_read = work
 
     def send(self, piece: bytes) -> None:
         """Send one piece of data; a closed connection is reported by ``events``, not here."""

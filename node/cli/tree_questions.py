@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
+from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown, size
 
@@ -15,12 +16,6 @@ if TYPE_CHECKING:
 
     _Result = TypeVar("_Result")
 
-QUESTIONS = {
-    "untracked": ("may_send", "Send it?"),
-    "needs_yes": ("may_share", "Send it?"),
-    "setup": ("may_set_up", "Run it?"),
-}
-"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 _KINDS = {"env": "ignored", "dependency": "path dependency", "data": "ignored data"}
 
 
@@ -56,6 +51,12 @@ def with_questions(
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
     if may_ask and (arguments.ask_setup or console.is_typed()):
         args["may_ask"] = True
+    return ask_until_started(start, args, console)
+
+
+def ask_until_started(start: Callable[[], _Result], args: dict[str, object], console: Console) -> _Result:
+    """Start a task, and again after each refusal that the user answers; the answers are added to ``args``."""
+    may_ask = console.may_ask() and not console.yes
     while True:
         try:
             return start()
@@ -63,7 +64,7 @@ def with_questions(
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
                 args |= _ask_for_clone(refusal.message, args["cwd"], console)
                 continue
-            agreed, question = QUESTIONS.get(str(refusal.reason), ("", ""))
+            agreed, question = TREE_QUESTIONS.get(str(refusal.reason), ("", ""))
             if (
                 not agreed
                 or agreed in args

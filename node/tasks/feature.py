@@ -119,6 +119,7 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
         Operation("run_with_input", "run_with_input", agents="allowed", person_only=RUNNING, shows_presence=True),
         Operation("run_with_tty", "run_with_tty", agents="allowed", person_only=RUNNING, shows_presence=True),
         Operation("run.revision", "revision", agents="unchecked"),
+        Operation("run.machines", "machines", agents="unchecked"),
         Operation("run.offers", "offers", agents="refused"),
         Operation("input", "input", agents="allowed"),
         Operation("delegate", "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True),

@@ -25,6 +25,7 @@ from node.base.messages.inbox import QUESTION
 from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
 from node.base.messages.terminals import CELLS_MAX
 from node.base.operations.call import Call
+from node.base.operations.protocol import TREE_QUESTIONS
 from node.base.peers.machine_names import find_other, title
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
@@ -98,6 +99,10 @@ class TaskHandlers:
         """Return this node's revision, for a command with options that an older node would ignore."""
         return REVISION
 
+    async def machines(self, call: Call) -> object:
+        """List the names of the owner's other machines that can run tasks."""
+        return sorted(one.name for one in self.replica.members() if one.mine and one.is_in and not one.is_mere_relay)
+
     async def offers(self, call: Call) -> object:
         """List the files and ports that the question for a clone names."""
         from node.tasks.requester.clone_question import offers_json
@@ -144,10 +149,22 @@ class TaskHandlers:
         """
         self._check_member()
         rules = call.texts("allow", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-        task = await self.tasks.say(
-            self._task(call),
-            FollowUp(call.text("text", bytes_max=ARGV_BYTES_MAX), _lent(call), rules, call.agent, _workspace(call)),
+        # Not "yes", which is refused to agents: released versions let them type `say --yes`, to no effect.
+        has_agreed = call.flag("send_anyway") and call.agent is None
+        notes: list[str] = []
+        follow_up = FollowUp(
+            call.text("text", bytes_max=ARGV_BYTES_MAX),
+            _lent(call),
+            rules,
+            call.agent,
+            _workspace(call),
+            confirmed=[reason for reason, (flag, _) in TREE_QUESTIONS.items() if has_agreed or call.flag(flag)],
+            may_ask=call.flag("may_ask"),
+            note=notes.append,
         )
+        task = await self.tasks.say(self._task(call), follow_up)
+        for note in notes:
+            await call.event({"kind": "note", "text": note})
         await self._tell_task(call, task)
         return self.tasks.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
 
@@ -363,11 +380,16 @@ class TaskHandlers:
                 await call.event({"kind": "silence", "unheard_s": 0})
 
     async def _tell_questions(self, call: Call, key: Key) -> None:
-        """Send an event for each question and permission request of the agent."""
+        """Send an event for each question and permission request of the agent, and to a terminal for its end."""
         told: set[object] = set()
         with self.replica.changes({WAITING}) as changes:
             while True:
-                for item in self.tasks.questions(key):
+                items = self.tasks.questions(key)
+                if call.flag("live"):
+                    for closed in told - {item["id"] for item in items}:
+                        told.remove(closed)
+                        await call.event({"kind": "question_closed", "id": closed})
+                for item in items:
                     if item["id"] not in told:
                         told.add(item["id"])
                         await call.event({**item, "kind": "question", "in_words": item["kind"] == QUESTION})

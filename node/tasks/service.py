@@ -10,6 +10,7 @@ import os
 import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
+from dataclasses import replace
 from functools import reduce
 from pathlib import Path
 
@@ -60,7 +61,7 @@ from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.import_result import list_files
 from node.tasks.requester.placement import Choice, Placement, Requirement, read_requirements
-from node.tasks.requester.resume import FollowUp, continue_conversation
+from node.tasks.requester.resume import FollowUp, continue_conversation, newest_task
 from node.tasks.requester.retry import retry_task
 from node.tasks.requester.send_input import InputSender
 from node.tasks.requester.submit import RunRequest, SubmittedTask, TaskSubmitter, make_folder
@@ -189,6 +190,9 @@ class Tasks:
 
     async def say(self, before: Task, follow_up: FollowUp) -> Task:
         """Continue an agent's conversation; see :func:`node.tasks.requester.resume.continue_conversation`."""
+        changed = self.results.last_change(newest_task(self._context, before))
+        if changed is not None and (top := self.results.applied_in(changed)):
+            follow_up = replace(follow_up, applied_in=Path(top))
         return await continue_conversation(self._context, self._submitter, self._tracker, before, follow_up)
 
     async def start(self, run_request: RunRequest) -> SubmittedTask:

@@ -51,6 +51,12 @@ def _passed(operation: str, finish: Callable[[Any], object] | None = None, **fix
     return handler
 
 
+async def _say_to_task(request: Request) -> object:
+    # A person is shown why their present files cannot be sent; a script's agent goes on without them.
+    args = {**request.args, "detach": True, "may_ask": "answer" in request.rights}
+    return with_task_actions(await request.call("say", args))
+
+
 async def _inbox(request: Request) -> object:
     return [
         with_item_actions(row, request.rights)
@@ -365,7 +371,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         post(
             "/api/tasks/{task}/say",
             "work",
-            _passed("say", with_task_actions, detach=True),
+            _say_to_task,
             "Continue an agent's task as a new one.",
             text,
             ("text",),

@@ -29,6 +29,12 @@ STEP_SOCKET = "run/step.sock"
 """The socket of a job's agent, in the folder of its gate."""
 NOTE = "Note: "
 """In a task's detail, the start of remarks on its environment, which need not be the cause of its end."""
+TREE_QUESTIONS = {
+    "untracked": ("may_send", "Send it?"),
+    "needs_yes": ("may_share", "Send it?"),
+    "setup": ("may_set_up", "Run it?"),
+}
+"""By the reason of a refusal: the argument that confirms it, and the question to the user."""
 PROMPT_BYTES_MAX = 40 * 1024
 """Bytes of an agent's prompt, because it is part of a signed offer; a longer one is a usage error."""
 DATA_BYTES_MAX = 64 * 1024

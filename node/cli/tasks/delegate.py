@@ -12,6 +12,7 @@ from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve,
 from node.cli.names.targets import Target
 from node.cli.sessions.say import drop_message, list_messages, say_to_session
 from node.cli.tasks.run import add_options, add_workspace_options, begin, start, variables_of
+from node.cli.tree_questions import ask_until_started
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -107,7 +108,12 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("that terminal was removed", hint="hivemesh fleet")
     check_known_here(target, "say")
     args = {"task": target.id, "text": text, "detach": arguments.detach} | _task_options(arguments)
-    return begin(console, "say", args | variables_of(target.id, console))
+    args |= variables_of(target.id, console)
+    if console.yes:
+        args["send_anyway"] = True
+    elif console.may_ask() and console.is_typed():
+        args["may_ask"] = True
+    return ask_until_started(lambda: begin(console, "say", args), args, console)
 
 
 def _task_options(arguments: argparse.Namespace) -> dict[str, object]:

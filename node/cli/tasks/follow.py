@@ -20,6 +20,7 @@ if TYPE_CHECKING:
     from typing import Any
 
     from node.cli.tasks.agent_output import AgentOutput
+    from node.cli.tasks.answer_in_place import PromptsInPlace
     from node.cli.tasks.send_input import InputSender
 
 SECOND_CHANCE_S = 3.0
@@ -257,27 +258,59 @@ def _read(
     conversation: Conversation, console: Console, known: dict[str, str], line: LiveLine, output: _Output, given: _Input
 ) -> None:
     """Print the events until the result arrives."""
-    for event, data in conversation.events():
-        kind = event.get("kind")
-        if kind == "progress":
-            line.show(status_text(event, known.get("name", "")))
-            continue
-        line.clear()
-        if kind == "output" and output.wanted:
-            line.wrote(output.show(event, data))
-            continue
-        if kind == "task":
-            known |= _known(event)
-            given.begin(known["task"])
-            task = _mapping(event.get("task"))
-            output.begin(task)
-            if event.get("top"):
-                console.use_local_paths(str(task.get("project")), str(event["top"]))
-        elif kind != "output":
-            if kind == "question" and output.has_shown(event):
-                event = {**event, "command": ""}
-            print_event(console, event, known)
-        line.wrote("")
+    prompts: PromptsInPlace | None = None
+    with ExitStack() as stack:
+        for event, data in conversation.events():
+            kind = event.get("kind")
+            if kind == "progress":
+                if prompts is None or not prompts.is_asking:
+                    line.show(status_text(event, known.get("name", "")))
+                continue
+            line.clear()
+            if prompts is not None and _take_prompt(prompts, event, line, output):
+                continue
+            if kind == "output" and output.wanted:
+                line.wrote(output.show(event, data))
+                continue
+            if kind == "task":
+                known |= _known(event)
+                given.begin(known["task"])
+                task = _mapping(event.get("task"))
+                output.begin(task)
+                if event.get("top"):
+                    console.use_local_paths(str(task.get("project")), str(event["top"]))
+                if task.get("agent") and output.wanted and line.wanted:
+                    prompts = _prompts_in_place(conversation, console, stack)
+            elif kind != "output":
+                if kind == "question" and output.has_shown(event):
+                    event = {**event, "command": ""}
+                print_event(console, event, known)
+            line.wrote("")
+
+
+def _prompts_in_place(conversation: Conversation, console: Console, stack: ExitStack) -> PromptsInPlace | None:
+    """Let a person who typed this command answer the agent's prompts on its terminal."""
+    if not (console.may_ask() and console.is_typed()):
+        return None
+    from node.cli.tasks.answer_in_place import PromptsInPlace
+
+    prompts = PromptsInPlace(console)
+    conversation.while_waiting(prompts.wait)
+    stack.callback(prompts.close)
+    return prompts
+
+
+def _take_prompt(prompts: PromptsInPlace, event: Mapping[str, object], line: LiveLine, output: _Output) -> bool:
+    """Pass on an event that opens or closes a prompt; returns False for one that is printed as usual."""
+    if event.get("kind") == "question_closed":
+        prompts.remove(event.get("id"))
+        return True
+    if event.get("kind") == "question" and prompts.add(event):
+        output.has_shown(event)
+        line.forget()
+        return True
+    prompts.clear()
+    return False
 
 
 def resume(

@@ -144,7 +144,7 @@ def _print_hooks(console: Console) -> None:
 
 def item_lines(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
-    lines = [str(row["what"]), *_quoted(row, console.columns), *item_notes(row, now)]
+    lines = [str(row["what"]), *quoted_text(row, console.columns), *item_notes(row, now)]
     if row.get("can_answer") is False and not row.get("how"):
         return [*lines, answer_elsewhere(row)]
     return [*lines, console.advice(row.get("how") or answer_command(row))]
@@ -170,7 +170,7 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
     return lines
 
 
-def _quoted(row: Mapping[str, Any], columns: int | None) -> list[str]:
+def quoted_text(row: Mapping[str, Any], columns: int | None) -> list[str]:
     """Format an item's text. Each line of a session's text has a mark in front, so that none can pass for HiveMesh's
     own.
     """
@@ -295,7 +295,7 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
     # Only now, and only this one: the node takes an item that it has sent in full as seen.
     whole: Any = call(console.home, "inbox", {"id": item["id"], "whole_bytes": _ALL_BYTES})
     item, now = next(iter(whole), item), datetime.now(UTC)
-    for line in (f"{item['name']}: {item['what']}", *_quoted(item, columns_of(sys.stderr)), *item_notes(item, now)):
+    for line in (f"{item['name']}: {item['what']}", *quoted_text(item, columns_of(sys.stderr)), *item_notes(item, now)):
         console.warn(shown(line), quotes=True)
     if not console.ask("Allow it?" if answer == "allow" else "Send your answer?"):
         raise Refused("nothing was answered", reason="needs_yes")

@@ -97,6 +97,10 @@ class LiveLine:
             self._write("\r\x1b[K")
             self._drawn = False
 
+    def forget(self) -> None:
+        """Keep the line from being drawn again until it has a new text."""
+        self._text = ""
+
     def interrupt(self) -> None:
         """Prepare for a message after Ctrl-C, which the terminal has drawn as ``^C`` behind the line or the output."""
         if self._drawn:

@@ -8,9 +8,9 @@ from dataclasses import replace
 from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
+from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError
 from node.cli.console import counted, shown
-from node.cli.tree_questions import QUESTIONS
 from node.cli.tui.client import NodeClient
 from node.cli.tui.dialogs import Confirmation, Dialog, Field
 from node.cli.tui.keys import Key
@@ -123,7 +123,7 @@ class Calls:
         operation: str,
         args: Mapping[str, object],
         then: str | Callable[[Any, int], object],
-        questions: Questions = QUESTIONS,
+        questions: Questions = TREE_QUESTIONS,
         form: tuple[str, Mapping[str, str]] | None = None,
     ) -> None:
         """Call an operation in the background; ``then`` is told at its end, or is called with its result and the app's

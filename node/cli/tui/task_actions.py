@@ -120,7 +120,8 @@ class TaskActions(Calls):
                 self._app.tell(f"the task needs {some(missing)}; export it and open the screen again", error=True)
             else:
                 lent = [f"{name}={os.environ[name]}" for name in task.get("env") or ()]
-                self._call("say", {"task": id_, "text": text, "detach": True, "env": lent}, partial(self._started, id_))
+                args = {"task": id_, "text": text, "detach": True, "env": lent, "may_ask": True}
+                self._call("say", args, partial(self._started, id_))
 
         def sent(found: Row, _: int) -> None:
             self._drafts.pop(id_, None)

@@ -107,7 +107,11 @@ AGENT_TOOLS: Feature[Tools] = Feature("submitted work", _open_tools)
 WORK: Feature[SubmittedWork] = Feature(
     "submitted work",
     "node.coordination.tools.service:open_work",
-    operations=(Operation("work.submit", "submit", agents="allowed"), Operation("work.task", "task", agents="allowed")),
+    operations=(
+        Operation("work.run", "run", agents="allowed"),
+        Operation("work.submit", "submit", agents="allowed"),
+        Operation("work.task", "task", agents="allowed"),
+    ),
     needs=(ROLES,),
 )
 QUESTIONS: Feature[object] = Feature(

@@ -13,6 +13,7 @@ from node.base.agents.catalog import GATE
 from node.base.features import Node
 from node.base.operations.call import Call, OnEvent
 from node.base.system.open_at import open_file, open_inner
+from node.coordination.tools.run_command import command_outcome
 from node.coordination.tools.submissions import Submission
 from node.tasks.feature import TASKS
 from node.tasks.state.task import FINAL, Task
@@ -47,7 +48,7 @@ class Results:
         return await self.node.handlers[operation](call)
 
     async def status(self, one: Submission) -> _Json:
-        """Describe it, with its agent's last message."""
+        """Describe it, with its agent's last message or the end of its command's output."""
         if not one.target:
             return {
                 "id": one.id,
@@ -59,6 +60,7 @@ class Results:
             return job_status(one, await self._run("job.show", one))
         task = self.node.get(TASKS).task(one.target)
         row, agent = self.node.get(TASKS).json(task), task.spec.agent
+        outcome = {} if agent else await command_outcome(self.node.get(TASKS), task)
         return {
             "id": one.id,
             "kind": "task",
@@ -73,6 +75,7 @@ class Results:
             "changed": bool(task.result and task.result.tip),
             "applied_in": row["applied_in"],
             "message": row["message"],
+            **outcome,
         }
 
     async def wait_end(self, one: Submission, on_status: Callable[[_Json], None] = lambda _: None) -> _Json:

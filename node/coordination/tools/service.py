@@ -1,4 +1,4 @@
-"""Handlers of the tools ``submit_task`` and ``task``; follows each submission, and tells its end by mail."""
+"""Handlers of the tools ``run``, ``submit_task`` and ``task``; follows each submission, and tells its end by mail."""
 
 from __future__ import annotations
 
@@ -26,6 +26,7 @@ from node.coordination.roles.address import Holder
 from node.coordination.roles.feature import ROLES
 from node.coordination.roles.proven_caller import Party
 from node.coordination.tools.results import SUCCEEDED, Results, check_started, has_ended
+from node.coordination.tools.run_command import run_command
 from node.coordination.tools.start import Starter, first_tree, read_order, running_task
 from node.coordination.tools.submissions import Order, Submission, Submissions
 from node.coordination.tools.task_socket import party_with_tools
@@ -98,6 +99,23 @@ class Work:
                         )
                     )
         return found
+
+    async def run(self, call: Call) -> object:
+        """Run a command on another machine for an agent, and return how it ended."""
+        party = await party_with_tools(self._node, call)
+        if party.kind == "task":
+            raise Refused("a delegated task runs commands only where it is", reason="agent_limit", hint="use the shell")
+        folder = self._folder(call, party)
+        task, notes = await run_command(self._node, call, folder)
+        one = Submission(task.text_id, party, call.agent, folder, target=task.text_id)
+        if not task.final:
+            with trio.CancelScope(shield=True):
+                await self._put(one)
+            self._nursery.keep_running("submitted work", self._follow, one.id)
+            notes.append("its end comes to you as mail")
+        status = await self._results.status(one)
+        fields = ("id", "name", "state", "reason", "exit_code", "changed", "cut", "output")
+        return {name: status.get(name) for name in fields} | {"notes": notes}
 
     async def submit(self, call: Call) -> object:
         """Start a task or job for an agent, at once or after an earlier one."""

@@ -267,6 +267,8 @@ class Call:
         if name == "Bash" or (name == "Monitor" and "command" in fields):
             self.folder = resolved(folder)
             return self._read_line(_command_line(fields), self.folder)
+        if name.startswith("mcp__") and name.endswith("hivemesh__run"):
+            return self._read_line(_remote_line(fields), self.cwd)
         if name == "exec":
             return self._read_script(_text(fields, "input", "code", "command"))
         if name == "write_stdin":  # keys for any program, so they need not be a valid line
@@ -391,6 +393,13 @@ class Call:
         self._entries_left -= len(names) + 1
         pattern = widened(glob)
         return sorted(name for name in names if fits(pattern, name) and (glob[0] == "." or name[0] != "."))
+
+
+def _remote_line(fields: Mapping[str, Any]) -> str:
+    """Return the shell line that does what HiveMesh's tool ``run`` does, so that the same rules hold for both."""
+    from shlex import join
+
+    return join(["hivemesh", "run", _text(fields, "on").strip() or "any", "--", "sh", "-c", _text(fields, "command")])
 
 
 def tool_name(tool: str) -> str:

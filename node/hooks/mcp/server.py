@@ -12,8 +12,8 @@ import os
 import select
 import time
 
-from node.base.operations.protocol import peer_of
-from node.base.system.fast_json import dumps
+from node.base.operations.protocol import VERSION, peer_of
+from node.base.system.fast_json import dumps, loads
 from node.base.system.optional_calls import open_pidfd
 from node.hooks.mcp.protocol import (
     INVALID_REQUEST,
@@ -40,6 +40,8 @@ ANSWER_BYTES_MAX = 4 << 20
 """Bytes of one line of the node; after a longer one the call fails."""
 CONNECT_S = 5.0
 """Seconds that the node has to take a request; then the call fails."""
+MACHINES_S = 2.0
+"""Seconds that the node has to name the machines; then the server starts without their names."""
 LOOK_S = 2.0
 """Seconds between two checks that the parent still runs, where the system gives no notice of its end."""
 LAST_CALLS_S = 5.0
@@ -191,6 +193,21 @@ class Server:
         self._poller.unregister(call.connection.fileno())
         del self._calls[call.connection.fileno()]
         call.connection.close()
+
+
+def ask_machines(address: str) -> list[str]:
+    """Ask the node for the names of the other machines; none if it does not answer."""
+    try:
+        connection = _send(address, dumps({"v": VERSION, "verb": "run.machines", "args": {}}).encode() + b"\n")
+    except OSError:
+        return []
+    try:
+        connection.settimeout(MACHINES_S)
+        return [str(name) for name in loads(connection.recv(_PIECE_BYTES))["result"]]
+    except (OSError, ValueError, LookupError, TypeError):
+        return []
+    finally:
+        connection.close()
 
 
 def _send(address: str, line: bytes) -> _socket.socket:

@@ -7,7 +7,7 @@ import time
 
 from node.base.operations.protocol import STEP_SOCKET, TASK_SOCKET
 from node.hooks.mcp.server import CONNECT_S, Server
-from node.hooks.mcp.tools import RUN_CODE
+from node.hooks.mcp.tools import RUN_CODE, TASK_TOOLS
 
 
 class TaskServer(Server):
@@ -15,7 +15,7 @@ class TaskServer(Server):
 
     def __init__(self, folder: str) -> None:
         os.chdir(folder)  # Its whole path may be too long for a socket.
-        super().__init__(lambda: _wait_for(TASK_SOCKET))
+        super().__init__(lambda: _wait_for(TASK_SOCKET), tools=TASK_TOOLS)
 
 
 class ReviewerServer(Server):

@@ -27,7 +27,7 @@ _HINTS = {
     CHANGES: {"destructiveHint": True, "openWorldHint": False},
     SPENDS: {"destructiveHint": True, "openWorldHint": True},
 }
-"""MCP's annotations for each effect. SPENDS starts an agent, which costs money and can reach the network."""
+"""MCP's annotations for each effect. SPENDS starts an agent or a command, which can reach the network."""
 
 
 class Tool:
@@ -149,6 +149,13 @@ TOOLS = {
         },
         effect=CHANGES,
     ),
+    "run": Tool(
+        "work.run",
+        "Run a command, such as tests, on another machine in a copy of your work tree.",
+        {"command": _text("for sh -c")},
+        {"on": _text("machine; default: any")},
+        effect=SPENDS,
+    ),
     "submit_task": Tool(
         "work.submit",
         "Delegate work to a new agent, which gets a copy of your work tree. It costs money, from your budget. "
@@ -188,6 +195,10 @@ TOOLS = {
     ),
 }
 OPERATIONS = frozenset(tool.operation for tool in TOOLS.values())
+TASK_TOOLS = {name: tool for name, tool in TOOLS.items() if name != "run"}
+"""The tools of a delegated agent. The node never reads its tree, so ``run`` would test files without its changes."""
+MACHINES_NAMED_MAX = 8
+"""Machines whose names an agent gets at its start; the others are counted."""
 
 COMMAND_S = 300
 """Time of one command of a reviewer; then it is ended."""
@@ -207,6 +218,16 @@ RUN_CODE = Tool(
 """The only tool of a job's reviewer."""
 
 
+def instructions_with(machines: list[str]) -> str:
+    """Return the text for the model, with the names of the machines on which it can run commands."""
+    if not machines:
+        return INSTRUCTIONS
+    names = ", ".join(machines[:MACHINES_NAMED_MAX])
+    if len(machines) > MACHINES_NAMED_MAX:
+        names += f" and {len(machines) - MACHINES_NAMED_MAX} more"
+    return f"{INSTRUCTIONS} Its tool run runs commands on: {names}."
+
+
 def is_harmless(name: str, given: object, mode: object) -> bool:
     """Tell whether a call is of one of these tools, and needs no prompt of Claude Code; the node holds it to the
     session's rights.
@@ -217,7 +238,7 @@ def is_harmless(name: str, given: object, mode: object) -> bool:
         mode: The session's permission mode. A plan changes nothing, and a task's result is an edit like any other.
     """
     tool = next((TOOLS.get(name.removeprefix(prefix)) for prefix in _PREFIXES if name.startswith(prefix)), None)
-    if tool is None or not isinstance(given, dict):
+    if tool is None or tool is TOOLS["run"] or not isinstance(given, dict):
         return False
     if tool is TOOLS["task"]:
         return given.get("part") != "apply" or mode == "acceptEdits"

@@ -93,6 +93,7 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
         raise Malformed("the request of the agent cannot be read") from None
     if not isinstance(tool, str) or not 0 < len(tool) <= 200:
         raise Malformed("the request of the agent names no tool")
+    command = command.replace("\\u{", "\\u{5c}u{")  # So that no text passes for an escaped line end.
     seen = digest(
         data,
         name.encode("utf-8", "replace"),

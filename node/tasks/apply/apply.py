@@ -19,8 +19,10 @@ from pathlib import Path
 
 import trio
 
+from hive.redaction.redact import redact
 from mesh.base.errors import OurFault, Refused, Usage
-from mesh.base.printable import escaped_exactly
+from mesh.base.names import TaskId
+from mesh.base.printable import escaped_exactly, one_line
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
@@ -41,6 +43,8 @@ from node.tasks.state.task import REQUESTED, Key, Task
 NOTE = "applied"
 DISMISSED = "dismissed"
 """File in a task's folder which says that its result no longer waits to be applied."""
+TITLE_CHARS_MAX = 72
+"""Characters of a prompt that become the title of a commit."""
 NOTE_BYTES_MAX = 64 * 1024
 """Size of the record of an applied result."""
 
@@ -343,15 +347,29 @@ class Results:
             valid = False
         if not valid:
             raise Usage(f"{escaped_exactly(name[:80])} is not a valid branch name")
+        commit = await self._as_users_commit(task, repository)
         try:
-            await git.run(
-                ["update-ref", f"refs/heads/{name}", task.result.tip, len(task.result.tip) * "0"], cwd=repository.top
-            )
+            await git.run(["update-ref", f"refs/heads/{name}", commit, len(commit) * "0"], cwd=repository.top)
         except GitFailed as failed:
             why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
             raise Refused(f"the branch cannot be created: {why}", reason="branch", hint="choose another name") from None
         await self.dismiss(task)
-        return task.result.tip
+        return commit
+
+    async def _as_users_commit(self, task: Task, repository: Repository) -> str:
+        """Return a result's commit; what an agent left uncommitted gets the user's name, and the prompt as a title."""
+        assert task.result is not None
+        git, tip = self._context.own_git, task.result.tip
+        if task.spec.agent is None or not task.result.uncommitted:
+            return tip
+        title = one_line(redact(task.spec.agent.prompt).strip().partition("\n")[0], TITLE_CHARS_MAX)
+        try:
+            args = ["commit-tree", f"{tip}^{{tree}}"]
+            for parent in (await git.run(["rev-parse", f"{tip}^@"], cwd=repository.top)).decode().split():
+                args += ["-p", parent]
+            return (await git.run(args, cwd=repository.top, feed=f"{title}\n".encode())).decode().strip()
+        except GitFailed:  # Git knows no name of the user.
+            return tip
 
     async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
         """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes
@@ -392,6 +410,18 @@ class Results:
         """
         note = self._note(task) if task.result and task.result.tip else None
         return note.top if note is not None and note.state == "applied" else None
+
+    def last_change(self, task: Task) -> Task | None:
+        """Return the last task of a conversation, up to this one, that changed files."""
+        while not (task.result and task.result.tip):
+            earlier = task.spec.agent.continues if task.spec.agent else None
+            attempts = (
+                self._context.store.attempts(dataclasses.replace(task.key, task=TaskId(earlier))) if earlier else []
+            )
+            if not attempts:
+                return None
+            task = attempts[-1]
+        return task
 
     def waits(self, task: Task) -> bool:
         """Return whether a task that a person sent from here has changes about which they have not decided yet."""

@@ -1,12 +1,13 @@
-"""Continuation of an agent task (`hivemesh say`): the same conversation on the same machine, in the tree as the agent
-left it.
+"""Continuation of an agent task (`hivemesh say`): the same conversation on the same machine.
+
+The agent continues in the tree as it left it, or, once its changes are applied, in the user's tree as it is now.
 """
 
 from __future__ import annotations
 
 import dataclasses
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -16,11 +17,12 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
 from node.base.git.bare import copy_alternates, copy_objects, cut_history, make_bare
 from node.base.git.command import GitFailed
+from node.base.git.history import History
 from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
 from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
-from node.base.messages.tasks import STATES, Hop
+from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
@@ -28,12 +30,14 @@ from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import find_installs
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
-from node.tasks.requester.submit import TaskSubmitter, make_folder
+from node.tasks.requester.submit import RunRequest, TaskSubmitter, make_folder
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import AgentRequest, check_prompt, checked_agent_request
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key, Task
+
+_OWN_TREE = "the agent continues on its own files, without your later edits"
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +50,10 @@ class FollowUp:
         rules: Permissions that the agent has from now on without asking, in addition to those of the earlier task.
         calling_agent: Agent that makes the request, whose limits apply; None for a user.
         workspace: ``warm``, ``fresh``, or empty to keep a workspace if the earlier task did.
+        applied_in: The work tree that has the agent's last changes, or None.
+        confirmed: The reasons of the refusals to send that tree which the user has overruled.
+        may_ask: Such a refusal is raised. A script cannot answer it, so its agent continues in its own tree.
+        note: Gets a line for the user about the tree.
     """
 
     prompt: str
@@ -53,6 +61,10 @@ class FollowUp:
     rules: Sequence[str] = ()
     calling_agent: CallingAgent | None = None
     workspace: str = ""
+    applied_in: Path | None = None
+    confirmed: Collection[str] = ()
+    may_ask: bool = False
+    note: Callable[[str], None] = field(default=lambda _: None)
 
 
 def newest_task(context: TaskContext, task: Task) -> Task:
@@ -123,19 +135,18 @@ async def _continue(
     folder = context.folder_of(key)
     make_folder(folder)
     try:
-        tree = await _prepare_tree(context, before, folder)
-        setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
+        earlier = await _with_present_tree(context, submitter, before, follow_up, folder)
+        origin = os.fsencode(follow_up.applied_in) if earlier and follow_up.applied_in else before.origin
+        earlier = earlier or await _with_agents_tree(context, before, folder)
+        tree = earlier.tree
         auto_setup = before.spec.auto_setup
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
             installs = await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder))
             auto_setup = dataclasses.replace(auto_setup, installs=installs)
-        earlier = context.with_fleet_use(before.spec, before.worker)
+        earlier = context.with_fleet_use(earlier, before.worker)
         spec = dataclasses.replace(
             earlier,
             lessons="",
-            tree=tree,
-            git_state=await _next_git_state(context, before, folder / "sent"),
-            setup=setup,
             auto_setup=auto_setup,
             agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task),
         )
@@ -151,7 +162,7 @@ async def _continue(
             until_ms=until_ms,
             inode=inode_of(folder),
             hops=hops,
-            origin=before.origin,
+            origin=origin,
         )
         new_task, _ = with_workspace(context, new_task, follow_up.workspace, is_agreed=spec.workspace is not None)
         async with limited_task(context, new_task, follow_up.calling_agent) as task:
@@ -163,6 +174,76 @@ async def _continue(
     context.env_values.put(key, follow_up.env)
     await tracker.track(key)
     return task
+
+
+async def _with_present_tree(
+    context: TaskContext, submitter: TaskSubmitter, before: Task, follow_up: FollowUp, folder: Path
+) -> TaskSpec | None:
+    """Record the work tree that has the agent's changes; None if the agent continues in its own tree."""
+    top, spec = follow_up.applied_in, before.spec
+    if top is None:
+        if spec.tree is not None:
+            follow_up.note(f"{_OWN_TREE}; it gets yours once you have applied its changes")
+        return None
+    request = RunRequest(
+        before.worker,
+        (),
+        cwd=top,
+        yes="untracked" in follow_up.confirmed,
+        setup_yes="setup" in follow_up.confirmed,
+        history=await _history_as_before(context, before, top),
+        with_paths=_further_paths(spec, top),
+        keep_dirty=bool(spec.git_state),
+    )
+    try:
+        _check_owner(context, before, follow_up)
+        present, snapshot = await submitter.with_present_tree(spec, request, folder)
+    except (Refused, Usage) as refusal:
+        if follow_up.may_ask:
+            raise
+        await remove_folder(folder)
+        make_folder(folder)
+        follow_up.note("; ".join(filter(None, (f"{_OWN_TREE}: {refusal.message.rstrip('.')}", refusal.hint))))
+        return None
+    for note in ("the agent continues on your files as they are now", *snapshot.notes):
+        follow_up.note(note)
+    return present
+
+
+def _further_paths(spec: TaskSpec, top: Path) -> tuple[str, ...]:
+    """List the paths of an earlier ``--with`` that still exist."""
+    names = spec.extra_files.names if spec.extra_files else []
+    return tuple(name for name in names if os.path.lexists(top / name))
+
+
+def _check_owner(context: TaskContext, before: Task, follow_up: FollowUp) -> None:
+    worker = context.directory.member(before.worker)
+    if worker is not None and not worker.mine and "needs_yes" not in follow_up.confirmed:
+        raise Refused(
+            f"{worker.name} belongs to {worker.owner_name}, and this would send your present files there.",
+            reason="needs_yes",
+            hint="to confirm, add --yes",
+        )
+
+
+async def _history_as_before(context: TaskContext, before: Task, top: Path) -> History:
+    """Return a value of ``--history`` that reaches no further back than the earlier task's."""
+    git, sent, tree = context.isolated_git, sent_tree(context, before), str(before.spec.tree)
+    try:
+        if before.spec.boundary:
+            return int(await git.run(["rev-list", "--count", "--first-parent", tree], env={"GIT_DIR": str(sent)}))
+        head = await context.own_git_of(before).run(["rev-parse", "HEAD"], cwd=top)
+        await git.run(["merge-base", tree, head.decode().strip()], env={"GIT_DIR": str(sent)})
+    except (GitFailed, OSError):
+        return "none"
+    return "auto"
+
+
+async def _with_agents_tree(context: TaskContext, before: Task, folder: Path) -> TaskSpec:
+    tree = await _prepare_tree(context, before, folder)
+    setup = await setup_in(context.isolated_git, folder / "sent", tree) if tree and before.spec.setup else b""
+    git_state = await _next_git_state(context, before, folder / "sent")
+    return dataclasses.replace(before.spec, tree=tree, setup=setup, git_state=git_state)
 
 
 async def _prepare_tree(context: TaskContext, before: Task, folder: Path) -> str | None:

@@ -239,6 +239,29 @@ class TaskSubmitter:
             notes = (*notes, limits_note(task))
         return SubmittedTask(task, snapshot.untracked if snapshot else (), notes)
 
+    async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
+        """Give the specification of an earlier task the files of its work tree as they are now.
+
+        Raises:
+            Refused, Usage: They cannot be sent, or need a yes.
+        """
+        snapshot = await self._snapshot(request, await self._find_repository(request), folder)
+        if snapshot is None or snapshot.repository.repository_id != spec.repository:
+            raise Refused(f"the repository of that task is no longer at {request.cwd}", reason="no_repository")
+        setup = snapshot.setup if spec.setup else b""
+        if setup:
+            await self._check_setup(setup, request)
+        extra_files, _ = await self._extra_files(request, snapshot, folder)
+        present = dataclasses.replace(
+            spec,
+            tree=snapshot.commit,
+            boundary=snapshot.boundary,
+            git_state=snapshot.git_state,
+            setup=setup,
+            extra_files=extra_files,
+        )
+        return present, snapshot
+
     def check_can_submit(self, node: NodeId, cluster: str = "") -> None:
         """Check that another task may be submitted to a machine, or to one of its clusters.
 

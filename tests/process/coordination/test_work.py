@@ -8,6 +8,7 @@ import itertools
 import json
 import os
 import shutil
+import subprocess
 import sys
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager
@@ -16,7 +17,10 @@ from typing import Any
 
 import pytest
 
+from node.base.home.paths import control_address, find_home
 from node.cli.client import NodeError
+from node.coordination.tools.run_command import OUTPUT_BYTES_MAX
+from node.hooks.mcp.server import ask_machines
 from tests.fakes import tool_agent
 from tests.process.coordination import Fleet, Session, operate
 from tests.process.jobs import kill_tasks
@@ -168,6 +172,46 @@ def test_a_session_delegates_is_asked_answers_and_applies(fleet: Fleet, session:
 def test_a_wrong_order_gets_one_sentence(fleet: Fleet, args: dict[str, object], words: str):
     with pytest.raises(NodeError, match=words):
         operate(fleet.nodes[0], "work.submit", **args)
+
+
+def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
+    (session.folder / "a.txt").write_text("not committed\n")
+    command = "N=3000 sh -c 'seq $N' && cat a.txt; exit 3"
+    here = subprocess.run(["sh", "-c", command], cwd=session.folder, capture_output=True, text=True, check=False)
+    there = session.tool("run", command=command, on="mini")
+    assert (there["name"], there["exit_code"]) == ("mini", here.returncode)
+    assert there["output"] == here.stdout[-OUTPUT_BYTES_MAX:]
+    assert there["cut"].startswith(f"{len(here.stdout) - OUTPUT_BYTES_MAX} earlier bytes")
+    assert any("because an agent started it" in note for note in there["notes"])
+    assert session.refused("work.run", command="true", codex_sandbox="read-only")["reason"] == "read_only"
+    assert ask_machines(control_address(find_home(str(session.node.home), {}))) == ["mini"]
+
+
+def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
+    laptop = fleet.nodes[0]
+    shop = repository(laptop, "followed")
+
+    def say(*options: str) -> tuple[list[str], str]:
+        done = laptop.run("say", first, program('said += [open("b.txt").read(), *os.listdir()]'), *options)
+        return json.loads(done.out), done.err
+
+    laptop.run("delegate", "mini", "--agent", "claude", program('write("b.txt", "agent")'), cwd=shop)
+    first = operate(laptop, "tasks")[0]["task"]
+    git(shop, "config", "user.name", "Ana")
+    git(shop, "config", "user.email", "ana@example.org")
+    laptop.run("apply", first, "--branch", "work")
+    assert git(shop, "log", "-1", "--format=%an: %s", "work").strip() == "Ana: Work."
+    laptop.run("apply", first)
+    (shop / "b.txt").write_text("agent, person")
+    (shop / ".env").write_text("KEY=1")
+    seen, notes = say()
+    assert (seen[0], ".env" in seen) == ("agent", False), "a script is not stopped, and sends no secret"
+    assert "without your later edits" in notes
+    (shop / ".env").unlink()
+    assert say()[0][0] == "agent, person"
+    laptop.run("say", first, program('write("b.txt", open("b.txt").read() + ", agent")'))
+    laptop.run("apply", operate(laptop, "tasks")[0]["task"])
+    assert (shop / "b.txt").read_text() == "agent, person, agent"
 
 
 def test_the_tool_passes_on_no_option_of_a_person(session: Session):

@@ -18,6 +18,7 @@ from typing import NamedTuple
 import pytest
 
 from tests.fakes.models import Models, models
+from tests.fakes.screens import Terminal
 from tests.process.nodes import Node, git, open_network, repository, until
 
 BIN = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), "node_modules/.bin")
@@ -153,6 +154,35 @@ def test_what_claude_may_not_do_it_asks_for(scene: Scene):
     assert not re.search(r'"72(?![\w-])', asked), "a session's id may begin so too"
     assert "a person denied this" in asked
     assert scene.laptop.ask("tasks")[0]["denials"] == 1
+
+
+@needs("claude")
+def test_prompts_are_answered_where_the_command_was_typed(scene: Scene):
+    steps = [f"DO python3 -c 'print({number} * 111)'" for number in (5, 6, 7)]
+    prompt = "\n".join(["Do it.", *steps, "ASK Which base? / Postgres / SQLite", "SAY Done."])
+    words = scene.laptop.words("delegate", "mini", "--agent", "claude", "--no-tree", prompt)
+    with Terminal(words, scene.laptop.environ | {"TERM": "xterm"}, columns=80) as terminal:
+
+        def until_asked(subject: str, question: str = "Allow it?") -> None:
+            terminal.until(subject, 120)
+            terminal.text = terminal.text.partition(subject)[2]
+            terminal.until(question)
+
+        terminal.say("y\n")
+        until_asked("$ python3 -c 'print(5")
+        terminal.say("n not that one\n")
+        until_asked("$ python3 -c 'print(6")
+        terminal.say("n")
+        scene.laptop.run("allow", next(one["id"] for one in scene.laptop.ask("inbox") if "6 *" in one["command"]))
+        until_asked("$ python3 -c 'print(7")
+        terminal.say("y\n")
+        until_asked("| Which base?", "Your answer:")
+        terminal.say("SQLite, please\n")
+        assert terminal.end(120) == 0
+    asked = json.dumps(scene.models.seen[-1][2])
+    assert re.findall(r'"(555|666|777)(?![\w-])', asked) == ["666", "777"]
+    assert "not that one" in asked
+    assert "SQLite, please" in asked
 
 
 @needs("claude")

@@ -9,7 +9,7 @@ from hypothesis import strategies as st
 from mesh.base.codec import decode_untrusted, encode
 from node.base.messages.inbox import ANSWERERS_MAX, DIALOG, SessionRequest
 from node.base.messages.tasks import WaitingBody
-from node.cli.tasks.inbox import _quoted
+from node.cli.tasks.inbox import quoted_text
 from node.cli.text_width import width_of
 from node.inbox.items.call_text import CallText, call_text_untrusted, with_answers
 from node.inbox.items.item import make_item
@@ -39,7 +39,7 @@ def test_every_line_of_an_agents_text_keeps_its_mark(form: str, columns: int | N
         now_ms=0,
     )
     assert (item.body.what + item.request.why + item.request.folder).isprintable()
-    lines = _quoted({"command": item.body.command, "form": form, "complete": True}, columns)
+    lines = quoted_text({"command": item.body.command, "form": form, "complete": True}, columns)
     assert all(
         line.isprintable() and line[:2] in ("$ ", "| ", "> ") and width_of(line) + 4 <= (columns or 999)
         for line in lines

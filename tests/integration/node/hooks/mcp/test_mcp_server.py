@@ -36,10 +36,10 @@ async def for_ever(call):
     await trio.sleep_forever()
 
 
-def test_eleven_tools_fit_into_6000_bytes_and_reads_are_marked():
+def test_twelve_tools_fit_into_6000_bytes_and_reads_are_marked():
     reply = parse_message_untrusted(LIST)
     tools = reply["result"]["tools"]
-    assert len(tools) == len(OPERATIONS) == 11
+    assert len(tools) == len(OPERATIONS) == 12
     assert len(json.dumps(reply)) < 6000
     assert [tool["name"] for tool in tools if tool["annotations"].get("readOnlyHint")] == [
         "whoami",
@@ -49,10 +49,15 @@ def test_eleven_tools_fit_into_6000_bytes_and_reads_are_marked():
     assert [tool["name"] for tool in tools if tool["annotations"].get("destructiveHint")] == [
         "publish",
         "claim_paths",
+        "run",
         "submit_task",
         "task",
     ]
-    assert [tool["name"] for tool in tools if tool["annotations"].get("openWorldHint")] == ["publish", "submit_task"]
+    assert [tool["name"] for tool in tools if tool["annotations"].get("openWorldHint")] == [
+        "publish",
+        "run",
+        "submit_task",
+    ]
 
 
 def test_codex_names_its_sandbox_and_the_model_cannot():
@@ -128,6 +133,7 @@ def test_an_invalid_answer_of_the_node_is_a_tool_error(line):
         ("mcp__hivemesh__task", {"part": "diff"}, "plan", True),
         ("mcp__hivemesh__task", {"part": "apply"}, "default", False),
         ("mcp__hivemesh__task", {"part": "apply"}, "acceptEdits", True),
+        ("mcp__hivemesh__run", {"command": "make"}, "acceptEdits", False),
         ("mcp__hivemesh__search", {}, "default", False),
         ("mcp__other__mcp__hivemesh__whoami", {}, "default", False),
     ],

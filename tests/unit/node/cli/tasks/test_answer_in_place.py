@@ -1,0 +1,25 @@
+"""The form of a prompt on the terminal, and which typed lines answer it."""
+
+import json
+
+import pytest
+
+from node.cli.tasks.answer_in_place import read_answer, readable
+
+
+@pytest.mark.parametrize(
+    ("sent", "lines"),
+    [
+        ("cat <<E\\u{a}x\\u{a}E", ["cat <<E", "x", "E"]),
+        (json.dumps({"path": "/a", "new": "x\ny", "all": False}), ["path: /a", "new:", "  x", "  y", "all: false"]),
+        ('{"a": "$(first)", "a": [{"b": 1}]}', ["a: $(first)", "a: 1: b: 1"]),
+        ("[ 1 ]", ["[ 1 ]"]),
+    ],
+)
+def test_a_prompt_is_laid_out_in_lines_and_loses_nothing(sent, lines):
+    assert readable({"command": sent, "in_words": False})["command"] == "\n".join(lines)
+
+
+@pytest.mark.parametrize("typed", ["", "ls", "yarn test", "a moment", "yes but not now", "npm test"])
+def test_other_words_neither_allow_nor_deny(typed):
+    assert read_answer(typed, in_words=False) is None
