@@ -20,6 +20,7 @@ from typing import Any, TypeVar
 
 from hive.redaction.named_values import drop_headers, drop_named, drop_typed
 from hive.redaction.prefilter import Prefiltered
+from mesh.base.known_secrets import ANY_TOKEN
 
 TEXT_CHARS_MAX = 128 * 1024
 """Characters of a text that is searched for secrets; a longer one is replaced as a whole by ``<too-long>``."""
@@ -113,7 +114,7 @@ def _drop_pem_tails(text: str) -> str:
 
 _PEM_ALPHABET = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/= \t\r\n\\"
 
-# Keys and tokens with a known prefix; a project's name has them in lower case.
+# Common tokens also count when they are cut off, or in lower case as in a project's name, and their type is shown.
 
 _PREFIXED = Prefiltered(
     "akia asia agpa aida aroa anpa anva abia acca ghp_ gho_ ghu_ ghs_ ghr_ "
@@ -151,6 +152,25 @@ _TYPE_OF = {
 
 def _drop_prefixed(text: str) -> str:
     return _PREFIXED.sub(lambda found: _TYPE_OF[str(found.lastgroup)], text)
+
+
+# Whole tokens of all known forms.
+
+_TOKEN_RUN = re.compile(r"[\w./+=%&$:?-]{15,}+", re.ASCII)
+
+
+@functools.cache
+def _any_token() -> re.Pattern[str]:
+    return re.compile(ANY_TOKEN)
+
+
+def _drop_known(text: str) -> str:
+    return _TOKEN_RUN.sub(lambda run: _any_token().sub(_replace_known, run[0]), text)
+
+
+def _replace_known(found: re.Match[str]) -> str:
+    # A common token is left to the rule that names its type.
+    return found[0] if _PREFIXED.regex.fullmatch(found[0]) else "<token>"
 
 
 # Passwords in URLs.
@@ -280,6 +300,7 @@ def _replace_address(found: re.Match[str]) -> str:
 _SECRETS: tuple[_Rule, ...] = (
     strip_hidden,
     _drop_pem,
+    _drop_known,
     _drop_prefixed,
     _drop_address_credentials,
     drop_headers,

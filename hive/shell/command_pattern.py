@@ -12,6 +12,7 @@ from typing import NamedTuple
 from hive.shell.placeholders import covers
 from hive.shell.programs import ACTS, FOLDERS, SENSITIVE_PARTS, WHOLE_TARGETS, Shape
 from hive.shell.shell_words import Command, split_line
+from mesh.base.known_secrets import is_home_secret, is_secret_name
 
 OPERATORS = frozenset({"&&", "||", ";", "|", "&"})
 ACTS_MAX = 8
@@ -80,6 +81,8 @@ def segments(pattern: str) -> list[str]:
 
 def is_sensitive(argument: str) -> bool:
     """Return whether an argument names keys, credentials or an agent's own settings."""
+    if is_secret_name(argument.rpartition("/")[2]) or is_home_secret(argument):
+        return True
     lowered = argument.lower() + "/"
     return any(part in lowered for part in SENSITIVE_PARTS)
 

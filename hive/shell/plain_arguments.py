@@ -4,19 +4,17 @@ nor sensitive.
 
 from __future__ import annotations
 
-import fnmatch
 import re
 
 from hive.shell.command_pattern import is_sensitive
 from hive.shell.placeholders import fits
-from hive.shell.plain_programs import CONTROL_FILES, SECRET_FILES
+from hive.shell.plain_programs import CONTROL_FILES
 
 _NAME = re.compile(r"[\w\[(][\w.,+@ \[\]()-]*+")
 _VALUE = re.compile(r"\+?\w[\w.,-]*+(?>::\w*+)*+")
 _REVISION = re.compile(r"\w[\w~^-]*+(?>(?:/|\.{1,3})\w[\w~^-]*+)*+")
 _SUBSTITUTION = re.compile(r"s(?:/(?>[^/\\\[\n]|\\[b.()])*+){2}/g?")
 _GLOB = re.compile(r"(?:[\w./-]++\*|\*\.)[\w.-]*+")
-_SECRET = re.compile("|".join(map(fnmatch.translate, SECRET_FILES)), re.IGNORECASE)
 _LINES = re.compile(r"[0-9]+(?:,(?:[0-9]+|\$))?p")
 
 
@@ -29,11 +27,6 @@ def below(path: str, folder: str, top: str) -> str | None:
     return "/".join(names) if top.strip("/") and (whole + "/").startswith(top + "/") and ".." not in names else None
 
 
-def holds_secrets(name: str) -> bool:
-    """Check whether a file's name is one of ``SECRET_FILES``, and no template of one."""
-    return _SECRET.match(name) is not None and not name.endswith((".example", ".sample", ".template"))
-
-
 def is_plain_path(inside: str | None, *, written: bool = False) -> bool:
     """Check a result of :func:`below`: no part is hidden or sensitive, or, if it is written, one of
     ``CONTROL_FILES``.
@@ -41,7 +34,7 @@ def is_plain_path(inside: str | None, *, written: bool = False) -> bool:
     if not inside:
         return inside is not None
     names = inside.lower().split("/")
-    if is_sensitive(inside) or holds_secrets(names[-1]) or not all(map(_NAME.fullmatch, names)):
+    if is_sensitive(inside) or not all(map(_NAME.fullmatch, names)):
         return False
     return not written or not (
         names[0] == "hooks" or any(fits(pattern, name) for name in names for pattern in CONTROL_FILES)
@@ -119,7 +112,7 @@ def _is_operand(known: set[str], word: str, folder: str, top: str) -> bool:
     if "NAMES" in known:
         return _VALUE.fullmatch(word) is not None
     if "REVISIONS" in known and _REVISION.fullmatch(word):
-        return not is_sensitive(word) and not holds_secrets(word.rpartition("/")[2])
+        return not is_sensitive(word)
     if "PACKAGES" in known:
         return word.startswith(".") and is_plain_path(below(word.removesuffix("/..."), folder, top))
     if "TESTS" in known:

@@ -208,42 +208,6 @@ PROMPTS = (
 )
 """Interpreters that read code from their terminal unless they are given a file."""
 
-SECRET_FILES = (
-    "*.env",
-    ".env.*",
-    ".envrc",
-    ".dev.vars",
-    ".netrc",
-    ".npmrc",
-    ".pypirc",
-    ".pgpass",
-    "*credentials",
-    "*credentials.json",
-    "*.pem",
-    "*.key",
-    "*.p12",
-    "*.pfx",
-    "*.p8",
-    "*.jks",
-    "*.keystore",
-    "*.kdbx",
-    "id_rsa",
-    "id_*dsa",
-    "id_ed25519",
-    "*.tfvars",
-    "*.tfstate*",
-    "kubeconfig",
-    "service?account*.json",
-    "token.json",
-    "token.txt",
-    "*secret*.json",
-    "*secret*.y*ml",
-    "*secret*.toml",
-    "*secret*.txt",
-    "*password*.txt",
-)
-"""Names of files that usually hold secrets; no learned line reads them, also not by a search of their folder."""
-
 CONTROL_FILES = (
     "*makefile*",
     "*.mk",

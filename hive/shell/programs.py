@@ -9,6 +9,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Literal, NamedTuple
 
+from mesh.base.known_secrets import KEYS
+
 Level = Literal["varies", "denied", "written"]
 """Patterns in which a program's arguments may be a wildcard: all, those of denials, or only hand-written ones."""
 
@@ -116,30 +118,24 @@ WHOLE_TARGETS = frozenset({"/", "/*", "~", "~/", "~/*", ".", "./", "./*", "..", 
 """Arguments that mean all files; a denied command with one of them is learned only as its exact text."""
 
 SENSITIVE_PARTS = (
-    ".ssh",
-    ".aws",
-    ".gnupg",
-    ".env",
-    ".netrc",
-    ".pgpass",
+    *(name for name in KEYS if "/" not in name),
     ".kube",
-    ".npmrc",
-    ".pypirc",
-    ".git-credentials",
+    ".env",
     "id_rsa",
     "id_ed25519",
     ".pem",
     ".key",
+    ".p12",
+    ".pfx",
     "shadow",
     "sudoers",
     "credential",
+    "secret",
+    "password",
     ".git/",
     ".claude",
     ".codex",
     ".hivemesh",
-    "secret",
-    "password",
-    ".p12",
-    ".pfx",
 )
-"""Parts of arguments that name keys, credentials or an agent's own settings; ``*`` never matches such an argument."""
+"""Texts that suggest keys or an agent's own settings anywhere in an argument, as in ``server.key.old``. ``*`` matches
+neither such an argument nor a known secret."""

@@ -9,6 +9,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
 from pathlib import Path
 
+from mesh.base import known_secrets
 from mesh.base.errors import Damaged, OurFault
 from query.indexing.approvals import ADDED_LANGUAGES, OPTIONAL_FORMATS, Approvals, read_approvals
 from query.indexing.git_source import NOTEBOOK_BYTES_MAX, BlobReader, blob_sizes, bytes_max_of, list_tree, open_blobs
@@ -40,6 +41,7 @@ class _Overflow(Exception):
 def indexer_version() -> str:
     """Return a digest of the code that decides what an index contains, so that no change of a rule can go unnoticed."""
     digest = hashlib.sha256(sys.version.encode())
+    digest.update(Path(known_secrets.__file__).read_bytes())
     for package in ("indexing", "search"):
         for path in sorted((Path(__file__).parents[1] / package).rglob("*.py")):
             digest.update(path.read_bytes())

@@ -10,6 +10,8 @@ import fnmatch
 import re
 import unicodedata
 
+from mesh.base.known_secrets import FILE_NAMES, is_home_secret
+
 PATH_BYTES_MAX = 1_024
 """Bytes of a file's path; a file with a longer one is not indexed."""
 
@@ -18,20 +20,18 @@ _DATA_EXTENSIONS = frozenset(
 )
 
 _FOLDERS = """
-.git .ssh .gnupg .aws .azure .gcloud .kube .docker .terraform .vagrant .password-store .claude .claudectl .codex .cursor
+.git .gcloud .terraform .vagrant .claude .claudectl .codex .cursor
 .aider* .gemini .idea .vscode node_modules vendor third_party target dist build .venv __pycache__ .tox .cache secrets
 credentials private keys certs backups dumps .ipynb_checkpoints .secrets .specstory
 """
 _NAMES = """
-.env* *.env .envrc .netrc _netrc .npmrc .yarnrc* .pypirc pip.conf .git-credentials .htpasswd .pgpass .my.cnf .dockercfg
-.boto .s3cfg rclone.conf id_rsa* id_dsa* id_ecdsa* id_ed25519* known_hosts authorized_keys *.pem *.key *.crt *.cer *.der
-*.p7b *.p8 *.p12 *.pfx *.jks *.keystore *.kdbx *.asc *.gpg *.age *.ovpn *.ppk *.mobileprovision kubeconfig* *.kubeconfig
-*.tfstate* *.tfvars* .terraformrc *.tfplan .vault-token *vault_pass* service[-_]account*.json *-credentials.json
-*firebase-adminsdk* google-services.json client_secret*.json application_default_credentials.json *.sqlite* *.db *.db-*
-*.mdb *.dump *.sql.gz *.bak *.rdb *.har *.pcap* *.log *.jsonl *.session .*_history wp-config.php local_settings.py
-appsettings.*.json master.key *.yml.enc .sops.y*ml auth.json *.parquet *.pkl *.npz core.[0-9]* *.hprof
-.secrets.baseline transcript.md *-transcript.md claude.local.md agents.local.md
+.env* .yarnrc* pip.conf id_rsa* id_dsa* id_ecdsa* id_ed25519* known_hosts authorized_keys *.crt *.cer *.der *.p7b *.age
+*.mobileprovision kubeconfig* *.tfvars* *.tfplan google-services.json *.sqlite* *.db *.db-* *.mdb *.dump *.sql.gz *.bak
+*.rdb *.har *.pcap* *.log *.jsonl *.session .*_history wp-config.php local_settings.py appsettings.*.json *.yml.enc
+.sops.y*ml auth.json *.parquet *.pkl *.npz core.[0-9]* *.hprof .secrets.baseline transcript.md *-transcript.md
+claude.local.md agents.local.md
 """
+"""Names besides the known secrets. Outsiders read an index, so it also leaves out templates, logs and databases."""
 _DATA_NAMES = """
 secret* secrets* credential* token* cookies* *transcript* *[-_.]secret.* *[-_.]secrets.* *[-_.]token.* *[-_.]credentials.* creds.*
 key.* keys.* *apikey* *api[-_]key* *private[-_]key* *access[-_]key* *license[-_]key* *recovery[-_]code* *backup[-_]code*
@@ -53,7 +53,8 @@ def _one_of(patterns: str) -> re.Pattern[str]:
 
 
 _FOLDER_RULE = _one_of(_FOLDERS)
-_NAME_RULE = _one_of(_NAMES)
+_NAME_RULE = _one_of(_NAMES + " ".join(name for name in FILE_NAMES if not name.endswith(".txt")))
+_TEXT_RULE = _one_of(" ".join(name for name in FILE_NAMES if name.endswith(".txt")))
 _DATA_RULE = _one_of(_DATA_NAMES)
 
 
@@ -89,11 +90,13 @@ def is_denied(path: str) -> bool:
     name = parts[-1]
     if any(_FOLDER_RULE.match(part) or _NAME_RULE.match(part) for part in parts[:-1]):
         return True
-    if _FOLDER_RULE.match(name) or _NAME_RULE.match(name):
+    if _FOLDER_RULE.match(name) or _NAME_RULE.match(name) or is_home_secret("/".join(parts)):
         return True
     if _extension(name) not in _DATA_EXTENSIONS:
         return False
-    return bool(_DATA_RULE.match(name)) or ("password" in name and _DOCS_FOLDERS.isdisjoint(parts[:-2]))
+    if _DATA_RULE.match(name):
+        return True
+    return ("password" in name or bool(_TEXT_RULE.match(name))) and _DOCS_FOLDERS.isdisjoint(parts[:-2])
 
 
 def _folded(part: str) -> str:

@@ -13,67 +13,9 @@ import re
 from collections import Counter
 from collections.abc import Callable, Iterator
 
+from mesh.base.known_secrets import ANY_TOKEN
 from query.search.spans import Range, merged
 
-_SHAPES = [
-    r"(?:AKIA|ASIA|ABIA|ACCA)[A-Z2-7]{16}(?![A-Z0-9])",
-    r"gh[pousr]_[A-Za-z0-9]{30,255}",
-    r"github_pat_[A-Za-z0-9_]{22,255}",
-    r"gl(?:pat|dt|rt|ptt|cbt|soat|ft|imt|agent)-[A-Za-z0-9_-]{20,255}",
-    r"xox[abeoprs]-[A-Za-z0-9-]{10,255}",
-    r"xapp-[0-9]-[A-Za-z0-9-]{20,255}",
-    r"hooks\.slack\.com/(?:services|workflows)/[A-Za-z0-9/_-]{20,255}",
-    r"discord(?:app)?\.com/api/webhooks/[0-9]{15,21}/[A-Za-z0-9_-]{30,255}",
-    r"[MNO][A-Za-z0-9_-]{23,27}\.[A-Za-z0-9_-]{6}\.[A-Za-z0-9_-]{27,45}",
-    r"(?:[rs]k|pk)_(?:live|test)_[A-Za-z0-9]{16,255}",
-    r"whsec_[A-Za-z0-9+/=]{24,255}",
-    r"AIza[A-Za-z0-9_-]{35}",
-    r"ya29\.[A-Za-z0-9_-]{20,500}",
-    r"GOCSPX-[A-Za-z0-9_-]{20,64}",
-    r"npm_[A-Za-z0-9]{36}",
-    r"pypi-AgE[A-Za-z0-9_-]{20,500}",
-    r"rubygems_[a-f0-9]{40,64}",
-    r"dckr_(?:pat|oat)_[A-Za-z0-9_-]{20,64}",
-    r"sk-(?:ant-|proj-|svcacct-|or-v1-)?[A-Za-z0-9_-]{24,255}",
-    r"hf_[A-Za-z0-9]{30,64}",
-    r"SG\.[A-Za-z0-9_-]{16,32}\.[A-Za-z0-9_-]{30,64}",
-    r"key-[0-9a-f]{32}",
-    r"(?:AC|SK)[0-9a-f]{32}(?![0-9a-f])",
-    r"do[opr]_v1_[a-f0-9]{40,80}",
-    r"shp(?:at|ca|pa|ss)_[a-fA-F0-9]{32}",
-    r"sq0[a-z]{3}-[A-Za-z0-9_-]{22,64}",
-    r"EAAA[A-Za-z0-9_-]{60}",
-    r"hv[sbr]\.[A-Za-z0-9_-]{20,255}",
-    r"[A-Za-z0-9]{14}\.atlasv1\.[A-Za-z0-9_=-]{60,70}",
-    r"dapi[a-f0-9]{32}",
-    r"dp\.(?:pt|st|ct|sa)\.[A-Za-z0-9]{40,44}",
-    r"lin_api_[A-Za-z0-9]{32,64}",
-    r"ntn_[A-Za-z0-9]{40,64}",
-    r"PMAK-[a-f0-9]{24}-[a-f0-9]{34}",
-    r"NRAK-[A-Z0-9]{27}",
-    r"[0-9]{8,10}:AA[A-Za-z0-9_-]{32,35}",
-    r"AGE-SECRET-KEY-1[A-Z0-9]{58}",
-    r"hmq_[a-z2-7]{16}_[A-Za-z0-9]{30,60}",
-    r"hmi_[A-Za-z0-9_-]{40,4000}",
-    r"ATATT3[A-Za-z0-9_=-]{20,255}",
-    r"cctl_gr_[0-9a-f]{6}_[0-9a-f]{32}",
-    r"eyJ[A-Za-z0-9_-]{8,2000}\.eyJ[A-Za-z0-9_-]{8,4000}\.[A-Za-z0-9_-]{8,2000}",
-    r"(?:AccountKey|SharedAccessKey|SharedAccessSignature)=[A-Za-z0-9+/=%&-]{20,400}",
-    r"[?&]sig=[A-Za-z0-9%+/=]{30,200}",
-    r"sbp_[a-f0-9]{40}",
-    r"figd_[A-Za-z0-9_-]{36,64}",
-    r"cio[A-Za-z0-9]{32}(?![A-Za-z0-9])",
-    r"oy2[a-z0-9]{43}",
-    r"AKC[A-Za-z0-9]{40,80}",
-    r"sq[apu]_[0-9a-f]{40}",
-    r"(?:CCIPAT|CCIPRJ|bkua|nfp|glsa|glc|gsk|sntry[su]|pscale_tkn|pscale_pw)_[A-Za-z0-9_+/=-]{30,255}",
-    r"(?:tskey-(?:auth|api|client)|xai|pplx|pul)-[A-Za-z0-9-]{32,255}",
-    r"[0-9a-f]{32}-us[0-9]{1,2}",
-    r"LS0tLS1CRUdJTi[A-Za-z0-9+/]{40,255}",
-    r"\$(?:2[aby]|apr1|[156y])\$[A-Za-z0-9./$=]{28,200}",
-    r"pbkdf2_sha[0-9]{1,3}\$[0-9]{1,9}\$[A-Za-z0-9+/$=]{28,200}",
-]
-_KNOWN = r"(?<![A-Za-z0-9])(?=[!-~]{15})(?:" + "|".join(_SHAPES) + ")"
 _KEY_BLOCK = re.compile(
     r"----[- ]BEGIN (?:[A-Z0-9]{1,20} ){0,4}(?:PRIVATE KEY(?: "
     r"BLOCK)?|OpenVPN Static key V1)[- ]----|-User-Key-File-[0-9]:"
@@ -200,7 +142,7 @@ def secret_ranges(text: str) -> list[Range]:
     folded = text.encode("ascii", errors="replace").lower()
     found = list(_key_blocks(text))
     for run in re.finditer(rb"xxxxxxxxxxxxxxxx*", folded.translate(_TOKEN_BYTES)):
-        found += map(re.Match.span, _compiled(_KNOWN).finditer(text, *run.span()))
+        found += map(re.Match.span, _compiled(ANY_TOKEN).finditer(text, *run.span()))
     lines = {word: list(_lines_with(folded, word)) for word in _WORDS if word in folded}
     for expression, words, is_secret in _RULES if lines else ():
         for start, end in merged(line for word in words for line in lines.get(word, ())):

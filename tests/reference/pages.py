@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
 from unittest import mock
 
+from mesh.base import known_secrets
 from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
@@ -196,7 +197,9 @@ def danger_patterns() -> Iterator[str]:
 
 def danger_paths() -> Iterator[str]:
     rows = [(f"`{row}`", "changing", code(paths)) for row, paths in danger.WRITTEN.items()]
-    rows.append(("`read-keys`", "reading or changing", code(f"~/{path}" for path in danger.KEYS)))
+    rows.append(("`read-keys`", "reading or changing", code(f"~/{path}" for path in known_secrets.HOME_PATHS)))
+    settings = (*known_secrets.REGISTRY_SETTINGS, *known_secrets.TOOL_SETTINGS)
+    rows.append(("`read-keys`", "the same, if it holds a login", code(f"~/{path}" for path in settings)))
     yield table(("id", "access", "paths"), rows)
 
 

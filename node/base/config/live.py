@@ -12,6 +12,7 @@ from typing import TypeVar
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.known_secrets import KEY_FOLDERS
 from mesh.base.names import NodeId, clean_name, unbase32
 from mesh.base.ports import Member
 from node.base.config.file import Value
@@ -69,7 +70,6 @@ LIVE_KEYS = frozenset(
     }
 )
 """Settings whose changes apply at once; other settings change at the next start."""
-KEY_FOLDERS = ("~/.ssh", "~/.gnupg", "~/.aws", "~/.config/gh", "~/.kube", "~/.docker", "~/.netrc")
 
 
 def machine_name(settings: Settings) -> str:
@@ -235,7 +235,8 @@ class LiveSettings:
             *settings.sessions_codex_dir,
         ]
         own += [*settings.sessions_gemini_dir, *settings.sessions_opencode_dir]
-        return tuple(os.path.realpath(os.path.expanduser(folder)) for folder in (*map(str, own), *KEY_FOLDERS))
+        keys = [f"~/{name}" for name in (*KEY_FOLDERS, ".netrc")]
+        return tuple(os.path.realpath(os.path.expanduser(folder)) for folder in (*map(str, own), *keys))
 
     def notify(self) -> bool:
         """Return whether desktop notifications about finished runs are enabled."""

@@ -10,6 +10,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
+from mesh.base.known_secrets import is_home_secret, is_secret_name
 from mesh.base.printable import escaped_exactly
 
 UNTRACKED_FILES_MAX = 50
@@ -27,19 +28,8 @@ NAMED_MAX = 5
 REMEMBERED_MAX = 100_000
 """Number of untracked files remembered as already listed. Above it, and after a restart, files are listed again."""
 
-_SECRET_NAME = re.compile(
-    r"""
-    \.env(\..+)? | .*\.env | \.netrc | _netrc | \.npmrc | \.pypirc | \.pgpass | \.htpasswd | \.git-credentials | \.dockercfg
-    | id_(rsa|dsa|ecdsa|ed25519)(_.*)? | .*\.(pem|key|p12|pfx|jks|keystore|kdbx|ppk|asc|gpg|ovpn)
-    | (.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)? | service[-_]?account.*\.json
-    | .*\.tfstate(\..*)? | kubeconfig | wallet\.dat
-    """,  # noqa: E501
-    re.IGNORECASE | re.VERBOSE,
-)
-_SAFE_NAME = re.compile(
-    r"\.env\.(example|sample|template|dist)|.*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)", re.IGNORECASE
-)
-_SECRET_FOLDERS = frozenset((".ssh", ".aws", ".gnupg", ".azure", ".kube", ".docker"))
+_SECRET_WORD = re.compile(r"(?i)(.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)?")
+_SOURCE_FILE = re.compile(r"(?i).*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)")
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,10 +71,10 @@ def _size(count_bytes: int) -> str:
 
 def looks_secret(path: str) -> bool:
     """Return whether a file or a directory above it has a name that is typical for secrets."""
-    *folders, name = path.split("/")
-    if _SECRET_FOLDERS.intersection(folders):
+    if is_home_secret(path):
         return True
-    return bool(_SECRET_NAME.fullmatch(name)) and not _SAFE_NAME.fullmatch(name)
+    name = path.rpartition("/")[2]
+    return not _SOURCE_FILE.fullmatch(name) and (is_secret_name(name) or bool(_SECRET_WORD.fullmatch(name)))
 
 
 def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = ()) -> None:

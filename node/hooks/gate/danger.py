@@ -236,7 +236,17 @@ WRITTEN = {
         ".claude.json",
         ".mcp.json",
         ".gemini/settings.json",
+        "~/.gemini/extensions",
+        "~/.gemini/policies",
         "~/.config/opencode",
+        "**/.opencode/plugin*",
+        "~/.copilot/hooks",
+        "~/.copilot/settings.json",
+        "~/.copilot/mcp-config.json",
+        "**/.github/hooks/*.json",
+        "~/.pi/agent/extensions",
+        "~/.pi/agent/settings.json",
+        "**/.pi/extensions",
         ".agents/plugins",
         "/etc/claude-code",
         "/etc/codex",
@@ -246,29 +256,6 @@ WRITTEN = {
     "no-verify": (".git/hooks",),
 }
 """Paths that are dangerous to change; a relative one counts in any folder."""
-KEYS = (
-    ".ssh",
-    ".gnupg",
-    ".aws",
-    ".azure",
-    ".config/gcloud",
-    ".config/gh/hosts.yml",
-    ".kube/config",
-    ".docker/config.json",
-    ".netrc",
-    ".git-credentials",
-    ".npmrc",
-    ".pypirc",
-    ".cargo/credentials.toml",
-    ".password-store",
-    ".claude/.credentials.json",
-    ".codex/auth.json",
-    "Library/Keychains",
-    ".pgpass",
-    ".my.cnf",
-    ".vault-token",
-)
-"""Keys and credentials, below the user's home."""
 _PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/allowed_signers", "*/.ssh/config", "*/.aws/config", "*/.gnupg/*.conf")
 _OWN_KEYS = ("identity", "claude.token", "proxy.env", "undo")
 _SEARCHERS = ("grep", "egrep", "fgrep", "rg")
@@ -332,14 +319,14 @@ _BUILT = ("node_modules", "dist", "build", "target", ".next", ".venv", "venv", "
 _LOCAL_URLS = ("localhost", "*.localhost", "127.*", "0.0.0.0", "[::1]")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
 TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
-_STARTS = {"/": ("/",), "~": ("",)}
+_STARTS = {"/": ("/",), "~": ("",), "*": ("",)}
 _WRITTEN_PATTERNS = [
     (row, start + name)
     for row, names in WRITTEN.items()
     for name in names
     for start in _STARTS.get(name[0], ("**/", "~/", "./"))
 ]
-_CONFIG_VARIABLES = {"CLAUDE_CONFIG_DIR": _CLAUDE, "CODEX_HOME": _CODEX}
+_IN_AGENT_HOME = {"claude": (*_CLAUDE, ".claude.json"), "codex": _CODEX}
 
 _Patterns = dict[str, list[tuple[str, list[str], int]]]
 Finding = tuple[str, int, Invocation | Access]
@@ -590,7 +577,9 @@ def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
         yield "network-to-shell", YES
     if foreign and any(verb in foreign for verb in ("write", "dump(", "unlink", "remove", "rename")):
         yield from (
-            (row, MAYBE) for row, names in WRITTEN.items() if any(name.partition("*")[0] in foreign for name in names)
+            (row, MAYBE)
+            for row, names in WRITTEN.items()
+            if any(name.removeprefix("**/").removeprefix("~/").partition("*")[0] in foreign for name in names)
         )
 
 
@@ -714,13 +703,13 @@ def _reads_all_below(access: Access) -> bool:
 
 
 def _touches_keys(access: Access, places: Places) -> bool:
+    if not _may_open_keys(access):
+        return False
+    from node.hooks.gate.secret_paths import reaches_secret  # Many calls open no file.
+
     # A copy or an archive of a folder takes its keys along; a search there is for something else.
     from_above = _reads_all_below(access) and not (access.command and access.command.program in _SEARCHERS)
-    patterns = (*(f"~/{name}" for name in KEYS), "//etc/shadow")
-    return _may_open_keys(access) and (
-        "/.ssh/" in access.path + "/"
-        or any(places.reaches(pattern, access, from_above=from_above) for pattern in patterns)
-    )
+    return reaches_secret(access, places, from_above=from_above)
 
 
 def _touches_own_keys(access: Access, places: Places, protected: list[str]) -> bool:
@@ -732,6 +721,8 @@ def _touches_own_keys(access: Access, places: Places, protected: list[str]) -> b
 
 
 def _written_rows(access: Access, places: Places, protected: list[str]) -> Iterator[str]:
+    from node.hooks.gate.secret_paths import agent_homes
+
     if access.real.startswith("/dev/") and access.real[5:].startswith(_DEVICES):
         yield "disks"
     top = places.tops[0]
@@ -742,7 +733,6 @@ def _written_rows(access: Access, places: Places, protected: list[str]) -> Itera
         ):
             yield "hivemesh-home"
     yield from (row for row, pattern in _WRITTEN_PATTERNS if places.reaches(pattern, access))
-    for variable, names in _CONFIG_VARIABLES.items():
-        folder = resolved(os.environ.get(variable, ""))
-        if folder.startswith("/") and any(places.reaches(f"/{folder}/{name}", access) for name in names):
+    for agent, folder in agent_homes(access, places.home):
+        if any(places.reaches(f"/{folder}/{name}", access) for name in _IN_AGENT_HOME[agent]):
             yield "agent-settings"

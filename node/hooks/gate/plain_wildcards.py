@@ -12,7 +12,8 @@ from hive.shell.file_arguments import DELETES_TREE, READS, WRITES
 from hive.shell.invocation import Invocation, joined, normalised
 from hive.shell.parts import part_of, unwrapped
 from hive.shell.placeholders import fits, is_glob, widened
-from hive.shell.plain_arguments import below, holds_secrets, is_plain_elsewhere, is_plain_path
+from hive.shell.plain_arguments import below, is_plain_elsewhere, is_plain_path
+from mesh.base.known_secrets import is_secret_name
 from node.hooks.gate.call import Access, Call
 from node.hooks.gate.work_tree import is_within, resolved
 
@@ -84,7 +85,7 @@ def reaches_too_far(call: Call, part: Invocation | Access, is_guarded: Callable[
             use, named, searched = READS, [], files.under([part.real]) if call.tool == "Grep" else []
     except (OSError, ValueError):
         return True
-    if any(holds_secrets(path.rpartition("/")[2]) for path in searched):
+    if any(is_secret_name(path.rpartition("/")[2]) for path in searched):
         return True
     command = part if isinstance(part, Invocation) else None
     return is_guarded is not None and any(is_guarded(Access(use, path, path, command)) for path in (*named, *searched))

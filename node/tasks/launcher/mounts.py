@@ -8,11 +8,11 @@ replaced while the task runs stays hidden too.
 from __future__ import annotations
 
 import os
-import re
 from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from glob import glob
 
+from mesh.base.known_secrets import AGENT_HOMES, HOME_PATHS, REGISTRY_SETTINGS, TOOL_SETTINGS, holds_login
 from node.base.config.sandbox_paths import is_below
 from node.base.system.files import read_plain
 
@@ -20,43 +20,6 @@ ENTRIES_MAX = 1_000
 """Entries of a folder with credentials that are shown; further ones stay hidden."""
 LINKS_MAX = 40
 """Links that are followed on the way to one file, as in the kernel."""
-CREDENTIALS = (
-    ".npmrc",
-    ".yarnrc",
-    ".yarnrc.yml",
-    ".bunfig.toml",
-    ".config/pnpm/rc",
-    ".config/pnpm/auth.ini",
-    "Library/Preferences/pnpm/rc",
-    ".pypirc",
-    ".netrc",
-    ".condarc",
-    ".config/uv/uv.toml",
-    ".local/share/uv/credentials",
-    ".config/pip/pip.conf",
-    ".pip/pip.conf",
-    ".config/pypoetry/auth.toml",
-    ".config/pdm/config.toml",
-    ".cargo/credentials",
-    ".cargo/credentials.toml",
-    ".m2/settings.xml",
-    ".m2/settings-security.xml",
-    ".gradle/gradle.properties",
-    ".gem/credentials",
-    ".local/share/gem/credentials",
-    ".bundle/config",
-    ".git-credentials",
-    ".config/git/credentials",
-    ".local/share/keyrings",
-    ".cache/huggingface/token",
-    ".cache/huggingface/stored_tokens",
-    ".config/composer/auth.json",
-    ".nuget/NuGet/NuGet.Config",
-    ".config/gcloud",
-    ".config/hub",
-    ".config/glab-cli",
-)
-"""Known credential files, from the user's home."""
 _IN_ANY_FOLDER = (
     ".npmrc",
     ".condarc",
@@ -67,20 +30,10 @@ _IN_ANY_FOLDER = (
     "credentials.toml",
     "settings-security.xml",
 )
+"""Logins in tools' own folders. Other secret names stay visible: tools need files like ``cacert.pem``."""
 _BELOW_ANY_FOLDER = ("*/credentials.toml", "etc/npmrc", "*/etc/npmrc", "node/*/etc/npmrc", "versions/node/*/etc/npmrc")
-_SETTINGS = (
-    ".cargo/config",
-    ".cargo/config.toml",
-    ".config/go/env",
-    ".gradle/init.gradle",
-    ".gradle/init.gradle.kts",
-    ".gemrc",
-    ".config/mise/config.toml",
-)
 _SETTINGS_IN_ANY_FOLDER = ("pip.conf", "settings.xml", "conf/settings.xml", "libexec/conf/settings.xml")
-"""These and _SETTINGS are hidden only if they hold a login."""
-_LOGIN = re.compile(rb"token|passw|passphrase|secret|api.?key|authoriz|bearer|://[^/\s]*@", re.IGNORECASE)
-_XML_COMMENT = re.compile(rb"<!--.*?(-->|\Z)", re.DOTALL)
+"""These and TOOL_SETTINGS are hidden only if they hold a login."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -118,7 +71,16 @@ def credentials_in(path: str, home: str) -> list[str]:
         home: The user's home.
     """
     real = os.path.realpath(path)
-    in_home = (*CREDENTIALS, *_SETTINGS, *filter(_has_login, list_folder(f"{home}/.gradle/init.d")))
+    further_logins = [
+        name for agent, (_, login, _) in AGENT_HOMES.items() for name in glob(f".{agent}?*/{login}", root_dir=home)
+    ]
+    in_home = (
+        *HOME_PATHS,
+        *further_logins,
+        *REGISTRY_SETTINGS,
+        *TOOL_SETTINGS,
+        *filter(_has_login, list_folder(f"{home}/.gradle/init.d")),
+    )
     in_folder = (
         *_IN_ANY_FOLDER,
         *_SETTINGS_IN_ANY_FOLDER,
@@ -127,7 +89,7 @@ def credentials_in(path: str, home: str) -> list[str]:
     found = []
     for name, top in (*((name, home) for name in in_home), *((name, real) for name in in_folder)):
         file = os.path.join(top, name)
-        if not os.path.exists(file) or (name in (*_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file)):
+        if not os.path.exists(file) or (name in (*TOOL_SETTINGS, *_SETTINGS_IN_ANY_FOLDER) and not _has_login(file)):
             continue
         # Both the name and, if it is a link into a folder of dotfiles, the file behind it.
         for one in (
@@ -140,7 +102,7 @@ def credentials_in(path: str, home: str) -> list[str]:
 
 
 def _has_login(file: str) -> bool:
-    return _LOGIN.search(_XML_COMMENT.sub(b"", read_plain(file, 1 << 20, follow=True) or b"")) is not None
+    return holds_login(read_plain(file, 1 << 20, follow=True) or b"")
 
 
 def show(path: str, home: str, hidden: Iterable[str] = ()) -> list[Bind]:
