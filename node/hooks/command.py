@@ -11,7 +11,17 @@ from typing import Any
 
 from node.base.agents.say_label import WAKE_PREFIX, WAKE_SUMMARY
 from node.base.home.paths import Home
-from node.hooks.protocol import CLAUDE, CODEX, EVENTS, IDLE, PERMISSION_REQUEST, SESSION_START, STOP, USER_PROMPT
+from node.hooks.protocol import (
+    CLAUDE,
+    CODEX,
+    EVENTS,
+    IDLE,
+    PERMISSION_REQUEST,
+    SESSION_END,
+    SESSION_START,
+    STOP,
+    USER_PROMPT,
+)
 from node.hooks.replies import WAKE_EXIT_CODE
 
 SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "start.py")
@@ -24,7 +34,7 @@ _TIMEOUTS_S = {
     (CLAUDE, IDLE): _WEEK_S,
     (CODEX, PERMISSION_REQUEST): 600 + TIMEOUT_S,
     # Codex warns about a longer time for these two.
-    (CODEX, "SessionEnd"): 3,
+    (CODEX, SESSION_END): 3,
     (CODEX, "Interrupt"): 3,
 }
 
@@ -57,7 +67,7 @@ def _handler(argv: list[str], script: str, agent: str, event: str) -> dict[str, 
     # prompt.
     otherwise = (
         f"{{ [ $? = {WAKE_EXIT_CODE} ] && [ -r {shlex.quote(script)} ] && exit {WAKE_EXIT_CODE}; exit 0; }}"
-        if event == IDLE
+        if event == IDLE or (agent, event) == (CLAUDE, SESSION_END)  # See node.hooks.stop_reason.
         else "exit 0"
     )
     command = f"{shlex.join(argv)} || {otherwise}"

@@ -81,10 +81,19 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
     return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
 
 
+def revalidate(gate_dir: str) -> None:
+    """Open a gate's folder, so that a cluster's NFS client drops its cached entries (nfs(5), close-to-open)."""
+    try:
+        os.listdir(gate_dir)
+    except OSError:
+        return  # Its files cannot be read either, and then no call passes.
+
+
 def count_by_file(gate_dir: str, since_ms: int, lines: list[Json]) -> list[Json]:
     """Return the reached limits of a task, by the first count in its file that began after its hook did."""
     until_s = time.monotonic() + COUNT_S
     while True:
+        revalidate(gate_dir)
         stored = read_brakes(gate_dir, LIMITS) or {}
         is_current, reached = stored.get("at_ms", 0) > since_ms, stored.get("reached", [])
         if time.monotonic() > until_s or (is_current and not stored["awaits_count"]):

@@ -28,6 +28,7 @@ from node.hooks.protocol import (
     PERMISSION_REQUEST,
     PRE_TOOL_USE,
     PROBE_SESSION,
+    SESSION_END,
     SESSION_START,
     STOP,
     TEXT_CHARS_MAX,
@@ -203,6 +204,7 @@ class Hook:
             PRE_TOOL_USE: self._before_call,
             PERMISSION_REQUEST: self._at_prompt,
             STOP: self._at_stop,
+            SESSION_END: self._at_end,
             IDLE: self._while_idle,
             **dict.fromkeys(AFTER_CALL, self._after_call),
         }
@@ -224,6 +226,10 @@ class Hook:
         try:
             if reply := build_reply(self._agent, self._event, act, text, tool_input, self._context, mode):
                 _write(1, dumps(reply) + "\n")
+            if act == "end_turn" and self._report["interactive"] is False and not self._dry:
+                from node.hooks.stop_reason import keep_reason
+
+                keep_reason(self._home.gate_dir, self._report["session"], text)
         finally:
             os._exit(0)
 
@@ -244,7 +250,8 @@ class Hook:
         ):
             from node.hooks.gate.pauses import prompt_refusal
 
-            if refusal := prompt_refusal(gate_dir, self._agent, self._report["session"], self._report["cwd"]):
+            session, headless = self._report["session"], self._report["interactive"] is False
+            if refusal := prompt_refusal(gate_dir, self._agent, session, self._report["cwd"], headless=headless):
                 self._reply("stop", refusal)
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0
@@ -285,7 +292,7 @@ class Hook:
         report, gate_dir, tool_input = self._report, self._home.gate_dir, self._fields.get("tool_input")
         if not report["tool"]:
             self.give_up("it names no tool")
-        self._compiled = self._with_present_limits(read_compiled(gate_dir))
+        self._compiled = read_compiled(gate_dir)
         if self._compiled is None and _never_had_rules(self._home):
             self._compiled = compile_rules((), protected=[self._home.data_dir])
         decision = check_call(
@@ -306,9 +313,6 @@ class Hook:
             name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()
         }
         return text_of(decision, "verdict"), text_of(decision, "reason")
-
-    def _with_present_limits(self, compiled: dict[str, Any] | None) -> dict[str, Any] | None:
-        return compiled
 
     def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
         from node.hooks.count_before_limit import count_by_node
@@ -469,6 +473,15 @@ class Hook:
         times_s = (CONSULT_S, CONSULT_S) if self._is_marked() else (NODE_S, REPLY_S)
         if text := text_of(self._ask(*times_s), "text"):
             self._reply("continue", text)
+
+    def _at_end(self) -> None:
+        self._tell()
+        if self._report["interactive"] is False and not self._dry:
+            from node.hooks.stop_reason import take_reason
+
+            if reason := take_reason(self._home.gate_dir, self._report["session"]):
+                _write(2, f"\n{reason}")
+                os._exit(WAKE_EXIT_CODE)
 
     def _while_idle(self) -> None:
         if not self._report["interactive"]:

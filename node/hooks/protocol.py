@@ -11,6 +11,7 @@ import os
 
 CLAUDE, CODEX = "claude", "codex"
 SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
+SESSION_END = "SessionEnd"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
 AFTER_CALL = ("PostToolUse", "PostToolUseFailure")
 IDLE = "Idle"
@@ -29,7 +30,7 @@ TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told."""
 _OF_BOTH = (
     SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
-    "PreCompact", "PostCompact", STOP, "SessionEnd",
+    "PreCompact", "PostCompact", STOP, SESSION_END,
 )  # fmt: skip
 EVENTS = {
     CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE),

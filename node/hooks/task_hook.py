@@ -7,10 +7,13 @@ A call that must be asked about waits here for a person's answer, as the task's 
 from __future__ import annotations
 
 import os
+import select
 import time
 
 from node.base.storage.checksummed import read_object
 from node.base.system.fast_json import dumps, loads
+from node.hooks.count_before_limit import count_by_file, revalidate
+from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.hooks.program import Hook, lock_session
 from node.hooks.protocol import DECIDED, TRIGGERS_FILE
 from node.hooks.task_socket import MAIL_MARK, fetch_mail, fetch_objections
@@ -42,16 +45,19 @@ class TaskHook(Hook):
     """
 
     _dry = _is_task = True
+    _is_at_limit = False
+    """The node's count holds the call."""
 
-    def _with_present_limits(self, compiled: dict[str, Any] | None) -> dict[str, Any] | None:
-        stored = read_object(f"{self._home.gate_dir}/limits.json")
-        return {**compiled, "limits": stored["lines"]} if compiled and stored else compiled
+    def _decide(self) -> tuple[str, str]:
+        revalidate(self._home.gate_dir)
+        self._is_at_limit = False
+        return super()._decide()
 
     def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
-        from node.hooks.count_before_limit import count_by_file
-
         self._watchdog.stop()
-        return count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
+        reached = count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
+        self._is_at_limit = any("scope" in one for one in reached)
+        return reached
 
     def _tell(self) -> None:
         folder = self._setting("reports", "")
@@ -86,8 +92,6 @@ class TaskHook(Hook):
         return ""
 
     def _is_paused_by_mail(self) -> bool:
-        from node.hooks.gate.pauses import EVERY_SESSION, PAUSES
-
         pauses = (read_object(f"{self._home.gate_dir}/{PAUSES}") or {}).get(EVERY_SESSION) or {}
         return any(source.startswith("mail:") for source in pauses) and not any(
             pause["stop"] for pause in pauses.values()
@@ -147,8 +151,6 @@ class TaskHook(Hook):
             self._add_lessons()
         if verdict != "ask":
             self._reply(verdict, reason)
-        import subprocess
-
         self._watchdog.stop()
         call = {
             "tool_name": self._report["tool"],
@@ -156,8 +158,30 @@ class TaskHook(Hook):
             "cwd": self._report["cwd"],
         }
         question = dumps({**call, "reason": reason, "decision": self._report["decision"]["decision"]})
-        asked = subprocess.run(command, input=question.encode(), capture_output=True, check=True)
-        answer = loads(asked.stdout)["hookSpecificOutput"]["decision"]
+        if (answer := self._ask_person(command, question)) is None:
+            self._report["at_ms"] = time.time_ns() // 1_000_000
+            self._before_call()
+            return
         if answer["behavior"] == "allow":
             self._reply("allow", "HiveMesh: a person allowed this call.")
         self._reply("deny", f"{reason} The answer is no: {answer['message']}")
+
+    def _ask_person(self, command: list[str], question: str) -> dict[str, str] | None:
+        """Wait for the answer to a call; None if the limit that held it was raised or removed meanwhile."""
+        import subprocess
+
+        with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as asking:
+            assert asking.stdin is not None
+            assert asking.stdout is not None
+            with asking.stdin:
+                asking.stdin.write(question.encode())
+            while self._is_at_limit and not select.select([asking.stdout], [], [], PAUSE_LOOK_S)[0]:
+                if (read_object(f"{self._home.gate_dir}/{LIMITS}") or {}).get("reached") == []:
+                    asking.kill()
+                    asking.wait()
+                    folder = self._setting("reports", "")
+                    for name in os.listdir(folder):
+                        if name.startswith(f"{asking.pid}-"):  # Without its file, the node withdraws the prompt.
+                            os.unlink(f"{folder}/{name}")
+                    return None
+            return dict(loads(asking.stdout.read())["hookSpecificOutput"]["decision"])

@@ -75,7 +75,6 @@ def _open_host(node: Node, nursery: Supervisor) -> TerminalHost:
         ]
 
     hooks = SandboxHooks(terminals, node.get(HOOKS), node.get(WATCHER))
-    live.on_reload(hooks.update_rules)
     sessions = TerminalSessions(terminals, node.get(WATCHER), hooks.sessions_of)
     for run in (hooks.run, sessions.run):
         nursery.keep_running("terminals", run)

@@ -147,8 +147,11 @@ def with_brakes(
     return _before(paused, decided, task=task)
 
 
-def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str) -> str:
-    """Return the sentence that refuses a new prompt of a stopped session; empty if it may have one."""
+def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str, *, headless: bool = False) -> str:
+    """Return the sentence that refuses a new prompt of a stopped session; empty if it may have one.
+
+    A paused session without a person gets none either, since it would pay for a request and end at its first call.
+    """
     from node.hooks.gate.compiled import read_compiled
     from node.hooks.gate.seen_repository_rules import Entry
     from node.hooks.gate.work_tree import TreeFinder, resolved
@@ -159,5 +162,7 @@ def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str) -> str:
         project = compiled["project"] or TreeFinder().nearest(resolved(start or cwd or ".")).project()
         lines = [line for line in compiled.get("limits", ()) if applies(line, agent, project, task=False)]
         found.append(limit_outcome(lines, stored_standing(stored, agent, session, project)))
-    reason = next((one["reason"] for one in found if one and one.get("refuses_prompts")), "")
+    reason = next(
+        (one["reason"] for one in found if one and one.get("ends_turn" if headless else "refuses_prompts")), ""
+    )
     return reason and "HiveMesh refused this prompt:" + reason.partition(":")[2].removesuffix(f" {END_TURN}")

@@ -77,6 +77,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         questions,
         read_clock,
         context.brakes.look_again,
+        ledger.is_counted_in_sandbox,
     )
 
     def wait_of(task: Task) -> Wait | None:
@@ -91,6 +92,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
 
     def follow_rules() -> None:
         budgets.use(node.live.current.rules_in_force)
+        sandboxes.copy_rules()
         context.brakes.look_again()
 
     def wake_if_used() -> None:

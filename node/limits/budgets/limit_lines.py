@@ -21,7 +21,6 @@ REPOSITORY_LINES_MAX = 32
 QUOTA_LIFTED = 1_000
 """Bound of a quota that a person has lifted; no reading reaches it."""
 NO_COUNT = "no count of this session was found"
-SANDBOXED = "the count of a sandboxed terminal may be incomplete"
 CLOCK_JUMPED = "the clock has jumped into another period"
 _FACTORS = {"k": 1_000, "m": 1_000_000}
 _PLACES = {

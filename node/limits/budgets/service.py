@@ -24,7 +24,6 @@ from node.limits.budgets.limit_lines import (
     NEAR_PCT,
     NO_COUNT,
     REPOSITORY_LINES_MAX,
-    SANDBOXED,
     Line,
     Standing,
     Subject,
@@ -48,6 +47,8 @@ TASK_PERIOD_S = 0.25
 """Seconds between two counts while a task runs under a limit; each of its calls waits for the next."""
 PERIOD_S = 30.0
 """Seconds between two looks without any news, for the end of a period."""
+RETRY_S = 2.0
+"""Seconds between two tries to give a sandbox the present rules."""
 PAUSE_S = 0.05
 """Least time between two looks."""
 
@@ -68,6 +69,7 @@ class Budgets:
 
     Attributes:
         look_at_queue: Has the waiting tasks judged again.
+        is_counted_in_sandbox: Tells whether a sandboxed terminal has a transcript of a session, by agent and id.
         trouble: Reason why a hook's file is not current, or empty.
     """
 
@@ -81,6 +83,7 @@ class Budgets:
     questions: Questions
     clock: Callable[[], Now]
     look_at_queue: Callable[[], None]
+    is_counted_in_sandbox: Callable[[str, str], bool]
     trouble: str = ""
     _own: list[Line] = field(default_factory=list)
     _compiled: list[dict[str, Any]] = field(default_factory=list)
@@ -148,9 +151,8 @@ class Budgets:
         known, until_s = self._callers.get((event.agent, event.session)), trio.current_time() + FIRST_COUNT_S
         while True:
             await self.ledger.catch_up()
-            if not event.transcript:
-                return SANDBOXED if self.sandboxes.is_sandboxed(event.session) else NO_COUNT
-            if self.watcher.has_transcript(event.agent, event.session):
+            is_counted = self.watcher.has_transcript if event.transcript else self.is_counted_in_sandbox
+            if is_counted(event.agent, event.session):
                 return ""
             if known is not None or trio.current_time() >= until_s:
                 return NO_COUNT
@@ -283,7 +285,8 @@ class Budgets:
         held = [
             f"the limit `{one.line.text}` of {described(one.scope)} {one.why}" for one in list(self._held.values())[:3]
         ]
-        return (*filter(None, [self.trouble]), *held)
+        outdated = [f"{id_[:12]} keeps its earlier rules: {why}" for id_, why in self.sandboxes.outdated.items()]
+        return (*filter(None, [self.trouble]), *outdated, *held)
 
     async def run(self) -> None:
         """Look at the limits whenever something has changed, until cancelled; without any limit it only waits."""
@@ -306,15 +309,15 @@ class Budgets:
                     nursery.cancel_scope.cancel()
 
     def _task_lines(self, task: Task) -> list[Line]:
-        return [*self._own, *filter(None, map(limit_line, self.sandboxes.first_limits(task)[1][:REPOSITORY_LINES_MAX]))]
+        return [*self._own, *filter(None, map(limit_line, self.sandboxes.tree_limits(task)[:REPOSITORY_LINES_MAX]))]
 
     async def _look(self) -> float:
         """Bring everything up to date; returns the seconds until the next look."""
+        if self.sandboxes.outdated:
+            self.sandboxes.copy_rules()
         at_ms, running = self.clock().wall_ms, self.sandboxes.tasks()
         tasks = [
-            task
-            for task in running
-            if self._own or any(self.sandboxes.first_limits(task)) or self.sandboxes.has_count(task)
+            task for task in running if self._own or self.sandboxes.tree_limits(task) or self.sandboxes.has_count(task)
         ]
         if is_polled := any(map(self._task_lines, tasks)):
             await self.ledger.catch_up()
@@ -355,7 +358,14 @@ class Budgets:
             self._write_task(task, of_tasks[task.text_id], at_ms)
         self.sandboxes.copy_pauses()
         self._write(of_sessions)
-        return TASK_PERIOD_S - PAUSE_S if is_polled else PERIOD_S if self.is_used else math.inf
+        self.sandboxes.copy_reached(
+            lambda subject: [one.for_hook() for one in self.meter.standings(self._own, subject) if one.is_reached]
+        )
+        if is_polled:
+            return TASK_PERIOD_S - PAUSE_S
+        if self.sandboxes.outdated:
+            return RETRY_S
+        return PERIOD_S if self.is_used else math.inf
 
     def _of_task(self, task: Task) -> list[Standing]:
         subject = subject_of(task)
@@ -366,7 +376,7 @@ class Budgets:
     def _write_task(self, task: Task, standings: list[Standing], at_ms: int) -> None:
         held = _holding(standings)
         fields = {
-            "lines": self._compiled,
+            "lines": self._compiled,  # For the hook of a task that 0.3.0 started before an update.
             "counted": [line.text for line in self._task_lines(task)],
             "reached": [one.for_hook() for one in held],
         }

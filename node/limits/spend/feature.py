@@ -49,6 +49,7 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     ledger.unheard = exchange.unheard
     sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER))
     node.get(WATCHER).extensions.append(sandboxes.with_usage)
+    ledger.is_counted_in_sandbox = sandboxes.has_transcript
     tasks = TaskMeter(ledger, node.get(TASKS), node.journal)
 
     def on_prices() -> None:

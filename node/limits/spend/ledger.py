@@ -58,6 +58,7 @@ class FleetLedger:
         announced: The records of the other machines, by the id of each one's first key.
         troubles: Reasons why the count may be behind, by their source.
         meters: Count what is new in tasks and sandboxes.
+        is_counted_in_sandbox: Tells whether a sandboxed terminal has a transcript of a session, by agent and id.
         on_prices: Called when the price file has changed.
     """
 
@@ -69,6 +70,7 @@ class FleetLedger:
         self.unheard: Callable[[], tuple[str, ...]] = tuple
         self.announced: dict[NodeId, list[SpendBody]] = {}
         self.troubles: dict[str, str] = {}
+        self.is_counted_in_sandbox: Callable[[str, str], bool] = lambda agent, session: False
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
         self._told: dict[str, FleetUse] = {}

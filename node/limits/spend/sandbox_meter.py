@@ -95,6 +95,11 @@ class SandboxMeter:
     def _sandboxed(self) -> list[Terminal]:
         return [one for one in self._terminals.local() if one.sandboxed and one.agent in KNOWN and one.agent in FORMATS]
 
+    def has_transcript(self, agent: str, session: str) -> bool:
+        """Return whether the last look found a transcript of a session."""
+        homes = (self._positions.get(one.id, {}) for one in self._sandboxed() if one.agent == agent)
+        return any(position.session == session for home in homes for position in home.values())
+
     def with_usage(self, state: SessionState) -> SessionState:
         """Add model, tokens and cost to a session of a sandbox, of which its hooks say nothing."""
         usage = self._usage.get((state.body.agent, state.body.session))

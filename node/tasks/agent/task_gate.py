@@ -1,7 +1,8 @@
 """The gate of a delegated agent: hook, compiled rules and the Python that runs them, all read-only in the task's
 sandbox.
 
-The rules are those of this machine and of the tree at the task's start, so the agent cannot end one by editing a file.
+The rules are the present ones of this machine, and those of the tree at the task's start, so the agent cannot end one
+by editing a file.
 """
 
 from __future__ import annotations
@@ -16,11 +17,13 @@ import subprocess
 import sys
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, field, replace
+from typing import Any
 
 from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TOOL_S, TaskTools
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
+from node.base.storage.checksummed import with_checksum
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.projects.identity import identity_of_roots
 from node.hooks.gate.projects.owners import is_for_another, read_names
@@ -81,8 +84,7 @@ def build_task_gate(
     folder, settings = context.folder_of(task.key), context.settings
     homes = list(dict.fromkeys((f"{folder}/home", inside_home)))
     compiled = compile_rules(
-        task_lines(lines_for(settings, task), trusted=context.is_mine(task.key.requester) and not task.request),
-        danger=settings.danger,
+        (),
         protected=[f"{home}/{name}" for home in homes for name in (GATE, QUESTIONS)],
         hook={
             "ask": ["/bin/sh", "-c", HOOK, "ask", str(int(wait_s))],
@@ -97,7 +99,7 @@ def build_task_gate(
     files = {
         "start.py": script.encode(),
         "modules": HOOK_MODULES,
-        "gate/rules.json": json.dumps(compiled).encode(),
+        "gate/rules.json": json.dumps(with_present_rules(context, task, compiled)).encode(),
         "empty/.keep": b"",
     }
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
@@ -175,6 +177,20 @@ use(modules)
 from {module} import {hook}
 {hook}({arguments}).run()
 """
+
+
+def with_present_rules(context: TaskContext, task: Task, compiled: Mapping[str, Any]) -> dict[str, Any]:
+    """Put this machine's present lines into the compiled rules of a task or sandboxed terminal; all else stays."""
+    settings, lists = context.settings, ("rules", "limits", "waivers")
+    is_own = task.spec.terminal is not None or context.is_mine(task.key.requester)
+    lines = task_lines(lines_for(settings, task), trusted=is_own and not task.request)
+    present = compile_rules(lines)
+    # Some lines are left out, but a verdict names the number that `hivemesh rule` shows.
+    numbers = {line: number for number, line in enumerate(settings.rules, 1)}
+    ids = {f"rule {place}": f"rule {numbers[line]}" for place, line in enumerate(lines, 1)}
+    kept = {name: value for name, value in compiled.items() if name not in lists}
+    new = {name: [{**rule, "id": ids[rule["id"]]} for rule in present[name]] for name in lists if name in present}
+    return with_checksum({**kept, **new, "danger": settings.danger})
 
 
 def lines_for(settings: RunSettings, task: Task) -> list[str]:

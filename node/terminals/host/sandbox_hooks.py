@@ -30,7 +30,7 @@ from node.tasks.launcher.executor_handle import read_main_process
 from node.tasks.state.terminal_spec import is_session_id
 from node.tasks.worker.project_environment import project_folder
 from node.tasks.worker.setup_script import INSIDE_TREE
-from node.terminals.host.sandboxed_agent import HOOKS_FOLDER, write_rules
+from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 
@@ -75,14 +75,6 @@ class SandboxHooks:
             ),
             "",
         )
-
-    def update_rules(self) -> None:
-        """Give the hooks this machine's present lines."""
-        for id_ in self._served:
-            try:
-                write_rules(self.terminals.context, self.terminals.task(id_))
-            except MeshError as fault:
-                _log.warning("terminal %s keeps its earlier rules: %s", id_, fault.message)
 
     async def run(self) -> None:
         """Open and close the sockets as terminals start and end, until cancelled."""

@@ -13,18 +13,16 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
-from typing import Any
 
 from mesh.base.errors import Refused
 from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of, memory_file
 from node.base.agents.credentials import Login, with_placeholder_keys
 from node.base.home.lock import write_note
-from node.base.storage.checksummed import with_checksum
 from node.base.system.files import inner_place, opened_folder
 from node.hooks.command import hooks_of
 from node.hooks.gate.compiled import compile_rules, read_compiled
 from node.tasks.agent.setup import AgentSetup, has_credential_proxy, instruction_files, lack_of, login_here, program_of
-from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, lines_for, python_binds, task_lines
+from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, with_present_rules
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
@@ -162,30 +160,9 @@ def _write_hooks(context: TaskContext, task: Task, start: str) -> None:
     (own / HOOKS_FOLDER / "start.py").write_text(
         hook_start("TerminalHook", f"[sys.argv[1], '--agent', {task.spec.terminal.agent!r}, '--home', folder]")
     )
-    write_rules(context, task, start)
-
-
-def write_rules(context: TaskContext, task: Task, start: str | None = None) -> None:
-    """Compile this machine's present lines for a terminal's hook. Those of the tree stay as they were before any of its
-    code ran.
-
-    Raises:
-        OurFault: The file cannot be written.
-    """
-    folder, settings = context.folder_of(task.key), context.settings
-    gate = f"{folder}/{HOOKS_FOLDER}/gate"
-    first = read_compiled(gate)
-    lines = task_lines(lines_for(settings, task), trusted=not task.request)
-    compiled: dict[str, Any] = compile_rules(
-        lines,
-        danger=settings.danger,
-        protected=[INSIDE_HOOKS],
-        tree=None if first else f"{folder}/tree",
-        project=task.spec.project,
-        start=start,
+    gate = f"{own}/{HOOKS_FOLDER}/gate"
+    # At a restart, the lines of the tree stay as they were before any of its code ran.
+    compiled = read_compiled(gate) or compile_rules(
+        (), protected=[INSIDE_HOOKS], tree=f"{own}/tree", project=task.spec.project, start=start
     )
-    if first:
-        compiled = with_checksum(
-            {name: first[name] if name in ("tree", "start") else value for name, value in compiled.items()}
-        )
-    write_note(f"{gate}/rules.json", json.dumps(compiled))
+    write_note(f"{gate}/rules.json", json.dumps(with_present_rules(context, task, compiled)))
