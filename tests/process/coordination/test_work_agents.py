@@ -20,6 +20,7 @@ from tests.process.jobs import kill_tasks
 from tests.process.nodes import Node, open_network, repository, until
 
 pytestmark = needs("claude", "codex", "tmux")
+RUN_ALLOWED = "--allowedTools=mcp__plugin_hivemesh_hivemesh__run"
 SLOW_S = 180
 TASK = r"<<Your task ([a-z2-7]{26})>>"
 
@@ -114,6 +115,18 @@ def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sand
         assert running.result().out == "tried\n"
     assert (shop / "new.txt").exists() == (sandbox != "read-only")
     assert sandbox != "read-only" or agents.models.heard("your user can apply it: hivemesh apply")
+
+
+@pytest.mark.parametrize("agent", ["claude", "codex"])
+def test_an_agent_knows_the_machines_and_runs_a_command_there(fleet: Fleet, agent: str):
+    agents, there = fleet.agents["laptop"], fleet.nodes[-1]
+    options = ("--sandbox", "workspace-write") if agent == "codex" else ("--permission-mode", "default", RUN_ALLOWED)
+    commands = (f"echo {agent}-$((6 * 7))", f"git push --force origin main; echo {agent}-$((8 * 9))")
+    steps = [step("run", command=command, on=there.name) for command in commands]
+    agents.headless(agent, repository(fleet.nodes[0], f"run-{agent}"), "\n".join([*steps, "SAY ran"]), *options)
+    assert "runs commands on: mini" in json.dumps(agents.models.seen[-1])
+    assert agents.models.heard(f"{agent}-42")
+    assert not agents.models.heard(f"{agent}-72")
 
 
 @pytest.mark.parametrize(("caller", "worker"), [("claude", "codex"), ("codex", "claude")])
