@@ -347,8 +347,8 @@ class Results:
             valid = False
         if not valid:
             raise Usage(f"{escaped_exactly(name[:80])} is not a valid branch name")
-        commit = await self._as_users_commit(task, repository)
         try:
+            commit = await self._as_users_commit(task, repository)
             await git.run(["update-ref", f"refs/heads/{name}", commit, len(commit) * "0"], cwd=repository.top)
         except GitFailed as failed:
             why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
@@ -360,16 +360,15 @@ class Results:
         """Return a result's commit; what an agent left uncommitted gets the user's name, and the prompt as a title."""
         assert task.result is not None
         git, tip = self._context.own_git, task.result.tip
-        if task.spec.agent is None or not task.result.uncommitted:
+        if task.spec.agent is None or not (task.result.uncommitted and repository.user_name and repository.user_email):
             return tip
         title = one_line(redact(task.spec.agent.prompt).strip().partition("\n")[0], TITLE_CHARS_MAX)
-        try:
-            args = ["commit-tree", f"{tip}^{{tree}}"]
-            for parent in (await git.run(["rev-parse", f"{tip}^@"], cwd=repository.top)).decode().split():
-                args += ["-p", parent]
-            return (await git.run(args, cwd=repository.top, feed=f"{title}\n".encode())).decode().strip()
-        except GitFailed:  # Git knows no name of the user.
-            return tip
+        user = dict.fromkeys(("GIT_AUTHOR_NAME", "GIT_COMMITTER_NAME"), repository.user_name)
+        user |= dict.fromkeys(("GIT_AUTHOR_EMAIL", "GIT_COMMITTER_EMAIL"), repository.user_email)
+        args = ["commit-tree", f"{tip}^{{tree}}"]
+        for parent in (await git.run(["rev-parse", f"{tip}^@"], cwd=repository.top)).decode().split():
+            args += ["-p", parent]
+        return (await git.run(args, cwd=repository.top, env=user, feed=f"{title}\n".encode())).decode().strip()
 
     async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
         """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes

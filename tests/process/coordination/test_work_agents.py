@@ -118,6 +118,7 @@ def test_codex_applies_a_result_only_if_its_sandbox_may_write(fleet: Fleet, sand
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])
+@pytest.mark.parametrize("fleet", [2], ids=["two"], indirect=True)
 def test_an_agent_knows_the_machines_and_runs_a_command_there(fleet: Fleet, agent: str):
     agents, there = fleet.agents["laptop"], fleet.nodes[-1]
     options = ("--sandbox", "workspace-write") if agent == "codex" else ("--permission-mode", "default", RUN_ALLOWED)
