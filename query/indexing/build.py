@@ -13,10 +13,12 @@ from mesh.base import known_secrets
 from mesh.base.errors import Damaged, OurFault
 from query.indexing.approvals import ADDED_LANGUAGES, OPTIONAL_FORMATS, Approvals, read_approvals
 from query.indexing.git_source import NOTEBOOK_BYTES_MAX, BlobReader, blob_sizes, bytes_max_of, list_tree, open_blobs
+from query.indexing.ignore_warnings import IGNORE_FILE, lines_digest
 from query.indexing.ledger import Ledger, Outcome, Screened
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
-from query.indexing.selection import excluded_files, rule_files
+from query.indexing.selection import excluded_files, rule_files, rule_texts
+from query.indexing.uncommitted_ignores import UncommittedIgnores
 from query.indexing.unmatched_ignores import check_ignores
 from query.indexing.writer import IndexedFile, number_files, update_index, write_index
 from query.search.index import IndexMeta
@@ -64,12 +66,19 @@ def read_ledger(files: ProjectFiles) -> Ledger | None:
 
 
 def build_index(
-    git: Path, files: ProjectFiles, meta: IndexMeta, progress: Progress | None, *, rebuild: bool
+    git: Path,
+    files: ProjectFiles,
+    meta: IndexMeta,
+    progress: Progress | None,
+    *,
+    rebuild: bool,
+    is_automatic: bool = False,
 ) -> tuple[Ledger, int]:
     """Bring an index to ``meta.commit``; the caller holds the project's lock.
 
     The ledger is written last and names the index file's state. After a crash in between, or if anything else has
-    touched the file, the two disagree and the index is built anew.
+    touched the file, the two disagree and the index is built anew. A run that ``is_automatic`` keeps the
+    exclusions of uncommitted ignore files that have vanished.
 
     Returns:
         The new ledger, and the number of files that were read.
@@ -88,7 +97,7 @@ def build_index(
                 old = None
             if old and sum(outcome.spans for outcome in old.read.values()) >= SPANS_MAX:
                 old = None
-            return _Run(git, blobs, meta, old, approvals).write(files, pool, progress)
+            return _Run(git, blobs, files, meta, old, approvals, is_automatic=is_automatic).write(files, pool, progress)
 
     if not rebuild:
         with suppress(Damaged, _Overflow):
@@ -99,13 +108,29 @@ def build_index(
 class _Run:
     """The difference between a commit and the ledger of an existing index, if there is one."""
 
-    def __init__(self, git: Path, blobs: BlobReader, meta: IndexMeta, old: Ledger | None, approvals: Approvals) -> None:
+    def __init__(
+        self,
+        git: Path,
+        blobs: BlobReader,
+        files: ProjectFiles,
+        meta: IndexMeta,
+        old: Ledger | None,
+        approvals: Approvals,
+        *,
+        is_automatic: bool,
+    ) -> None:
         self._blobs, self._meta, self._old, self._approvals = blobs, meta, old, approvals
-        self._entries = entries = list_tree(git, meta.commit)
-        self._rules = rule_files(entries)
-        self._excluded = excluded_files(
-            entries, self._rules, blobs, old, {*ADDED_LANGUAGES, *OPTIONAL_FORMATS} - set(approvals.languages)
-        )
+        entries = list_tree(git, meta.commit)
+        self._paths, rules = [entry.path for entry in entries], rule_files(entries)
+        committed = rule_texts({path: one for path, one in rules.items() if path.endswith(IGNORE_FILE)}, blobs)
+        self._ignores = UncommittedIgnores(meta.repository, self._paths, committed)
+        if is_automatic:
+            self._ignores.keep_earlier(files)
+        uncommitted = self._ignores.texts
+        self._rules = rules | {f"{path} uncommitted": lines_digest(text) for path, text in uncommitted.items()}
+        unapproved = {*ADDED_LANGUAGES, *OPTIONAL_FORMATS} - set(approvals.languages)
+        with_same_rules = old if old and old.rule_files == self._rules else None
+        self._excluded = excluded_files(entries, rules, blobs, with_same_rules, unapproved, uncommitted)
         self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
         known = old.read if old else {}
         self._read = {
@@ -128,7 +153,7 @@ class _Run:
         meta, added = self._meta, self._added(pool.screen_all(self._contents()), progress)
         if self._old is None:
             write_index(files.index, meta, added, self._lacks)
-        elif self._numbers or self._removed or self._old.commit != meta.commit:
+        elif self._numbers or self._removed or (self._old.commit, self._old.rule_files) != (meta.commit, self._rules):
             update_index(files.index, meta, self._removed, added, self._lacks)
         ledger = Ledger(
             meta.repository,
@@ -140,7 +165,7 @@ class _Run:
             self._read,
             json.dumps(self._approvals),
         )
-        check_ignores(files, meta.repository, self._entries, self._rules, self._blobs)
+        check_ignores(files, meta.repository, self._paths, self._ignores)
         write_json(files.ledger, ledger)
         return ledger, len(self._numbers)
 

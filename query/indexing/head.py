@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING
 from mesh.base.errors import MeshError, OurFault, Usage
 from query.indexing.git_source import commit_of, common_folder, git_folder_of, head_branch
 from query.indexing.project_files import ProjectFiles, indexed_projects, write_json
-from query.search.stale import Stamp, file_states, read_stamp, stamp_path
+from query.search.stale import Stamp, file_states, is_unconfirmed, read_stamp, stamp_path
 
 if TYPE_CHECKING:
     from query.search.index import IndexMeta
@@ -39,7 +39,7 @@ def check_stale(index_dir: Path, meta: IndexMeta) -> bool | None:
     """Return whether the followed branch, or else HEAD, has left the commit of an index, and renew an outdated stamp.
 
     Returns:
-        True also if the repository is gone; None if git cannot read it.
+        True also if the repository is gone; None if git cannot read it, or a host has not heard of the source.
     """
     stamp = read_stamp(index_dir, meta.project)
     if stamp is None or stamp.repository != meta.repository or file_states(stamp.files) != stamp.files:
@@ -55,7 +55,9 @@ def check_stale(index_dir: Path, meta: IndexMeta) -> bool | None:
             return None
         with suppress(OSError):
             write_json(stamp_path(index_dir, meta.project), stamp)
-    return stamp.commit != meta.commit
+    if stamp.commit != meta.commit:
+        return True
+    return None if is_unconfirmed(index_dir, meta) else False
 
 
 def read_meta(index_dir: Path, project: str) -> IndexMeta:

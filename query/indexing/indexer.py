@@ -21,6 +21,7 @@ from query.indexing.approvals import ADDED_LANGUAGES, Approvals, read_approvals
 from query.indexing.build import Progress, build_index, read_ledger
 from query.indexing.git_source import commit_of, git_folder_of, head_branch, locate, project_of
 from query.indexing.head import check_stale, read_head, read_meta
+from query.indexing.ignore_warnings import unapplied_ignores
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.search.index import IndexMeta
 from query.search.stale import Stamp
@@ -144,7 +145,7 @@ def index_repository(
 
 
 def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = None) -> IndexReport | None:
-    """Update an existing index if its chosen branch has moved, and renew its stamp in any case.
+    """Update an existing index if its chosen branch has moved or an ignore file has changed, and renew its stamp.
 
     Args:
         index_dir: Folder of the index files.
@@ -152,7 +153,7 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
         watched: Folder of the repository and full name of the branch; by default the branch that the node follows.
 
     Returns:
-        The report; None if the index stays as it is, as it does while the repository is gone.
+        The report; None if the index stays at its commit, as it does while the repository is gone.
 
     Raises:
         Usage: The index was removed, or another repository is in its folder.
@@ -175,9 +176,12 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
                     f"{root} lacks the indexed commit, so it may be another repository now; run there: "
                     f"hivemesh share index build --project {project}"
                 )
-            return _index(git, files, branch, stamp, began_s, None, rebuild=False)
+            return _index(git, files, branch, stamp, began_s, None, rebuild=False, is_automatic=True)
         write_json(files.stamp, stamp)
-        if chosen[1]:
+        if has_new_ignores := bool(unapplied_ignores(files)):
+            same_commit = IndexMeta(project, meta.commit, meta.repository, 0)
+            build_index(git, files, same_commit, None, rebuild=False, is_automatic=True)
+        if chosen[1] or has_new_ignores:
             refresh_vectors(index_dir, project)
     return None
 
@@ -252,12 +256,18 @@ def _index(
     progress: Progress | None,
     *,
     rebuild: bool,
+    is_automatic: bool = False,
     vector_progress: Progress | None = None,
 ) -> IndexReport:
     for path in (files.index, files.ledger):
         remove_leftovers(path)
     ledger, read = build_index(
-        git, files, IndexMeta(files.project, stamp.commit, stamp.repository, 0), progress, rebuild=rebuild
+        git,
+        files,
+        IndexMeta(files.project, stamp.commit, stamp.repository, 0),
+        progress,
+        rebuild=rebuild,
+        is_automatic=is_automatic,
     )
     write_json(files.stamp, stamp)
     warning = refresh_vectors(files.index_dir, files.project, vector_progress)

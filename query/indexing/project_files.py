@@ -32,6 +32,7 @@ class ProjectFiles:
         self.approvals = self._private / f"{project}.approvals"
         self.ignores = self._private / f"{project}.ignores"
         self.incoming = self._private / f"{project}.incoming"
+        self.on_host = self._private / f"{project}.on-host"
         self.certificate = self._private / f"{project}.pem"
 
     def index_state(self) -> str:

@@ -33,7 +33,8 @@ def excluded_files(
     rules: Mapping[str, str],
     blobs: BlobReader,
     old: Ledger | None,
-    unapproved: Collection[str] = (),
+    unapproved: Collection[str],
+    uncommitted: Mapping[str, str | None],
 ) -> dict[str, str]:
     """Return the reason for each file that is left out whatever it contains.
 
@@ -41,10 +42,11 @@ def excluded_files(
         entries: The tree.
         rules: Its :func:`rule_files`.
         blobs: Reader for those.
-        old: Ledger of an earlier run; its verdicts on paths hold while the rules are the same.
+        old: Ledger of an earlier run with the same rules, whose verdicts on paths hold.
         unapproved: Languages and formats that the owner has not added to this index.
+        uncommitted: Text of each ignore file that the work tree has in another form.
     """
-    denied, allowed = (old.excluded, old.read) if old and old.rule_files == rules else ({}, {})
+    denied, allowed = (old.excluded, old.read) if old else ({}, {})
     excluded: dict[str, str] = {}
     seen: set[str] = set()
     unknown = []
@@ -57,11 +59,15 @@ def excluded_files(
         elif path not in allowed:
             unknown.append(path)
         seen.add(path)
-    return _by_path(unknown, rules, blobs, unapproved) | excluded if unknown else excluded
+    return _by_path(unknown, rules, blobs, unapproved, uncommitted) | excluded if unknown else excluded
 
 
 def _by_path(
-    paths: Sequence[str], rules: Mapping[str, str], blobs: BlobReader, unapproved: Collection[str]
+    paths: Sequence[str],
+    rules: Mapping[str, str],
+    blobs: BlobReader,
+    unapproved: Collection[str],
+    uncommitted: Mapping[str, str | None],
 ) -> dict[str, str]:
     # Compiling the rules takes longer than the rest of an update without new paths.
     from query.indexing.extract.code.languages import is_test_code
@@ -70,8 +76,13 @@ def _by_path(
     from query.indexing.never_indexed import is_denied, path_text_untrusted
     from query.indexing.secret_scan import has_secret
 
-    exclusions = Exclusions(rule_texts(rules, blobs))
+    texts = rule_texts(rules, blobs)
+    committed = Exclusions(texts)
+    in_work_tree = Exclusions({**texts, **uncommitted}) if uncommitted else None
     end_s = time.process_time() + SELECT_CPU_S_MAX
+
+    def exclusion_of(path: str) -> str | None:
+        return committed.reason(path) or (in_work_tree.reason(path) if in_work_tree else None)
 
     def reason_of(path: str) -> str | None:
         if time.process_time() > end_s:
@@ -85,12 +96,12 @@ def _by_path(
             return "denied"
         if (name := format_of(path)) is None:
             # Outsiders are told the types of these files, but nothing of those that the owner excluded.
-            return (phrase_of(path) and exclusions.reason(path)) or "format"
+            return (phrase_of(path) and exclusion_of(path)) or "format"
         if is_test_code(path):
             return "test"
         if has_secret(path):
             return "secret"
-        if (reason := exclusions.reason(path)) or name not in unapproved:
+        if (reason := exclusion_of(path)) or name not in unapproved:
             return reason
         return f"unapproved_{name}" if name in OPTIONAL_FORMATS else "unapproved"
 

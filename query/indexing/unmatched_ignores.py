@@ -1,4 +1,4 @@
-"""Finds the lines of a commit's ``.queryignore`` files that match no file, with the lines that would."""
+"""Finds the lines of ``.queryignore`` files that match no file, with the lines that would."""
 
 from __future__ import annotations
 
@@ -8,50 +8,33 @@ import time
 import unicodedata
 from collections.abc import Iterator, Mapping, Sequence
 
-from query.indexing.git_source import BlobReader, Entry
-from query.indexing.ignore_warnings import IGNORE_FILE, is_misnamed, lines_digest, store_findings, work_tree_files
-from query.indexing.project_files import ProjectFiles
-from query.indexing.selection import rule_texts
+from query.indexing.ignore_warnings import IGNORE_FILE, is_misnamed
+from query.indexing.project_files import ProjectFiles, write_json
+from query.indexing.uncommitted_ignores import UncommittedIgnores
 
 CHECK_CPU_S_MAX = 5.0
 """Processor seconds for the check; the lines after them are reported as not checked."""
-FOLDERS_MAX = 5_000
-"""Folders of the work tree in which an ignore file that is not committed is looked for, those nearest to the top first.
-"""
-FILES_MAX = 100
-"""Ignore files that are compared with the work tree, and findings that are stored."""
+FINDINGS_MAX = 100
+"""Findings that are stored."""
 
 
-def check_ignores(
-    files: ProjectFiles, repository: str, entries: Sequence[Entry], rules: Mapping[str, str], blobs: BlobReader
-) -> None:
+def check_ignores(files: ProjectFiles, repository: str, paths: Sequence[str], ignores: UncommittedIgnores) -> None:
     """Check the ignore files of a commit and of the work tree, and store the result for
     :mod:`query.indexing.ignore_warnings`.
     """
-    paths = [entry.path for entry in entries]
-    texts = {
-        path: text or ""
-        for path, text in rule_texts(
-            {path: one for path, one in rules.items() if path.endswith(IGNORE_FILE)}, blobs
-        ).items()
-    }
-    above = {path.rpartition("/")[0] for path in paths}
-    folders = {
-        "/".join(parts[:depth])
-        for parts in (folder.split("/") for folder in above if ".." not in folder.split("/"))
-        for depth in range(len(parts) + 1)
-    }
-    here = work_tree_files(
-        repository,
-        sorted((one for one in folders if one[:1] != "/"), key=lambda one: (one.count("/"), one))[:FOLDERS_MAX],
-    )
-    digests = {path: lines_digest(texts.get(path, "")) for path in here[:FILES_MAX]}
+    texts = {path: text or "" for path, text in {**ignores.committed, **ignores.texts}.items()}
     findings = [
-        f"{path} excludes nothing: name it {IGNORE_FILE}, commit it, and index again"
+        f"{path} excludes nothing: name it {IGNORE_FILE}, and index again"
         for path in paths
-        if "gnore" in path.lower() and is_misnamed(os.path.basename(path)) and path not in digests
+        if "gnore" in path.lower() and is_misnamed(os.path.basename(path)) and path not in ignores.digests
     ]
-    store_findings(files, repository, digests, [*findings, *unmatched_lines(texts, paths)][:FILES_MAX])
+    fields = {
+        "repository": repository,
+        "digests": ignores.digests,
+        "uncommitted": ignores.stored(),
+        "findings": [*findings, *unmatched_lines(texts, paths)][:FINDINGS_MAX],
+    }
+    write_json(files.ignores, fields, durable=bool(ignores.texts))
 
 
 def unmatched_lines(texts: Mapping[str, str], paths: Sequence[str]) -> Iterator[str]:

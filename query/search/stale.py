@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import json
 import os
+import time
 from collections.abc import Iterable
 from functools import lru_cache
 from pathlib import Path
@@ -19,6 +20,8 @@ if TYPE_CHECKING:
 
 STAMP_BYTES_MAX = 64 << 10
 """Bytes read of a stamp; a longer one counts as missing."""
+CONFIRMED_S_MAX = 300
+"""Seconds for which a host calls an index current after its source has said so, which that does once a minute."""
 
 
 class Stamp(NamedTuple):
@@ -68,9 +71,22 @@ def is_stale(index_dir: Path, meta: IndexMeta) -> bool | None:
 
     Returns:
         False only if HEAD is that commit. True also if the repository is gone, and from the moment at which git
-        rewrites HEAD's files until the node or a command renews the stamp. None without a stamp.
+        rewrites HEAD's files until the node or a command renews the stamp. None without a stamp, and on a host that
+        has not heard of the source lately.
     """
     stamp = read_stamp(index_dir, meta.project)
     if stamp is None or stamp.repository != meta.repository:
         return None if os.path.isdir(meta.repository) else True
-    return stamp.commit != meta.commit or file_states(stamp.files) != stamp.files
+    if stamp.commit != meta.commit or file_states(stamp.files) != stamp.files:
+        return True
+    return None if is_unconfirmed(index_dir, meta) else False
+
+
+def is_unconfirmed(index_dir: Path, meta: IndexMeta) -> bool:
+    """Return whether an index is a host's copy whose source may have a newer one by now."""
+    if meta.repository != os.devnull:
+        return False
+    try:
+        return abs(time.time() - stamp_path(index_dir, meta.project).stat().st_mtime) > CONFIRMED_S_MAX
+    except OSError:
+        return True

@@ -46,6 +46,15 @@ def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
     console.line(
         f"removed {', '.join([name, *(shown(issued['name']) for issued in plan['issued'] if not issued['kept'])])}"
     )
+    for one in found.get("unpublished", ()):
+        project, host = shown(one["project"]), shown(one["node"])
+        if one["problem"]:
+            console.warn(
+                f"warning: {host} was not reached, and serves {project} until it learns of its removal; "
+                f"to end that now, run there: hivemesh share index unpublish {project}"
+            )
+        else:
+            console.line(f"{host} no longer serves {project}")
     console.note("next steps:")
     for line in found["checklist"]:
         console.note(f"  - {shown(line)}")

@@ -66,9 +66,14 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _add_publications(console: Console, rows: list[dict[str, Any]]) -> None:
+    from query.indexing.project_files import ProjectFiles, read_json
+
     for row in rows:
         if one := publication_of(console, row["project"]):
             row["published_by" if one.state == "hosted" else "published_to"] = one.name
+            if one.state != "hosted":
+                files = ProjectFiles(console.home.index_dir, one.project)
+                row["host_is_current"] = read_json(files.on_host) == [one.node.hex(), files.index_state()]
 
 
 def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
@@ -92,12 +97,16 @@ def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
         True: f"stale: {head} is another commit",
         None: "unknown: git cannot read the repository",
     }
+    if row.get("host_is_current") is False:
+        states[False] = f"out of date on {shown(row['published_to'])}, which has not confirmed this index"
     state = (states[row["stale"]] if exists else "stale: the repository is gone") + (
         "; built by another version" if row["outdated"] else ""
     )
     console.line(f"{project}: {counted(row['spans'], 'quote')}{of_files} at {shown(row['commit'])[:12]}")
     if "published_by" in row:
         console.line(f"  published:  by {shown(row['published_by'])}, {local_time(row['indexed_at'])}")
+        hosted = {False: "current", True: "stale", None: "unknown: its source has not been heard of lately"}
+        console.text(f"  state:      {hosted[row['stale']]}", indent=14)
         return
     if "published_to" in row:
         console.line(f"  published:  to {shown(row['published_to'])}")

@@ -1,7 +1,7 @@
 """Index updates by the node: when git changes the HEAD of an indexed repository, a child process catches up.
 
-The node itself only calls ``stat``. The child indexes the commit if the owner chose that branch with ``query index
---follow``; otherwise it just records whether the index is stale.
+The node itself only calls ``stat`` and reads ignore files. The child indexes the commit if the owner chose that branch
+with ``query index --follow``; otherwise it applies a changed ignore file, and records whether the index is stale.
 """
 
 from __future__ import annotations
@@ -16,6 +16,7 @@ import trio
 from mesh.base.printable import one_line
 from mesh.link.ticks import next_tick
 from node.base.system.program import PACKAGES
+from query.indexing.ignore_warnings import unapplied_ignores
 from query.indexing.project_files import ProjectFiles, indexed_projects
 from query.search.stale import file_states, read_stamp
 
@@ -72,7 +73,7 @@ class IndexUpdates:
         return bool(projects)
 
     def _states(self, projects: list[str]) -> dict[str, dict[str, str]]:
-        """Return the state of the watched files of each project that is followed or has no valid stamp."""
+        """Return the state of the watched files of each project that is followed or needs an update."""
         states = {}
         for project in projects:
             stamp = read_stamp(self._index_dir, project)
@@ -80,8 +81,9 @@ class IndexUpdates:
                 file_states(stamp.files if stamp else ()),
                 file_states([ProjectFiles(self._index_dir, project).follow]),
             )
-            if stamp is None or head != stamp.files or any(follow.values()):
-                states[project] = head | follow
+            ignores = unapplied_ignores(ProjectFiles(self._index_dir, project))
+            if stamp is None or head != stamp.files or any(follow.values()) or ignores:
+                states[project] = head | follow | ignores
         return states
 
     async def _catch_up(self, project: str) -> str | None:

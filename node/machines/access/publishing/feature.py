@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 from mesh.base.names import typed_project
 from node.base.features import Feature, Node
@@ -27,7 +27,18 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         await (await node.load(INDEX_HOST)).remove(one.project)
         return {"project": one.project, "node": node.replica.me.name, "problem": None}
 
+    async def expel(remove: OperationHandler, call: Call) -> object:
+        """Unpublish first, because a removed machine can no longer be told."""
+        ended = []
+        if any(one.state != "hosted" for one in node.get(MESH).grants.publications().values()):
+            plan: Any = await node.handlers["expel.plan"](call)
+            leaving = {plan["node"], *(one["node"] for one in plan["issued"] if not one["kept"])}
+            ended = await (await node.load(INDEX_SOURCE)).unpublish_from(leaving)
+        found: Any = await remove(call)
+        return found | {"unpublished": ended}
+
     node.wrap("query.unpublish", unpublish)
+    node.wrap("expel", expel)
     if not IS_TRIAL:
         for is_host in {one.state == "hosted" for one in node.get(MESH).grants.publications().values()}:
             node.load_soon(INDEX_HOST if is_host else INDEX_SOURCE)

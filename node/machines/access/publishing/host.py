@@ -111,13 +111,15 @@ class Host:
             await trio.to_thread.run_sync(delete)
 
     async def _run_departures(self) -> None:
-        """Remove the projects of machines that are no longer members, since those could revoke nothing."""
+        """Remove the projects of machines that are no longer members, since those could revoke nothing; and all
+        projects once this machine is none.
+        """
         replica = self._node.replica
         with replica.changes({MEMBER_CHANGED}) as changes:
             while True:
                 for one in self._register.publications().values():
                     source = replica.member(replica.members_now.current(one.node))
-                    if one.state == "hosted" and not (source and source.is_in):
+                    if one.state == "hosted" and not (replica.me.is_in and source and source.is_in):
                         await self.remove(one.project)
                 await changes.receive()
 
@@ -217,6 +219,7 @@ async def _check(files: ProjectFiles, version: str) -> None:
 def _install(files: ProjectFiles) -> None:
     with files.open_lock():
         _copy_meta(files)
+        write_json(files.stamp, Stamp(os.devnull, "", {}))  # It is stale until the source says otherwise.
         os.replace(files.incoming / "checked", files.index)
         sync(files.index_dir)
 

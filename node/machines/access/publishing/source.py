@@ -7,7 +7,7 @@ import os
 import re
 import shlex
 from collections import defaultdict
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import dataclass, field
 from typing import Any, TypeVar
@@ -36,7 +36,7 @@ from node.machines.query_server.process import NAME
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import NO_VERIFIER, Publication
 from query.indexing.head import read_meta
-from query.indexing.project_files import ProjectFiles
+from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.search.stale import file_states, is_stale
 from query.server.address import replace_file
 from query.server.client_commands import url_from
@@ -128,9 +128,25 @@ class Source:
         project = typed_project(call.text("project"))
         if not (one := self._publications().get(project)):
             raise Usage(f"{project} is not published", hint="see: hivemesh share index status")
+        return await self._withdraw(one)
+
+    async def _withdraw(self, one: Publication) -> dict[str, Any]:
         async with self._storing:
             await trio.to_thread.run_sync(self._register.store_publication, one := one._replace(state="withdrawn"))
-        return {"project": project, "node": one.name, "problem": (await self.confirm(one))["problem"]}
+        return {"project": one.project, "node": one.name, "problem": (await self.confirm(one))["problem"]}
+
+    async def unpublish_from(self, machines: Collection[str]) -> list[dict[str, Any]]:
+        """End the publications on machines that are about to be removed, given by their ids as text."""
+        ended = []
+
+        async def end(one: Publication) -> None:
+            ended.append(await self._withdraw(one))
+
+        async with trio.open_nursery() as nursery:
+            for one in self._publications().values():
+                if (host := self._host(one)) and base32(host.node) in machines:
+                    nursery.start_soon(end, one)
+        return sorted(ended, key=lambda one: one["project"])
 
     async def confirm(self, one: Publication) -> dict[str, Any]:
         """Send the grants now; returns the host's name, and a ``problem`` unless they are in force there."""
@@ -258,7 +274,7 @@ class Source:
         return state.version
 
     def _store_address(self, one: Publication, files: ProjectFiles, state: wire.HostState) -> None:
-        """Keep the host's address; it is checked, because it goes into commands that people paste."""
+        """Keep the host's version and address, which is checked because it goes into commands that people paste."""
         new = None
         if re.fullmatch(r"([0-9a-f]{64}sha256//[A-Za-z0-9+/]{43}=)?", state.fingerprint + state.pin):
             with suppress(Usage):
@@ -269,6 +285,9 @@ class Source:
         if stored and (stored.state, stored.node) == (one.state, one.node):
             if new.pin and (new != stored or not files.certificate.exists()):
                 replace_file(files.certificate, state.certificate)
+            if read_json(files.on_host) != (confirmed := [one.node.hex(), state.version]):
+                with suppress(OSError):  # Then the host counts as out of date.
+                    write_json(files.on_host, confirmed)
             if new != stored:
                 self._register.store_publication(new)
 
@@ -293,4 +312,4 @@ class Source:
 
 def _current_version(files: ProjectFiles) -> str:
     version = files.index_state()
-    return "" if is_stale(files.index_dir, read_meta(files.index_dir, files.project)) else version
+    return version if is_stale(files.index_dir, read_meta(files.index_dir, files.project)) is False else ""

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 from query.indexing.ignore_warnings import index_warnings, stored_warnings
-from query.indexing.indexer import index_repository, remove_index
+from query.indexing.indexer import catch_up, index_repository, remove_index
 from query.indexing.status import index_status
 from query.indexing.unmatched_ignores import unmatched_lines
 from tests.integration.query.conftest import GUIDE, commit_files
@@ -40,7 +40,7 @@ def test_right_lines_raise_no_alarm():
     assert list(unmatched_lines(texts, PATHS)) == []
 
 
-@pytest.mark.parametrize("name", [".queryignore", "docs/.queryignore", ".queryignore.txt", "docs/queryignore"])
+@pytest.mark.parametrize("name", [".queryignore.txt", "docs/queryignore"])
 def test_an_ignore_file_is_named_until_the_index_obeys_it(tmp_path: Path, name: str):
     shop, index = tmp_path / "shop", tmp_path / "index"
     commit_files(shop, {"README.md": GUIDE, "docs/pricing.md": GUIDE})
@@ -59,3 +59,30 @@ def test_an_ignore_file_is_named_until_the_index_obeys_it(tmp_path: Path, name: 
     assert "has changes" in index_warnings(index, "shop")[0]
     remove_index(index, "shop")
     assert index_warnings(index, "shop") == []
+
+
+@pytest.mark.parametrize("name", [".queryignore", "docs/.queryignore"])
+@pytest.mark.parametrize("encoding", ["utf-8", "utf-8-sig", "utf-16"])
+def test_an_uncommitted_file_excludes_and_never_includes(tmp_path: Path, name: str, encoding: str):
+    shop, index = tmp_path / "shop", tmp_path / "index"
+    words = ("walrus", "narwhal", "beluga")
+    commit_files(shop, {f"docs/{one}.md": f"# Notes\n\nThe {one} is kept here.\n" for one in words})
+    commit_files(shop, {".queryignore": "walrus.md\n", "README.md": GUIDE})
+
+    def indexed() -> list[str]:
+        return [one for one in words if one.encode() in (index / "shop.db").read_bytes()]
+
+    (shop / name).write_text("!walrus.md\r\nnarwhal.md\r\n", encoding)
+    index_repository(shop, None, index, follow=True)
+    assert (indexed(), stored_warnings(index)) == (["beluga"], [])
+
+    (shop / name).write_text("narwhal.md\nbeluga.md", encoding)
+    catch_up(index, "shop")
+    assert (indexed(), stored_warnings(index)) == ([], [])
+
+    (shop / name).unlink()  # As `git stash -u` does.
+    commit_files(shop, {".queryignore": "walrus.md\n", "more.md": GUIDE})
+    assert catch_up(index, "shop")
+    assert indexed() == []
+    index_repository(shop, None, index)
+    assert indexed() == ["narwhal", "beluga"]
