@@ -11,6 +11,7 @@ from typing import Final
 
 from mesh.base.errors import Refused, Usage
 from node.jobs.lead import lead
+from node.jobs.lead.rights import ordinary_patterns
 from node.jobs.plan.plan import Plan
 from node.jobs.state.actions import Action
 from node.jobs.state.events import (
@@ -24,6 +25,7 @@ from node.jobs.state.events import (
     Judged,
     Merged,
     Order,
+    Rebased,
     Started,
     Tick,
 )
@@ -41,6 +43,7 @@ from node.jobs.steps import (
     refresh,
     review,
     schedule,
+    update,
     verify,
     write,
 )
@@ -58,7 +61,7 @@ _ON_COMMIT: Final = {
     "strays": verify.on_strays_dropped,
 }
 
-_Outcome = Ended | Judged | Inspected | Merged | Answered | Done | Failed
+_Outcome = Ended | Judged | Inspected | Merged | Rebased | Answered | Done | Failed
 
 
 def new_job(
@@ -219,6 +222,11 @@ def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     elif pending.stage == "base":
         assert isinstance(event, Ended | Answered | Failed)
         base_check.on_result(turn, pending, event)
+    elif pending.stage == "rebase":
+        if isinstance(event, Rebased):
+            update.add(turn, event.update, ordinary_patterns(turn.job))
+        elif isinstance(event, Failed):
+            turn.log("", f"new commits of {turn.job.branch} cannot be taken in: {event.reason}")
     elif pending.kind == "Ask":
         assert isinstance(event, Answered | Failed)
         full_check.on_answer(turn, event)
@@ -263,6 +271,9 @@ def _advance(turn: Turn) -> None:
     else:
         raise AssertionError("the engine does not come to rest")
     state, reason = _state_of(job)
+    if state == "ready" and update.is_due(job):
+        update.look(turn)
+        state = "running"
     if state == "ready" or state == "failed":
         graph.end_job(turn, state, reason)
         return

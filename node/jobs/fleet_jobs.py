@@ -9,6 +9,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
 from typing import Any
+from weakref import WeakValueDictionary
 
 import msgspec
 import trio
@@ -27,15 +28,16 @@ from node.base.peers.rights import SPEAK, may, naming_command
 from node.base.supervisor import explain
 from node.inbox.sources.who_may_answer import decision_refusal
 from node.jobs import engine
-from node.jobs.branch.base import Base, as_text
+from node.jobs.branch.base import Base, as_text, updated_base
 from node.jobs.branch.branch import discarded_copy
 from node.jobs.rights import may_give_commands
-from node.jobs.service.job_transfer import FETCH, Handover
+from node.jobs.service.job_transfer import FETCH, UPDATE, Handover
 from node.jobs.service.jobs import Jobs
 from node.jobs.service.remote import REACH_S, NoJobs, OnEvent, call_machine, receive_document, send_document
 from node.jobs.service.store import Json, Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import Job
+from node.jobs.state.update import Update
 from node.tasks.state.set_aside import copy_json
 
 ANSWER_S = 3.0
@@ -44,11 +46,22 @@ UNIQUE_CHARS = 8
 """Length of the start of an id from which the search ends at the first machine that has it."""
 HOMES_MAX = 1_000
 """Jobs of other machines whose home is remembered."""
-FIND, ACCEPTED = "job.find", "job.accepted"
+FIND, ACCEPTED, APPLIED = "job.find", "job.accepted", "job.applied"
 READING = frozenset({"job.list", "job.show", "job.follow", "job.diff", "job.prs", FIND, FETCH})
 """Operations that need only the right to read."""
 STEERING = frozenset(
-    {"job.order", "job.cancel", "job.discard", "job.deliver", "job.watch", "job.comment", GIVE, ACCEPTED}
+    {
+        "job.order",
+        "job.cancel",
+        "job.discard",
+        "job.deliver",
+        "job.watch",
+        "job.comment",
+        GIVE,
+        ACCEPTED,
+        APPLIED,
+        UPDATE,
+    }
 )
 """Operations that need the right to answer."""
 WRITING = frozenset({"job.accept", "job.apply"})
@@ -93,6 +106,7 @@ class FleetJobs:
         self.local_handlers: dict[str, OperationHandler] = {}
         self._node = node
         self._homes: dict[str, tuple[str, str | None]] = {}
+        self._checks = WeakValueDictionary[str, trio.Lock]()
 
     def id_here(self, call: Call) -> str:
         """Return the id of the job of this machine that a call names, if its caller may read it."""
@@ -197,11 +211,45 @@ class FleetJobs:
             raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
         with self.here.using(id_) as run:
             job, origin = run.job, run.origin
-        return Found(
-            id_,
-            await self.handover.fetch(id_, origin, self._member(origin.given_to)) if origin.given_to else job,
-            origin.base,
-        )
+        if origin.given_to:
+            job = await self.handover.fetch(id_, origin, self._member(origin.given_to))
+        return Found(id_, job, updated_base(origin.base, job))
+
+    def checking(self, id_: str) -> trio.Lock:
+        """Return the lock by which two ``accept`` of one job share the task of its check."""
+        return self._checks.setdefault(id_, trio.Lock())
+
+    def is_trusted(self, id_: str) -> bool:
+        """Tell whether a job's state is this machine's own, or from one that may give it commands."""
+        with self.here.using(id_) as run:
+            return not run.origin.given_to or may_give_commands(self._node, self._member(run.origin.given_to))
+
+    async def update(self, id_: str, base: Base, update: Update) -> Json:
+        """Have a job of a repository here take in its base branch, wherever it runs; returns the job."""
+        with self.here.using(id_) as run:
+            origin = run.origin
+        if origin.stack is not None:
+            raise Refused(
+                "this job's pull requests follow the branch on the forge",
+                reason="state",
+                hint=f"push your branch, then see hivemesh job pr list {id_[:12]}",
+            )
+        if origin.given_to:
+            return await self.handover.send_update(id_, base, update, self._member(origin.given_to))
+        return await self.here.order(id_, Order(verb="update", update=update))
+
+    async def note_applied(self, id_: str, line: str) -> None:
+        """Tell a job that its work is in a work tree, so that it no longer waits for a person."""
+        with self.here.using(id_) as run:
+            given_to = run.origin.given_to
+        try:
+            if given_to:
+                with trio.move_on_after(REACH_S):
+                    await self._call(self._member(given_to), APPLIED, {"job": id_, "line": line})
+            else:
+                await self.here.order(id_, Order(verb="applied", text=line))
+        except MeshError as error:  # The files are written, and the job only stays in the list.
+            _log.info("job %s does not know that it was applied: %s", id_, error.message)
 
     def check(self, found: Found, order: Order) -> None:
         """Raise as an order would, before its work is done."""
@@ -278,6 +326,11 @@ class FleetJobs:
         if operation == FETCH:
             await self.handover.send_branch(channel, sender, self.id_here(call))
             return None
+        if operation == UPDATE:
+            return {"result": await self.handover.take_update(channel, sender, self.id_here(call), args)}
+        if operation == APPLIED:
+            order = Order(verb="applied", text=call.text("line", bytes_max=64))
+            return {"result": await self.here.order(self.id_here(call), order)}
         if operation == ACCEPTED:
             return {"result": await self._accepted(self.id_here(call), origin, sender, call.text("line"))}
         result = None

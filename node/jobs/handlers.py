@@ -47,7 +47,7 @@ FOLLOW_S = 0.1
 """Least time between two events of a followed job."""
 REFRESH_S = 5.0
 """Longest time between two looks at a followed job, whose time left changes by itself."""
-_ORDERS = frozenset(get_args(get_type_hints(Order)["verb"])) - {"accept", "discard", "cancel"}
+_ORDERS = frozenset(get_args(get_type_hints(Order)["verb"])) - {"accept", "discard", "cancel", "update", "applied"}
 _Value = TypeVar("_Value")
 
 

@@ -18,6 +18,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.build import IS_TRIAL
 from node.inbox.feature import INBOX
 from node.inbox.notices.feature import announce
+from node.jobs.accept_handler import accept_job
 from node.jobs.delivery.handlers import PullRequests
 from node.jobs.feature import STEP_MAIL, anchor_file
 from node.jobs.fleet_jobs import FleetJobs
@@ -125,6 +126,7 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
     pull_requests = PullRequests(node, fleet, nursery)
     handlers, idle = JobHandlers(node, fleet, pull_requests), IdleWork(node, jobs)
     fleet.local_handlers = handlers.local_handlers() | pull_requests.handlers() | result_handlers(node, fleet)
+    fleet.local_handlers["job.accept"] = partial(accept_job, node, fleet)
     jobs.hold_by.append(idle.hold)
     nursery.keep_running("the history of jobs", history.history.run)
     nursery.keep_running("idle work", idle.run)

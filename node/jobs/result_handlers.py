@@ -1,46 +1,33 @@
-"""Handlers of ``job diff``, ``job accept`` and ``job apply``, on the machine that has the job's repository."""
+"""Handlers of ``job diff`` and ``job apply``, on the machine that has the job's repository."""
 
 from __future__ import annotations
 
 import os
-import re
-from contextlib import nullcontext
 from functools import partial
 from pathlib import Path
 
 import trio
 
 from mesh.base.errors import Refused, Usage
-from mesh.base.printable import one_line
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
-from node.jobs.branch.accept import accept, apply, relocated
-from node.jobs.branch.base import as_text
+from node.jobs.branch.accept import apply, relocated
 from node.jobs.branch.branch import CUT_OFF, JobBranch, discarded_copy
-from node.jobs.engine import check_order
 from node.jobs.fleet_jobs import FleetJobs
 from node.jobs.lead.documents import cautions_of
+from node.jobs.lead.rights import approved_build_files
 from node.jobs.service.check_claims import check_delivery
-from node.jobs.state.events import Order
 from node.jobs.state.job import Job
-from node.jobs.steps.turn import brief
 from node.sessions.feature import WATCHER
 from node.tasks.apply.plan import MergePlan
 from node.tasks.feature import TASKS
 from node.tasks.result_handlers import EditGate
 
-TITLE_CHARS_MAX = 60
-"""Characters of a job's text in the first line of its merge commit."""
-
 
 def result_handlers(node: Node, jobs: FleetJobs) -> dict[str, OperationHandler]:
     """Return the handlers by the name of their operation."""
-    return {
-        "job.diff": partial(_diff, jobs),
-        "job.accept": partial(_accept, node, jobs),
-        "job.apply": partial(_apply, node, jobs),
-    }
+    return {"job.diff": partial(_diff, jobs), "job.apply": partial(_apply, node, jobs)}
 
 
 def _cwd(call: Call) -> Path | None:
@@ -50,7 +37,8 @@ def _cwd(call: Call) -> Path | None:
     return None if text is None else Path(text)
 
 
-async def _load(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
+async def load_result(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
+    """Return the job that a call names, with its branch in a repository here."""
     found = await jobs.local(jobs.id_here(call))
     if found.job.state == "discarded":
         copy = await discarded_copy(jobs.here.ports.context.undo_dir, found.id)
@@ -69,7 +57,7 @@ async def _load(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
 
 async def _diff(jobs: FleetJobs, call: Call) -> object:
     """Return the merged change of a job, or the change of one step, merged or not."""
-    job, job_branch = await _load(jobs, call)
+    job, job_branch = await load_result(jobs, call)
     name, old, new = call.optional_text("step", bytes_max=256), job.base, job.line
     if name:
         if (step := job.steps.get(name)) is None:
@@ -88,54 +76,9 @@ async def _diff(jobs: FleetJobs, call: Call) -> object:
     }
 
 
-async def _accept(node: Node, jobs: FleetJobs, call: Call) -> object:
-    """Merge a job into a branch, and then tell the job; one that is accepted already can go into a further branch."""
-    into = call.optional_text("into", bytes_max=256)
-    if into == "":
-        raise Usage("--into needs the name of a branch")
-    tip = call.optional_text("base", bytes_max=256)
-    if tip is not None and not re.fullmatch("[0-9a-fA-F]{4,64}", tip):
-        raise Usage("--base needs the id of a commit, or at least its first 4 characters")
-    async with node.get(TASKS).results.lock:
-        job, job_branch = await _load(jobs, call)
-        jobs.check_repository(job.id)
-        order = None if job.state == "accepted" else Order(verb="accept")
-        if order is not None:
-            check_order(job, order)
-        title, check = (
-            f"Merge job: {brief(one_line(job.text, 4 * TITLE_CHARS_MAX), TITLE_CHARS_MAX)}",
-            partial(check_delivery, job, job_branch, call),
-        )
-        # Only the work of a job with a goal has passed the profile's check.
-        async with jobs.here.ports.profiles.accepting(Path(job_branch.base.top)) if job.is_planned else nullcontext():
-            done = await accept(
-                job_branch,
-                job.line,
-                title,
-                into=into or "",
-                tip=(tip or "").lower(),
-                yes_executes=call.flag("yes_executes"),
-                check=check,
-            )
-            if order is not None:
-                with trio.CancelScope(shield=True):
-                    await jobs.order(job.id, order)
-    return {
-        "job": job.id,
-        "state": "accepted",
-        "branch": as_text(done.branch) or None,
-        "commit": done.commit or None,
-        "top": done.top or None,
-        "files": [
-            {"path": as_text(one.path), "change": "A" if one.before is None else "D" if one.after is None else "M"}
-            for one in done.files
-        ],
-        "runs_later": list(map(as_text, done.runs_later)),
-        "uncommitted": list(map(as_text, done.uncommitted)),
-        "next": list(done.next),
-        "cautions": cautions_of(job),
-        **done.written.json(as_text),
-    }
+def agreed_files(jobs: FleetJobs, job: Job) -> list[str]:
+    """List the files that need no ``--yes-executes``; of an approval on another machine, that one's word is all."""
+    return approved_build_files(job) if jobs.is_trusted(job.id) else []
 
 
 async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
@@ -164,13 +107,20 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
             await gate.check(call.agent, top, [os.fsdecode(change.path) for change in plan.changes])
 
     async with node.get(TASKS).results.lock:
-        job, job_branch = await _load(jobs, call)
+        job, job_branch = await load_result(jobs, call)
         jobs.check_repository(job.id)
         if job.line == job.base:
             raise Usage(
                 f"job {job.id[:12]} has no merged changes to apply", hint=f"see hivemesh job show {job.id[:12]}"
             )
         top, plan, written = await apply(
-            job_branch, job.line, _cwd(call), agree, yes_executes=call.flag("yes_executes")
+            job_branch,
+            job.line,
+            _cwd(call),
+            agree,
+            yes_executes=call.flag("yes_executes"),
+            agreed=() if call.agent else agreed_files(jobs, job),
         )
+        with trio.CancelScope(shield=True):
+            await jobs.note_applied(job.id, job.line)
         return shown(top, plan) | written.json() | {"cautions": cautions_of(job)}

@@ -11,7 +11,7 @@ from mesh.base.clock import rfc3339
 from node.jobs import engine
 from node.jobs.lead import documents, lead
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
-from node.jobs.steps import budget, commands, full_check
+from node.jobs.steps import budget, commands, full_check, update
 from node.jobs.steps.turn import brief
 
 _Row = dict[str, Any]
@@ -83,6 +83,8 @@ def job_json(
         "gate": None,
         "base": {"branch": job.branch or None, "commit": job.base},
         "line": job.line,
+        "applied": job.applied == job.line,
+        "update": _update_json(job),
         "checked": full_check.is_checked(job),
         "steps": [
             _step_json(job, step, (lessons or {}).get(key, ()), details) | {"running": _running_json(running.get(key))}
@@ -104,6 +106,12 @@ def job_json(
         "actions": _actions(job, "", actions),
         **(lead.view(job) if job.is_planned else {}),
     }
+
+
+def _update_json(job: Job) -> _Row | None:
+    if (step := update.last_of(job)) is None:
+        return None
+    return {"step": step.plan.name, "state": step.state, "files": update.agent_files(step)}
 
 
 def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _Row:

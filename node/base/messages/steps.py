@@ -23,6 +23,8 @@ REPORT_BYTES_MAX = LETTERS_MAX * (LETTER_BYTES_MAX + 1024)
 """Bytes of an encoded :class:`StepReport`."""
 CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a step's files or report in one message."""
+SETUPS_MAX = 32
+"""Other commits whose cached setups may serve a step; for older ones, the setup runs again."""
 
 FileName = Annotated[str, Size(1, 200)]
 Seconds = Annotated[int, Range(0, 1 << 22)]
@@ -58,6 +60,7 @@ class StepSpec:
         setup_may_fail: The agent starts even if the setup fails.
         names_test: The agent's report must name its new test.
         has_carry: The worker told that it adds files of its own to trees.
+        setups_of: Commits of the same job whose cached setups may serve it, the best first.
     """
 
     job: Annotated[str, Size(1, 64)]
@@ -80,6 +83,9 @@ class StepSpec:
     setup_may_fail: bool = field(default=False, metadata=LATER)
     has_carry: bool = field(default=False, metadata=LATER)
     names_test: bool = field(default=False, metadata=LATER)
+    setups_of: Annotated[tuple[Annotated[str, Size(40, 64)], ...], Count(SETUPS_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
     @property
     def label(self) -> str:

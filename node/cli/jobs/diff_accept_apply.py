@@ -9,6 +9,7 @@ from mesh.base.errors import Refused
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.diff_text import print_diff
+from node.cli.jobs.accept_text import accept_warnings
 from node.cli.jobs.job_text import caution_lines
 from node.cli.set_aside import print_losses
 
@@ -44,6 +45,14 @@ def register_accept(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
     parser.add_argument(
         "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.add_argument(
+        "--no-check", action="store_true", help="if the branch has moved, merge without checking the merge"
+    )
+    parser.add_argument(
+        "--update",
+        action="store_true",
+        help="have an agent resolve a conflict or fix the check; you see its change first",
     )
     parser.set_defaults(act=_accept)
 
@@ -93,7 +102,38 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         **_here(),
     }
     args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
-    return console.show(call(console.home, "job.accept", args, timeout_s=GIT_S), _print_accepted)
+    args["no_check"] = arguments.no_check
+    found = _call_accept(console, args | {"update": arguments.update})
+    if found["state"] != "accepted":
+        from node.cli.jobs.job_follow import follow, report_end
+
+        job = follow(console, found["job"])
+        if job["update"]["state"] != "done":
+            return report_end(job, console) or 1
+        if job["update"]["files"]:
+            _confirm_update(console, job)
+        found = _call_accept(console, args)
+    return console.show(found, _print_accepted)
+
+
+def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
+    # The check of the merge has the time limit of a task.
+    return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
+
+
+def _confirm_update(console: Console, job: Any) -> None:
+    """Show an agent's change, and raise Refused unless the person then agrees; ``--yes`` was given too early for it."""
+    named, step = shown(job["job"][:12]), job["update"]["step"]
+    if not console.as_json:
+        console.note("the agent's change; in a file in conflict, against your version:")
+        show_diff(console, job["job"], step)
+        console.flush()
+    if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):
+        raise Refused(
+            f"the job is updated and not merged yet; an agent changed {_some(job['update']['files'])}",
+            reason="updated",
+            hint=f"read hivemesh diff {named}/{shown(step)}, then: hivemesh job accept {named}",
+        )
 
 
 def _print_accepted(console: Console, found: Any) -> None:
@@ -116,6 +156,10 @@ def _print_accepted(console: Console, found: Any) -> None:
             "changed in the work tree but not committed, because the change builds on uncommitted work, "
             f"or is in a submodule or under a filter such as LFS: {_some(found['uncommitted'])}"
         )
+    if found["runs_later"]:
+        console.note(f"programs run these changed files later: {_some(found['runs_later'])}")
+    for line in accept_warnings(found):
+        console.warn(shown(line))
     if not found["top"]:
         console.note(f"no work tree was changed, because {branch} is not checked out")
     for line in found["next"]:

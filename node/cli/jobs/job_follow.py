@@ -37,7 +37,11 @@ _OF_STATE = ("planning: ", "waiting: ", "held: ")
 
 def wait_job(console: Console, named: str) -> int:
     """Follow a job until it ends or needs a person, report it, and return the exit code."""
-    return report_end(follow(console, named), console)
+    job = follow(console, named)
+    if lacks_profile(job):  # The answer that it has just got may still be on its way to the job.
+        time.sleep(PROFILE_LOOK_S)
+        job = follow(console, named)
+    return report_end(job | {"needs_person": job["needs_person"] or lacks_profile(job)}, console)
 
 
 def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
@@ -46,8 +50,7 @@ def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
     Args:
         console: The console.
         named: The job's id, or its start.
-        past_profile: Also wait while the job's repository has no profile. On a terminal, a detection is always
-            waited for.
+        past_profile: Also wait while the repository's profile is being detected, as always on a terminal.
 
     Raises:
         KeyboardInterrupt: After a note on how to go on; the job continues.
@@ -64,7 +67,7 @@ def follow(console: Console, named: str, *, past_profile: bool = True) -> Any:
                         progress.take(event)
                     progress.take({"kind": "job", "job": conversation.result})
                 job: Any = conversation.result
-                stays = past_profile or (is_detecting(job) and sys.stderr.isatty())
+                stays = is_detecting(job) and (past_profile or sys.stderr.isatty())
                 if job["state"] in ENDED or job["needs_person"] or (not stays and lacks_profile(job)):
                     return job
                 time.sleep(PROFILE_LOOK_S)

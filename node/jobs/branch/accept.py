@@ -9,8 +9,8 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Awaitable, Callable, Collection, Iterator, Sequence
+from contextlib import asynccontextmanager, contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -26,7 +26,9 @@ from node.jobs.branch.checkout import Checkout
 from node.jobs.branch.commits import Commits, Delivery, Trees, staged_tree, update_index
 from node.jobs.branch.objects import Change, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
-from node.jobs.branch.target import Target, branch_tip, find_target, is_ancestor, publishing_commands
+from node.jobs.branch.skipped_hooks import find_skipped
+from node.jobs.branch.target import Target, branch_tip, find_target, publishing_commands
+from node.jobs.state.update import Update
 from node.tasks.apply.change import Written
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import MergePlan, runs_later
@@ -46,6 +48,10 @@ class Accepted:
         uncommitted: Files whose changes are only in the work tree.
         next: Command lines that publish the branch.
         written: What happened to the files of the work tree, which has more than the branch.
+        untested: Files in which the branch differs from the commit that was checked.
+        untested_edits: Further files in which the work tree does.
+        skipped_hooks: The user's git hooks that a commit would have run.
+        is_unsigned: Git is set to sign commits, and these are not signed.
     """
 
     branch: str
@@ -56,6 +62,10 @@ class Accepted:
     uncommitted: Sequence[str]
     next: Sequence[str]
     written: Written
+    untested: Sequence[str] = ()
+    untested_edits: Sequence[str] = ()
+    skipped_hooks: Sequence[str] = ()
+    is_unsigned: bool = False
 
 
 async def relocated(job_branch: JobBranch, cwd: Path | None) -> JobBranch:
@@ -83,7 +93,10 @@ async def accept(
     into: str = "",
     tip: str = "",
     yes_executes: bool = False,
+    agreed: Collection[str] = (),
     check: PathCheck | None = None,
+    checked: Update | None = None,
+    is_dry_run: bool = False,
 ) -> Accepted:
     """Merge a job's branch into one of the user's, and into its work tree if it is checked out.
 
@@ -94,7 +107,10 @@ async def accept(
         into: The branch, which is made if it does not exist; by default the one on which the job started.
         tip: The start of the id of the commit at which the branch must be, or empty.
         yes_executes: The user agrees although programs run changed files later.
+        agreed: Files for which the user has agreed to that before.
         check: Gets the files that will change, and raises if they must not.
+        checked: The merge that has passed the job's check; the branch must not have moved since.
+        is_dry_run: Raise as usual, and change nothing.
 
     Raises:
         Usage: ``into`` is no name for a branch.
@@ -104,8 +120,8 @@ async def accept(
 
     If cancelled: the change is completed all the same, or did not start.
     """
-    async with _opened(job_branch, end) as session:
-        return await session.accept(title, into, tip, check, yes_executes=yes_executes)
+    async with _opened(job_branch, end, agreed) as session:
+        return await session.accept(title, into, tip, check, checked, yes_executes=yes_executes, is_dry_run=is_dry_run)
 
 
 async def apply(
@@ -115,6 +131,7 @@ async def apply(
     agree: Callable[[str, MergePlan], Awaitable[None]],
     *,
     yes_executes: bool = False,
+    agreed: Collection[str] = (),
 ) -> tuple[str, MergePlan, Written]:
     """Put the changes of a job's branch into a work tree, without a commit.
 
@@ -124,17 +141,18 @@ async def apply(
         cwd: The user's folder; its work tree is taken if it belongs to the job's repository.
         agree: Gets the work tree and the plan, and raises if that must not be carried out.
         yes_executes: As for :func:`accept`.
+        agreed: As for :func:`accept`.
 
     Raises:
         Refused, OurFault: As for :func:`accept`.
     """
-    async with _opened(job_branch, end) as session:
+    async with _opened(job_branch, end, agreed) as session:
         return await session.apply(cwd, agree, yes_executes=yes_executes)
 
 
 @asynccontextmanager
-async def _opened(job_branch: JobBranch, end: str) -> AsyncIterator[_Session]:
-    try:
+async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> AsyncIterator[_Session]:
+    with explaining_faults():
         async with job_branch.open_objects() as objects, open_scratch(job_branch.context) as scratch:
             repository = await find_repository(job_branch.context.own_git, Path(job_branch.base.top))
             if repository is None or not await job_branch.refs.own("base"):
@@ -145,8 +163,14 @@ async def _opened(job_branch: JobBranch, end: str) -> AsyncIterator[_Session]:
                 raise Refused(
                     found, reason="no_repository", hint="run the command in the directory to which it was moved"
                 )
-            order = (await objects.run("rev-list", "--reverse", end, f"^{job_branch.base.commit}")).decode().split()
-            yield _Session(job_branch, repository, objects, scratch, (job_branch.base.commit, *order))
+            yield _Session(job_branch, repository, objects, scratch, await job_branch.commits(objects, end), agreed)
+
+
+@contextmanager
+def explaining_faults() -> Iterator[None]:
+    """Turn the faults of git and of the disk during a merge into errors for the user."""
+    try:
+        yield
     except GitFailed as failed:
         raise Refused(
             f"git cannot merge the job: {last_line(failed.text)}",
@@ -165,8 +189,15 @@ class _Session:
     """One ``accept`` or ``apply``; ``order`` lists the commits of the job's branch from its base on."""
 
     def __init__(
-        self, job_branch: JobBranch, repository: Repository, objects: Objects, scratch: Path, order: tuple[str, ...]
+        self,
+        job_branch: JobBranch,
+        repository: Repository,
+        objects: Objects,
+        scratch: Path,
+        order: tuple[str, ...],
+        agreed: Collection[str],
     ) -> None:
+        self._agreed = agreed
         self._job_branch = job_branch
         self._git = job_branch.context.own_git
         self._repository = repository
@@ -190,14 +221,18 @@ class _Session:
             written = await checkout.write(change, self._end, f"job apply {self._job}")
         return str(repository.top), change.plan, written
 
-    async def accept(self, title: str, into: str, tip: str, check: PathCheck | None, *, yes_executes: bool) -> Accepted:
-        target = await find_target(self._git, self._repository, self._job_branch.base, into)
-        if not target.tip.startswith(tip):
-            raise Refused(
-                f"{target.name} is at {target.tip[:12] or 'no commit'}, not at {tip[:12]}; nothing was changed",
-                reason="moved",
-                hint="read its new commits, then name the newest",
-            )
+    async def accept(
+        self,
+        title: str,
+        into: str,
+        tip: str,
+        check: PathCheck | None,
+        checked: Update | None,
+        *,
+        yes_executes: bool,
+        is_dry_run: bool,
+    ) -> Accepted:
+        target = await self._target(into, tip, checked)
         repository = target.checkout or self._repository
         commits = Commits(self._git, self._objects, repository)
         delivery, trees = await self._merged(target, commits)
@@ -218,6 +253,12 @@ class _Session:
         later = await self._runs_later(repository, paths, yes_executes)
         if check is not None:
             await check(paths)
+        if is_dry_run:
+            return Accepted(target.branch, target.tip, "", files, later, held, (), Written())
+        tested = checked.commit if checked else self._end
+        untested = await self._untested(commits, tested, trees)
+        edits = await checkout.differences(change, tested) if checkout and change else []
+        hooks, signs = await find_skipped(self._git, repository) if files else ([], False)
         signature = Signature(repository.user_name, repository.user_email, self._job_branch.context.now_ms() // 1000)
         commit = await commits.write(
             delivery, trees, f"{title}\n\nJob: {self._job_branch.job}", signature, with_merge=bool(target.tip)
@@ -244,7 +285,32 @@ class _Session:
             [path for path in held if path not in written.now_ignored],
             following,
             written,
+            sorted(untested),
+            [path for path in edits if path not in untested],
+            hooks,
+            signs,
         )
+
+    async def _target(self, into: str, tip: str, checked: Update | None) -> Target:
+        target = await find_target(self._git, self._repository, self._job_branch.base, into)
+        if not target.tip.startswith(tip):
+            raise Refused(
+                f"{target.name} is at {target.tip[:12] or 'no commit'}, not at {tip[:12]}; nothing was changed",
+                reason="moved",
+                hint="read its new commits, then name the newest",
+            )
+        if checked is not None and target.tip != checked.head:
+            raise Refused(
+                f"{target.name} has moved again while the merge was checked; nothing was changed",
+                reason="moved",
+                hint="run the command again, or add --no-check",
+            )
+        return target
+
+    async def _untested(self, commits: Commits, tested: str, trees: Trees) -> set[str]:
+        """Find the files in which the branch will differ from a commit; submodules and LFS differ by their form."""
+        paths = {one.path for one in await self._objects.changes(tested, trees.after)}
+        return paths and paths - await commits.not_storable(paths, trees.after)
 
     async def _merged(self, target: Target, commits: Commits) -> tuple[Delivery, Trees]:
         """Merge onto the target. A new branch starts where the job did, or where its branch is now if that has work
@@ -267,15 +333,7 @@ class _Session:
 
     async def _since(self, tip: str) -> str:
         """Return the last commit of the job's branch that the target has accepted, or the base."""
-        records = [
-            (name.removeprefix("accepted/").partition("-")[0], commit)
-            for name, commit in (await self._job_branch.refs.own("accepted")).items()
-        ]
-        for one in reversed(self._order):
-            for end, commit in records:
-                if end == one and await is_ancestor(self._git, self._repository.top, commit, tip):
-                    return one
-        return self._order[0]
+        return await self._job_branch.last_accepted(self._order, tip)
 
     def _refuse_conflicts(self, paths: Sequence[str], other: str) -> None:
         if paths:
@@ -305,10 +363,12 @@ class _Session:
             self._git, self._job_branch.context.isolated_git, self._scratch, repository
         ).find_run_later()
         later = sorted({path for path in paths if runs_later(os.fsencode(path), known)})
-        if later and not is_agreed:
+        hooks = tuple(f"{one.casefold()}/" for one in known)
+        unagreed = [path for path in later if path not in self._agreed or f"{path.casefold()}/".startswith(hooks)]
+        if unagreed and not is_agreed:
             hint = f"check these files first (hivemesh job diff {self._job}), then add --yes-executes"
             raise Refused(
-                f"the job changes files that programs run later without asking: {named(later, 50)}",
+                f"the job changes files that programs run later without asking: {named(unagreed, 50)}",
                 reason="runs_later",
                 hint=hint,
             )

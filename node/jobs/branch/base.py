@@ -19,6 +19,7 @@ from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
+from node.jobs.state.job import Job
 from node.tasks.apply.merge import MERGE_SINCE
 from node.tasks.requester.received_objects import copy_missing
 from node.tasks.state.context import TaskContext
@@ -120,6 +121,13 @@ async def retake_base(context: TaskContext, job: str, old: Base, *, yes: bool) -
         refs = JobRefs(context.own_git, top, job)
         await refs.change(f"update {refs.prefix}{name} {old.commit}" for name in ("base", "line"))
     return old
+
+
+def updated_base(base: Base, job: Job) -> Base:
+    """Return a job's base after its updates; the same object if none is new."""
+    if not job.head or (job.base, job.head) == (base.commit, base.head):
+        return base
+    return replace(base, commit=job.base, head=job.head)
 
 
 async def current_branch(git: Git, top: Path) -> str:

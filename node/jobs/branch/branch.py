@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import AsyncIterator, Iterable
+from collections.abc import AsyncIterator, Iterable, Sequence
 from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 
@@ -20,6 +20,7 @@ from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
 from node.jobs.branch.objects import Entry, Objects, Signature, open_scratch
 from node.jobs.branch.refs import JobRefs
+from node.jobs.branch.target import is_ancestor
 from node.jobs.plan.patterns import matches_any
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
@@ -135,6 +136,23 @@ class JobBranch:
             reason="no_repository",
             hint="run the command in the repository in which the job ran, or run the job again",
         )
+
+    async def commits(self, objects: Objects, end: str) -> tuple[str, ...]:
+        """List the commits of the job's branch from its base up to ``end``."""
+        later = await objects.run("rev-list", "--reverse", end, f"^{self.base.commit}")
+        return self.base.commit, *later.decode().split()
+
+    async def last_accepted(self, order: Sequence[str], tip: str) -> str:
+        """Return the last of the job's :meth:`commits` that a branch at ``tip`` has accepted, or the base."""
+        records = [
+            (name.removeprefix("accepted/").partition("-")[0], commit)
+            for name, commit in (await self.refs.own("accepted")).items()
+        ]
+        for one in reversed(order):
+            for end, commit in records:
+                if end == one and await is_ancestor(self.context.own_git, Path(self.base.top), commit, tip):
+                    return one
+        return order[0]
 
     async def moved(self) -> bool:
         """Return whether the base branch has left the commit at which the job started; False if that cannot be read."""

@@ -115,6 +115,10 @@ class Checkout:
         await refs.change([f"delete {writing}", f"update {refs.prefix}applied/{self._key}/{end} {end}"])
         return written
 
+    async def differences(self, change: TreeChange, commit: str) -> list[str]:
+        """List the files in which the work tree differs from a commit after a change."""
+        return [one.path for one in await self._objects.changes(commit, change.plan.after)]
+
     async def _finish_interrupted(self, now: str) -> tuple[str, tuple[str, ...]]:
         """Return the present tree with the rest of a change that was interrupted, and the conflicts with it."""
         objects = self._objects

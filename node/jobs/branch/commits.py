@@ -79,7 +79,7 @@ class Commits:
         )
         touched = set(os.fsdecode(log).split("\0")) - {""}
         originals = await objects.files(start)
-        held = await self._not_storable(touched, before)
+        held = await self.not_storable(touched, before)
         for _ in range(ROUNDS_MAX):
             versions = {path: originals.get(path) for path in sorted(held)}
             after, conflicts = await objects.merge(
@@ -131,7 +131,7 @@ class Commits:
                 )
         return last
 
-    async def _not_storable(self, paths: set[str], tree: str) -> set[str]:
+    async def not_storable(self, paths: set[str], tree: str) -> set[str]:
         """Find the paths that only the user's own git can commit: those in submodules, and those that a filter such as
         LFS converts.
         """

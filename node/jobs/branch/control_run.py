@@ -16,10 +16,11 @@ from typing import NamedTuple
 import trio
 
 from node.jobs.branch.aliases import Links, folded
-from node.jobs.branch.command_files import command_files, only_reads
 from node.jobs.branch.manifests import is_manifest, restore_checks_untrusted
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
-from node.jobs.branch.weakened_tests import is_test, rust_tests
+from node.jobs.branch.weakened_tests import rust_tests
+from node.jobs.plan.command_files import command_files, only_reads
+from node.jobs.plan.file_kinds import is_test
 from node.jobs.state.actions import Merge
 
 DEPTH_MAX = 4

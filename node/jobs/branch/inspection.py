@@ -12,10 +12,11 @@ import trio
 from node.base.messages.tasks import SETUP_PATH
 from node.jobs.branch.aliases import Links, folded
 from node.jobs.branch.base import as_text, named
-from node.jobs.branch.command_files import find_pinned
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
 from node.jobs.branch.tests_only import write_tests_only
-from node.jobs.branch.weakened_tests import changed_lines, find_weakened, is_test
+from node.jobs.branch.weakened_tests import changed_lines, find_weakened
+from node.jobs.plan.command_files import find_pinned
+from node.jobs.plan.file_kinds import is_test
 from node.jobs.plan.patterns import matches_any, names_exactly
 from node.jobs.plan.protected import PROTECTED
 from node.jobs.state.actions import Inspect

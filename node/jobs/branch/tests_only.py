@@ -6,8 +6,8 @@ import re
 from collections.abc import Mapping, Sequence
 
 from node.jobs.branch.objects import LINK, Change, Entry, Objects
-from node.jobs.branch.weakened_tests import PROSE, is_test, rust_tests
-from node.jobs.plan.dependencies import lists_dependencies
+from node.jobs.branch.weakened_tests import rust_tests
+from node.jobs.plan.file_kinds import is_source, is_test, lists_dependencies
 from node.jobs.state.actions import Inspect
 
 _RUST_MODULE = re.compile(
@@ -29,9 +29,7 @@ async def write_tests_only(
     named = action.test.partition("::")[0].removeprefix("./")
     files: dict[str, Entry | None] = {}
     # A test that only lacks a new dependency proves nothing, unless that dependency is all that the step changes.
-    has_code = any(
-        not (is_test(one.path) or lists_dependencies(one.path) or one.path.endswith(PROSE)) for one in changes
-    )
+    has_code = any(is_source(one.path) for one in changes)
     for path, before, after in changes:
         if is_test(path) or path == named or (has_code and lists_dependencies(path)):
             files[path] = after

@@ -10,6 +10,7 @@ from collections.abc import Collection, Iterable, Iterator
 from difflib import SequenceMatcher
 
 from mesh.base.printable import escaped_exactly, one_line
+from node.jobs.plan.file_kinds import is_test
 
 SENTENCES_MAX = 50
 """Sentences about one change; a last one counts the rest."""
@@ -18,11 +19,6 @@ LINES_MAX = 40
 """Changed lines of one step's tests that are shown; a last one counts the rest."""
 _COMPARED_MAX = 1_000
 
-_FOLDERS = frozenset(("test", "tests", "spec", "__tests__", "__snapshots__", "__mocks__", "testdata", "e2e"))
-_NAME = re.compile(
-    r"test[-_].*|tests?\.\w+|.*[-_.](tests?|spec)\.\w+|.*(Tests?|Spec|IT)\.(java|kt|scala|groovy|cs|php|swift)|.*\.bats"
-)
-PROSE = (".md", ".rst", ".adoc")
 _ATTRIBUTE = r"(?:#\[(?:\w{1,40}::)?test\b|@(?:Parameterized)?Test\b|\[(?:Fact|Theory|Test|TestMethod)\b)"
 _CASE = re.compile(
     r"\b(?:def|function)[ \t]+(test\w{0,200})"
@@ -61,14 +57,6 @@ _RUST_TESTS = re.compile(
     r"^(?:#\[[^\n]{0,200}\n){0,8}#\[cfg\(test\)\]\s{0,200}(?:#\[[^\n]{0,200}\n){0,8}(?:pub )?mod \w+(?: \{|;)",
     re.MULTILINE,
 )
-
-
-def is_test(path: str) -> bool:
-    """Return whether a file is a test, or data or a helper of tests, by its path."""
-    *folders, name = path.split("/")
-    return not name.endswith(PROSE) and (
-        bool(_NAME.fullmatch(name)) or any(folder.lower() in _FOLDERS for folder in folders)
-    )
 
 
 def rust_tests(source: str) -> tuple[int, int]:

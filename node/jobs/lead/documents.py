@@ -17,6 +17,7 @@ from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.render import to_toml
 from node.jobs.state.job import Job, Step
 from node.jobs.state.lead import Decision, Gate
+from node.jobs.steps import update
 from node.jobs.steps.commands import is_unproved, left_out
 from node.jobs.steps.prompts import finding_line
 from node.jobs.steps.turn import brief, listed
@@ -85,6 +86,7 @@ def cautions_of(job: Job) -> list[str]:
         ("Changes in existing test files, apart from new tests:", tests),
         ("No test fails without the code of these steps:", [f"  {name}" for name in unproved]),
         ("Changes left out, because the step did not own these files:", strays),
+        (f"New commits of {_line(update.branch_of(job))}:", _updates(job)),
         ("Open findings of the reviews:", findings),
     )
     lines = []
@@ -93,6 +95,17 @@ def cautions_of(job: Job) -> list[str]:
             len(part) > CAUTIONS_MAX
         )
         lines += [title, *part[:CAUTIONS_MAX], *more] * bool(part)
+    return lines
+
+
+def _updates(job: Job) -> list[str]:
+    lines = []
+    for name, step in job.steps.items():
+        if paths := update.agent_files(step):
+            lines.append(f"  An agent fitted the job to them in {_line(listed(paths, 20))}.")
+            lines.append(f"  Its change: hivemesh diff {job.id[:12]}/{name}")
+    if (last := update.last_of(job)) is not None and last.state == "cancelled":
+        lines.append(f"  The job did not take them in. {_line(last.reason)}")
     return lines
 
 

@@ -14,7 +14,7 @@ from node.jobs.state.actions import RunAgent
 from node.jobs.state.events import Ended
 from node.jobs.state.job import Job, Pending
 from node.jobs.state.lead import Conversation, LeadTurn, Outside
-from node.jobs.steps import budget, models
+from node.jobs.steps import budget, models, setups
 from node.jobs.steps.prompts import VERDICT, report_again
 from node.jobs.steps.turn import Turn, brief
 
@@ -84,6 +84,7 @@ def start(turn: Turn, lead_turn: LeadTurn) -> None:
         budget_usd=None if free is None else int(max(free / 2, min(free, budget.USEFUL_USD)) * 1e4) / 1e4,
         timeout_s=TIMEOUT_S,
         is_begun=bool(lead_turn.task) or is_final,
+        setups_of=setups.usable_by(job, None),
         may_run_code=is_final,
     )
     turn.emit(action, is_lead=True)

@@ -44,7 +44,7 @@ requirement = [{ id = "R1", text = "the 6th try within a minute is refused" }]""
 _TASK_RULES = f"""\
 - A task is done by an agent that knows only its brief, the goal, the decisions and the requirements that it covers. So name the files, functions, signatures and existing code to follow, and state every interface that two tasks share in both briefs. Say what to build, and leave the code to the worker.
 - `owns` lists every file that the task may create or change, tests and docs included, from the top of the repository. A change to any other file is not merged. `owns = []` makes a task that only investigates and returns a report; a later brief quotes it as {{{{ID.message}}}}.
-- A task owns at most {FILES_MAX} source files of one module; tests and docs are not counted. `size` is "S" for one source file, else "M".
+- A task owns at most {FILES_MAX} source files of one module; tests, manifests and docs are not counted. `size` is "S" for one source file, else "M".
 - Tasks run at the same time unless one `needs` the other or their `owns` overlap. Give them separate files where you can, and use `needs` only for real dependencies. The full check must pass after each task.
 - `test` is "tdd" for new or changed behaviour (the worker proves a new test, so the task must own a test file), "check" where the existing tests are enough, and "none" for docs.
 - A task that changes a behaviour updates the existing tests of it: name each such test file exactly in its `owns`, and say so in `decided`. The user's approval covers those files, but never conftest.py, test settings or a manifest's scripts.

@@ -6,6 +6,8 @@ import re
 from typing import Final, NamedTuple
 
 from node.jobs.lead.change import is_within, members, profile_of
+from node.jobs.plan.command_files import command_files, find_pinned
+from node.jobs.plan.file_kinds import lists_dependencies
 from node.jobs.plan.patterns import is_exact, names
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.protected import is_protected
@@ -37,8 +39,9 @@ class Grant(NamedTuple):
 def grants_of(job: Job, plan: Plan) -> list[Grant]:
     """List the protected paths and the files of the checks that an addition opens, the grave ones first."""
     profile = profile_of(job, plan)
-    commands = f"{profile.check} {profile.test_one} {profile.affected}"
-    named = {names(word) for word in re.split(r"[\s;&|()<>='\"`:]+", commands)}
+    commands = (profile.check, profile.test_one, profile.affected)
+    # The plan is judged without the tree, so each word of a command may be a file.
+    pinned = find_pinned(commands, (), "", command_files(commands).words)
     found = []
     for one in members(plan):
         for path in filter(names, one.owns or ()):
@@ -54,10 +57,23 @@ def grants_of(job: Job, plan: Plan) -> list[Grant]:
                 )
             elif runs_later(path.encode()):
                 found.append(Grant(one.name, path, "runs later", True))
-            elif names(path) in named or _TOOL_FILES.fullmatch(last):
+            elif "/".join(names(path)) in pinned or _TOOL_FILES.fullmatch(last):
                 is_script = bool(_TOOL_FILES.fullmatch(last) or _SCRIPT.fullmatch(last))
                 found.append(Grant(one.name, path, "runs the checks" if is_script else "named by a check", is_script))
     return sorted(found, key=lambda grant: not grant.is_grave)
+
+
+def approved_build_files(job: Job) -> list[str]:
+    """List the manifests and build files that a person saw named in a plan. Like the source, and unlike hooks and the
+    settings of agents, they run only when somebody builds or tests the project.
+    """
+    found = []
+    for path in job.lead.named:
+        name = path.rpartition("/")[2]
+        is_build_file = lists_dependencies(name) or name == "conftest.py" or _TOOL_FILES.fullmatch(name)
+        if is_build_file and "/." not in f"/{path}":
+            found.append(path)
+    return found
 
 
 def approved_patterns(job: Job) -> list[str]:

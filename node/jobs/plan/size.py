@@ -2,23 +2,18 @@
 
 from __future__ import annotations
 
-import re
 from typing import Literal
 
 from msgspec.structs import replace
 
-from node.jobs.plan.patterns import is_exact, matches, matches_any, names, overlap
+from node.jobs.plan.file_kinds import is_source, lists_dependencies
+from node.jobs.plan.patterns import is_exact, matches, names, overlap
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Profile
+from node.tasks.environment.installers import LOCKS
 
 FILES_MAX = 3
-"""Source files of one step. Tests, documents and generated files are not counted."""
-_COMPANION = re.compile(
-    r"(?:^|/)(?:tests?|specs?|__tests__|testdata|fixtures|docs?)(?:/|$)|(?:^|/)test_[^/]*$|(?:[._](?:test|spec)|"
-    r"Tests?)\.\w+$|\.(?:md|rst|lock)$"
-    r"|(?:^|/)(?:package-lock\.json|pnpm-lock\.yaml|go\.sum)$"
-    r"|(?:^|/)(?:releasenotes|changelog(?:\.d)?|\.changeset|newsfragments)/"
-)
+"""Source files of one step. Tests, manifests, documents and generated files are not counted."""
 _CONTAINERS = frozenset(
     {"src", "lib", "app", "apps", "crates", "packages", "pkg", "internal", "cmd", "services", "modules"}
 )
@@ -37,14 +32,17 @@ def judge_size(step: StepPlan, profile: Profile) -> Literal["S", "M", "hub", "L"
         return "L"
     if step.size == "hub" or any(_is_hub(entry, pattern) for entry in step.owns for pattern in profile.hub):
         return "hub"
-    return "M" if step.size == "M" or len(source) > 1 or not all(map(is_exact, source)) else "S"
+    # A small step needs no approval, so manifests and files outside the profile's source count here.
+    anywhere = replace(profile, source=())
+    files = [
+        one for one in step.owns if is_source(one, anywhere) or (lists_dependencies(one) and not one.endswith(LOCKS))
+    ]
+    return "M" if step.size == "M" or len(files) > 1 or not all(map(is_exact, source)) else "S"
 
 
 def source_entries(step: StepPlan, profile: Profile) -> list[str]:
     """List the entries of ``owns`` that count for the size."""
-    return [
-        entry for entry in step.owns or () if not _COMPANION.search(entry) and not matches_any(profile.generated, entry)
-    ]
+    return [entry for entry in step.owns or () if is_source(entry, profile)]
 
 
 def with_sizes(plan: Plan, profile: Profile) -> Plan:

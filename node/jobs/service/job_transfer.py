@@ -35,8 +35,9 @@ from node.base.messages.tasks import KIND_AGENT, KIND_RUN, TaskSpec
 from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.system.remove import remove_folder
 from node.hooks.undo.store import list_copies
-from node.jobs.branch.base import Base
+from node.jobs.branch.base import Base, updated_base
 from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.inspection import PATHS_MAX
 from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.plan.checks import check_graph
@@ -45,14 +46,16 @@ from node.jobs.service.jobs import Jobs
 from node.jobs.service.remote import NoJobs, open_call, receive_parts, receive_reply, send_document, send_parts
 from node.jobs.service.start import PARALLEL_MAX, Brief, StartRequest
 from node.jobs.service.store import Change, Json, Origin
+from node.jobs.state.events import Order
 from node.jobs.state.job import Job
+from node.jobs.state.update import Update
 from node.tasks import policy as policy
 from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS
 
-FETCH = "job.fetch"
+FETCH, UPDATE = "job.fetch", "job.update"
 KNOWN_MAX = 16
 """Bases of earlier jobs that the receiver names, so that their objects are not sent again."""
 _ID = re.compile(r"[a-z2-7]{26}")
@@ -162,6 +165,7 @@ class Handover:
     async def fetch(self, id_: str, origin: Origin, member: Member) -> Job:
         """Bring the branch of a job that was given away into its repository, and return the job."""
         base = origin.base
+        refs = JobRefs(self._context.own_git, Path(base.top), id_)
         async with open_call(self._context.channels, member, FETCH, {"job": id_}) as channel:
             try:
                 job = msgspec.convert(await receive_reply(channel, member.name), Job)
@@ -169,13 +173,25 @@ class Handover:
                 raise Malformed(
                     f"the job from {member.name} cannot be read; update hivemesh on both machines"
                 ) from None
-            if (job.id, job.base) != (id_, base.commit) or not is_commit_id(job.line):
+            # Only a base that this machine has sent counts, or the other could name any commit of the repository.
+            if f"sent/{job.head}-{job.base}" in await refs.own("sent"):
+                base = updated_base(base, job)
+            if (job.id, job.base, job.head or base.head) != (id_, base.commit, base.head) or not is_commit_id(job.line):
                 raise Malformed(f"{member.name} has sent another job")
             await self._take_pack(receive_parts(channel), base, job.line, sent=base.commit)
-        refs = JobRefs(self._context.own_git, Path(base.top), id_)
         await refs.change([f"update {refs.prefix}line {job.line}"])
-        await self._keep(job, origin, member)
+        await self._keep(job, msgspec.structs.replace(origin, base=base), member)
         return job
+
+    async def send_update(self, id_: str, base: Base, update: Update, member: Member) -> Json:
+        """Send a job that was given away its rebased branch; returns the job."""
+        refs = JobRefs(self._context.own_git, Path(base.top), id_)
+        await refs.change([f"update {refs.prefix}sent/{update.head}-{update.base} {update.base}"])
+        args = {"job": id_, "update": msgspec.to_builtins(update)}
+        async with open_call(self._context.channels, member, UPDATE, args) as channel:
+            await receive_reply(channel, member.name)
+            await self._send_pack(channel, base, update.commit, [update.line])
+            return await receive_reply(channel, member.name)
 
     async def forget_branch(self, id_: str, origin: Origin) -> None:
         """Set aside the refs of a job that was given away and discarded."""
@@ -216,6 +232,31 @@ class Handover:
                 with trio.CancelScope(shield=True):
                     await jobs.forget_base(transfer.job, base)
                 raise
+
+    async def take_update(self, channel: Channel, sender: Member, id_: str, args: Json) -> Json:
+        """Receive the rebased branch of a job from the machine that gave it, and have the job take it in."""
+        try:
+            update = msgspec.convert(args.get("update"), Update)
+        except msgspec.MsgspecError:
+            raise Malformed("this is no update of a job") from None
+        commits = (update.line, update.head, update.base, update.start, update.commit)
+        if not all(map(is_commit_id, commits)) or len(update.conflicts) > PATHS_MAX:
+            raise Malformed("this update of a job is not valid")
+        with self.jobs.using(id_) as run:
+            base = run.origin.base
+            if run.origin.given_by != base32(sender.node):
+                raise Refused("only the machine that gave a job can update it", reason="not_given")
+        # The yes to the job covered neither these files nor, perhaps, an agent.
+        if self._is_asked(JobTransfer(id_, Brief("an update"), base), sender):
+            raise Refused(
+                f"{self._context.directory.me.name} runs no new files of {sender.name} without asking",
+                reason="policy",
+                hint=f"merge with git: hivemesh job accept {id_[:12]} --into NEW-BRANCH, then git merge NEW-BRANCH",
+            )
+        await send_document(channel, {"result": {}})
+        await self._take_pack(receive_parts(channel), base, update.commit)
+        await JobBranch(self._context, id_, base).keep(update.commit)
+        return await self.jobs.order(id_, Order(verb="update", update=update))
 
     def _is_asked(self, transfer: JobTransfer, sender: Member) -> bool:
         """Apply the policy to each kind of task that a job may have; raises Refused."""

@@ -14,7 +14,9 @@ import trio
 from mesh.base.errors import MeshError, Refused
 from node.base.supervisor import Supervisor
 from node.inbox.sources.questions import NodeQuestions, Question
+from node.jobs.branch.accept import explaining_faults
 from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.rebase import rebase
 from node.jobs.history.estimate import Remaining, estimate_text
 from node.jobs.history.history import History
 from node.jobs.history.origin import Origin as HistoryOrigin
@@ -24,8 +26,19 @@ from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
 from node.jobs.service.store import Origin
-from node.jobs.state.actions import Action, Ask, Inspect, Merge, MoveLine, Record, RunAgent, RunCommand, WriteFiles
-from node.jobs.state.events import Answered, Done, Ended, Event, Started
+from node.jobs.state.actions import (
+    Action,
+    Ask,
+    Inspect,
+    Merge,
+    MoveLine,
+    Rebase,
+    Record,
+    RunAgent,
+    RunCommand,
+    WriteFiles,
+)
+from node.jobs.state.events import Answered, Done, Ended, Event, Rebased, Started
 from node.jobs.state.job import STEP_ACTIVE, STEP_ENDED, Job
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import UNPROVED_NOTE
@@ -94,6 +107,8 @@ class ActionRunner:
             if isinstance(action, Merge) and not action.keeps_commits:
                 await check_step(run.job, run.origin, job_branch, action)
             return await job_branch.perform(action)
+        if isinstance(action, Rebase):
+            return await self._rebase(run, action)
         if isinstance(action, Record):
             step = run.job.steps.get(action.step)
             brief, output = step.plan.prompt if step else "", step.failure.output if step and step.failure else ""
@@ -104,6 +119,14 @@ class ActionRunner:
             await self._ask(run, action)
             return None
         return await self.work.perform(action, site_of(run.job, run.origin), None)
+
+    async def _rebase(self, run: JobRun, action: Rebase) -> Rebased | Done:
+        origin, update = run.origin, None
+        # Pull requests follow the forge's branch, and work that was applied would conflict with its own continuation.
+        if origin.stack is None and not origin.is_from_ref and not run.job.applied:
+            with explaining_faults():
+                update = await rebase(JobBranch(self.context, run.id, origin.base), action.line)
+        return Done(id=action.id) if update is None else Rebased(id=action.id, update=update)
 
     async def _run_task(self, run: JobRun, action: RunAgent | RunCommand, begin: Callable[[], None]) -> Event:
         origin, platform = history_origin(run.job, run.origin), ""

@@ -19,7 +19,7 @@ from mesh.base.errors import MeshError, Refused, Usage
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.jobs import engine
-from node.jobs.branch.base import Base
+from node.jobs.branch.base import Base, updated_base
 from node.jobs.plan.profile import Profile
 from node.jobs.service.delta import Delta, delta_of
 from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, copy_job, decode_job
@@ -162,9 +162,11 @@ class JobRun:
                 removed.append(event.id)
             if body == self._body and not (added or removed or self._is_new):
                 return
-            origin = (
-                msgspec.structs.replace(self.origin, base=base) if base and draft.base == base.commit else self.origin
-            )
+            origin = self.origin
+            if base is None or draft.base != base.commit:
+                base = updated_base(origin.base, draft)
+            if base is not origin.base:
+                origin = msgspec.structs.replace(origin, base=base)
             # Before the write, during which another job may ask for the same money.
             self.reserved_usd = max(self.reserved_usd, reserved_usd(draft))
             try:

@@ -83,6 +83,7 @@ class RunAgent(_Action, frozen=True, kw_only=True):
         is_begun: Continues begun work, so a hold lets it pass.
         offer: Made first; an agent is started only if no session takes it.
         without_cache: The setup runs anew, and its result replaces the cached one.
+        setups_of: Other commits whose cached setups may serve it.
         setup_may_fail: The agent starts even if the setup fails, since the step's own changes may have broken it.
         names_test: Its report must name its new test.
         may_run_code: A read-only agent can have commands run in a second sandbox.
@@ -108,6 +109,7 @@ class RunAgent(_Action, frozen=True, kw_only=True):
     is_begun: bool = False
     offer: Offer | None = None
     without_cache: bool = False
+    setups_of: tuple[str, ...] = ()
     setup_may_fail: bool = False
     names_test: bool = False
     may_run_code: bool = False
@@ -123,6 +125,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
         is_unproved: Found in the repository and not agreed to, so it needs a sandbox and gets no private files.
         expects_failure: It is meant to be red, so its failure teaches nothing.
         without_cache: The setup runs anew, and its result replaces the cached one.
+        setups_of: Other commits whose cached setups may serve it.
     """
 
     step: str
@@ -140,6 +143,7 @@ class RunCommand(_Action, frozen=True, kw_only=True):
     expects_failure: bool = False
     is_begun: bool = False
     without_cache: bool = False
+    setups_of: tuple[str, ...] = ()
 
 
 class AskModel(_Action, frozen=True, kw_only=True):
@@ -205,6 +209,12 @@ class WriteFiles(_Action, frozen=True, kw_only=True):
     files: dict[str, str]
 
 
+class Rebase(_Action, frozen=True, kw_only=True):
+    """Rebase the job's branch onto its base branch, as objects only; ``Rebased``, or ``Done`` if that has not moved."""
+
+    line: str
+
+
 class MoveLine(_Action, frozen=True, kw_only=True):
     """Move the job's ref by compare-and-set; ``Done``, also if it is at ``new`` already."""
 
@@ -260,4 +270,4 @@ class Record(_Action, frozen=True, kw_only=True):
     notes: tuple[str, ...] = ()
 
 
-Action = RunAgent | RunCommand | AskModel | Inspect | Merge | WriteFiles | MoveLine | Ask | Cancel | Record
+Action = RunAgent | RunCommand | AskModel | Inspect | Merge | WriteFiles | Rebase | MoveLine | Ask | Cancel | Record

@@ -8,6 +8,7 @@ from msgspec import Struct
 
 from node.jobs.plan.plan import Plan
 from node.jobs.plan.profile import Choice, Profile
+from node.jobs.state.update import Update
 
 SETUP = "setup"
 """``Ended.lacks`` of a task whose setup failed."""
@@ -135,6 +136,12 @@ class Merged(_Result, frozen=True, kw_only=True):
     steered: tuple[str, ...] = ()
 
 
+class Rebased(_Result, frozen=True, kw_only=True):
+    """The job's branch on top of a base branch that has moved."""
+
+    update: Update
+
+
 class Answered(_Result, frozen=True, kw_only=True):
     """A person's answer: one of the item's options, or a text."""
 
@@ -158,6 +165,7 @@ class Order(Struct, frozen=True, kw_only=True):
     Attributes:
         digest: The version of the plan that the person saw, if known.
         lead: The agent that ``promote`` names.
+        text: For ``applied``, the commit that was put into a work tree.
     """
 
     verb: Literal[
@@ -180,12 +188,15 @@ class Order(Struct, frozen=True, kw_only=True):
         "finish",
         "refresh",
         "promote",
+        "update",
+        "applied",
     ]
     step: str = ""
     text: str = ""
     plan: Plan | None = None
     digest: str = ""
     lead: Choice = Choice()
+    update: Update | None = None
 
 
 class Conditions(Struct, frozen=True, kw_only=True):
@@ -210,4 +221,4 @@ class Tick(Struct, frozen=True):
     """The time that the engine asked for has come."""
 
 
-Event = Started | Ended | Judged | Inspected | Merged | Answered | Done | Failed | Order | Conditions | Tick
+Event = Started | Ended | Judged | Inspected | Merged | Rebased | Answered | Done | Failed | Order | Conditions | Tick

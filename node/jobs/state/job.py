@@ -12,6 +12,7 @@ from msgspec import Struct, field
 from node.jobs.plan.plan import Plan, StepPlan
 from node.jobs.plan.profile import Choice, Profile
 from node.jobs.state.lead import Finding, Lead, Predecessor
+from node.jobs.state.update import Update
 
 JobState = Literal["planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled"]
 StepState = Literal["waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled"]
@@ -169,6 +170,7 @@ class Step(Struct, omit_defaults=True):
         is_approved: It may start.
         is_fix: The engine added it for a red full check.
         is_documents: The engine added it to commit the approved documents.
+        update: The engine added it to take in the new commits of the base branch.
         is_paused: It begins no turn and no check until a person lets it go on.
         wants_line: The job's branch is to be merged into its work before its next turn or check; ``onto`` is the commit
             of that merge.
@@ -211,6 +213,7 @@ class Step(Struct, omit_defaults=True):
     is_approved: bool = True
     is_fix: bool = False
     is_documents: bool = False
+    update: Update | None = None
     is_paused: bool = False
     wants_line: bool = False
     onto: str = ""
@@ -361,6 +364,9 @@ class Job(Struct, omit_defaults=True):
         queue: Steps that wait to become candidates.
         train: The candidates of the merge queue, in order.
         line: The last commit of the job's branch.
+        head: The commit of the base branch that an update took in; empty without one.
+        looked_at: ``line`` when the job last looked whether its base branch has moved.
+        applied: ``line`` when it was last put into a work tree.
         checked: Number of merges up to which the full check has passed, or -1.
         green: The last commits on which the full check itself ran and passed; ``checked`` also counts a person's word.
         moved: The time of the last merge.
@@ -405,6 +411,9 @@ class Job(Struct, omit_defaults=True):
     queue: list[str] = []
     train: list[Candidate] = []
     landings: list[Landing] = []
+    head: str = ""
+    looked_at: str = ""
+    applied: str = ""
     checked: int = -1
     green: list[str] = []
     moved: float = 0

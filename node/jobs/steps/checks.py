@@ -7,11 +7,11 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from node.jobs.plan.dependencies import lists_dependencies
+from node.jobs.plan.file_kinds import lists_dependencies
 from node.jobs.state.actions import Record, RunCommand
 from node.jobs.state.events import QUARANTINE_RUNS, SETUP, Ended, Failed
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
-from node.jobs.steps import commands, environment, escalation, models
+from node.jobs.steps import commands, environment, escalation, models, setups
 from node.jobs.steps.turn import Turn, brief
 
 TRIES_MAX: Final = 4
@@ -46,6 +46,10 @@ def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> No
     job = turn.job
     step = job.steps.get(name)
     place = models.placement(job, step if check.kind in ("run", "red_before", "control") else None, check.avoid)
+    # The control and a step's start are to be free of what the step has changed.
+    owner = None if check.kind in ("control", "red_before") or check.failure else step
+    if not prefer and (stocked := setups.machine_with(job, step)) not in place.avoid:
+        prefer = stocked
     turn.emit(
         RunCommand(
             id=turn.new_id(name, stage),
@@ -66,6 +70,7 @@ def run(turn: Turn, name: str, stage: str, check: Check, prefer: str = "") -> No
             expects_failure=check.kind in (*_MUST_FAIL, "control") or stage in ("bisect", "base") or bool(check.lacks),
             is_begun=stage != "base",
             without_cache=check.without_cache,
+            setups_of=setups.usable_by(job, owner),
         ),
         check=check,
     )

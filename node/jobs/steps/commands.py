@@ -126,7 +126,8 @@ def merge_checks(job: Job, step: Step, onto: str, merged: Merged) -> list[Check]
         if one.kind == "run" and "verify" not in step.waived
     ]
     check = [] if "check" in step.waived else _affected(job, step, commit)
-    is_same_tree = onto == step.start
+    # An update that needed no agent comes here without any check.
+    is_same_tree = onto == step.start and (step.update is None or step.attempt > 0)
     has_passed = is_same_tree and test_mode(job, step) != "none" and "verify" not in step.waived
     todo = [*([] if is_same_tree else own), *([] if has_passed else check)]
     if merged.control and "control" not in step.waived:
@@ -186,7 +187,7 @@ def _affected(job: Job, step: Step, commit: str) -> list[Check]:
     profile = profile_of(job)
     if not profile.check:
         return []
-    if not profile.affected or len(step.changed) >= CHANGED_MAX or step.plan.size == "hub":
+    if not profile.affected or len(step.changed) >= CHANGED_MAX or step.plan.size == "hub" or step.update:
         return [Check("check", profile.check, commit)]
     command = (
         f"tests=$(printf '%s\\n' {shlex.join(step.changed)} | sh -c {shlex.quote(profile.affected)}) || tests=; "

@@ -130,7 +130,7 @@ def cancel_step(turn: Turn, step: Step, reason: str, *, is_replaced: bool = Fals
     """Cancel a step that is not merged; again is no error."""
     if is_landed(turn.job, step):
         return
-    step.is_replaced |= is_replaced
+    step.is_replaced |= is_replaced or step.update is not None  # The job is whole without an update.
     step.is_paused = False
     if step.state == "cancelled":
         return
@@ -167,7 +167,7 @@ def end_job(
 
 def record(turn: Turn, step: Step, outcome: Outcome) -> None:
     """Add a step's row to the history."""
-    if step.is_documents:
+    if step.is_documents or step.update is not None:
         return
     serious = [one.text for one in step.findings if one.weight != "minor"]
     recovered = [step.failure.output] if outcome == "merged" and step.failure and step.failure.output else []

@@ -96,7 +96,9 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
         job.line = step.merged = commit
         job.landings.append(Landing(step.plan.name, commit))
         job.moved = turn.now
-    if not (commands.profile_of(job).affected or job.is_check_changed):
+    if step.update is not None:
+        job.base, job.head, job.looked_at = step.update.base, step.update.head, commit
+    if step.update is not None or not (commands.profile_of(job).affected or job.is_check_changed):
         # The candidate's check was the full one; it has passed, or a person has accepted it.
         job.checked, job.fixes = len(job.landings), 0
     graph.finish(turn, step)
@@ -105,6 +107,8 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
 def _merge(turn: Turn, step: Step) -> None:
     job, plan = turn.job, step.plan
     onto = job.train[-1].commit if job.train else job.line
+    if step.update is not None:  # It replaces the job's branch.
+        onto = step.start
     job.train.append(Candidate(plan.name, onto))
     turn.move(step, "checking", "merge")
     subject = brief(plan.title or plan.prompt.strip().partition("\n")[0] or plan.name, 72)

@@ -6,12 +6,12 @@ from typing import Final
 
 from msgspec.structs import replace
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from node.jobs.plan.checks import check_graph, check_plan
 from node.jobs.plan.errors import PlanError
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED, STEP_ENDED, Job, Step
-from node.jobs.steps import escalation, full_check, graph, write
+from node.jobs.steps import escalation, full_check, graph, update, write
 from node.jobs.steps.turn import Turn, brief, listed
 
 _CLOSED: Final = ("accepted", "discarded")
@@ -21,6 +21,8 @@ _OF_JOB: Final = ("accept", "discard", "change", "finish")
 
 def refusal(job: Job, verb: str, step: Step | None) -> str | None:
     """Return why an order cannot be carried out now, or None."""
+    if verb in ("update", "applied"):
+        return update.refusal(job) if verb == "update" else None
     if verb == "cancel":
         return _cancel_refusal(job, step)
     if job.state in _CLOSED and (verb, job.state) != ("discard", "discarded"):
@@ -62,7 +64,10 @@ def check(job: Job, order: Order) -> None:
 
     Raises:
         Usage: They are wrong.
+        Refused: They are about an earlier state of the job.
     """
+    if order.update is not None and order.update.line != job.line:
+        raise Refused("the job has gone on meanwhile; accept it again when it is ready", reason="changed")
     if order.step and order.verb in _OF_JOB:
         raise Usage(f"`{order.verb}` is for the whole job", hint="`job override JOB/STEP` accepts one step's result")
     if order.verb == "say" and not order.text.strip():
@@ -102,6 +107,10 @@ def carry_out(turn: Turn, order: Order) -> None:
         _change_budget(turn, order.plan.budget_usd)
         graph.set_plan(turn, order.plan)
         graph.note_approval(job, order.plan.steps if job.is_planned else ())
+    elif order.update is not None:
+        update.add(turn, order.update, ())
+    elif order.verb == "applied":
+        job.applied = order.text
     elif order.verb == "say":
         assert step is not None
         _say(turn, step, order.text)

@@ -14,7 +14,7 @@ from node.jobs.steps.turn import Turn
 def begin(turn: Turn, step: Step) -> bool:
     """Start the merge for a step that is ready or is to be inspected; tell whether it has started."""
     job = turn.job
-    if not step.wants_line:
+    if not step.wants_line or step.update is not None:
         return False
     # A step that has taken over another's work keeps only the files that it owns.
     only = commands.own_paths(job, step) if not step.began else None

@@ -14,7 +14,7 @@ from node.jobs.state.actions import AskModel, Quote, RunAgent
 from node.jobs.state.events import Ended, Failed, Judged
 from node.jobs.state.job import Check, Failure, Obstacle, Pending, Result, Step
 from node.jobs.state.lead import Finding
-from node.jobs.steps import budget, checks, commands, escalation, models, prompts, write
+from node.jobs.steps import budget, checks, commands, escalation, models, prompts, setups, write
 from node.jobs.steps.turn import Turn, brief
 
 FINDINGS_MAX: Final = 12
@@ -67,11 +67,16 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
             choice=Choice(model=check.model) if check.model else row.choice,
             fallback=None if check.model else row.fallback,
             unlike=step.choice if check.kind == "review" and not step.plan.run else None,
-            placement=replace(models.placement(job, None, check.avoid), platforms=()),
+            placement=replace(
+                models.placement(job, None, check.avoid),
+                platforms=(),
+                prefer="" if check.avoid else setups.machine_with(job, step),
+            ),
             cwd=step.plan.cwd,
             continues=again[0] if again else "",
             read_only=True,
             may_run_code=True,
+            setups_of=setups.usable_by(job, step),
             letters=(prompts.VERDICT,),
             budget_usd=budget.take(step, amount),
             timeout_s=check.timeout_s,

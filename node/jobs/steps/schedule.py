@@ -16,6 +16,7 @@ from node.jobs.steps import (
     merge_queue,
     refresh,
     stages,
+    update,
     verify,
     write,
 )
@@ -33,8 +34,10 @@ def advance(turn: Turn) -> None:
     if job.is_finishing:
         _drop_the_rest(turn)
     graph.propagate(turn)
+    update.advance(turn)
     starved = verify.advance(turn)
     merge_queue.advance(turn)
+    update.advance(turn)
     full_check.advance(turn)
     environment.advance(turn)
     halting = next((one for one in job.steps.values() if one.failure and escalation.is_halting(one)), None)
@@ -42,6 +45,7 @@ def advance(turn: Turn) -> None:
     starved += _start_steps(turn)
     for step, _ in starved:
         step.reason = NO_MONEY
+    update.advance(turn, (step for step, _ in starved))
     for step in job.steps.values():
         if step.is_paused and step.state not in ("needs_human", "skipped"):
             step.reason = "pauses after this turn" if step.state == "running" else PAUSED

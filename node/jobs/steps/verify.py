@@ -131,7 +131,8 @@ def _begin(turn: Turn, step: Step) -> None:
         _inspect(turn, step, "inspect", step.start, step.commit)
         return
     step.changed, step.weakened, step.changed_tests, step.tests_only = (), (), (), ""
-    if turn.job.is_planned and step.plan.owns != () and not step.plan.run and "verify" not in step.waived:
+    must_change = turn.job.is_planned and step.plan.owns != () and not step.plan.run and step.update is None
+    if must_change and "verify" not in step.waived:
         escalation.fail(turn, step, _failure("agent", "The attempt changed no file."))
     else:
         _list_checks(turn, step)
@@ -202,7 +203,7 @@ def _next(turn: Turn, step: Step) -> float:
     """Start a step's next check, or pass it on after the last; return the money that is lacking for it."""
     job, name = turn.job, step.plan.name
     if not step.todo:
-        if step.commit == step.start:
+        if step.commit == step.start and step.update is None:
             graph.finish(turn, step)
         else:
             step.reserved_usd = 0

@@ -12,7 +12,7 @@ from node.jobs.plan.placeholders import Kind, Placeholder, split_prompt
 from node.jobs.state.actions import Offer, Quote, RunAgent, RunCommand
 from node.jobs.state.events import SETUP, Ended, Failed
 from node.jobs.state.job import Failure, Job, Obstacle, Pending, Step
-from node.jobs.steps import budget, commands, documents, environment, escalation, graph, models, prompts
+from node.jobs.steps import budget, commands, documents, environment, escalation, graph, models, prompts, setups
 from node.jobs.steps.turn import Turn, brief
 
 REPORT_TURNS_MAX: Final = 3
@@ -170,6 +170,7 @@ def _run_agent(turn: Turn, step: Step, stage: str, prompt: prompts.Prompt, *, co
             is_begun=bool(step.began) or step.is_fix,
             offer=_offer(job, step) if plan.role and stage == "write" else None,
             without_cache=step.without_cache,
+            setups_of=setups.usable_by(job, step),
             setup_may_fail=step.commit != step.start or job.base_lacks == SETUP,
             names_test=_needs_test(job, step, stage) and not step.test,
         )
@@ -215,6 +216,7 @@ def _run_command(turn: Turn, step: Step) -> None:
             timeout_s=plan.timeout_s,
             is_begun=bool(step.began),
             without_cache=step.without_cache,
+            setups_of=setups.usable_by(job, step),
         )
     )
 

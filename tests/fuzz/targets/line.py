@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import tomllib
 
-from node.jobs.branch.command_files import find_pinned
 from node.jobs.branch.manifests import restore_checks_untrusted
 from node.jobs.branch.weakened_tests import find_weakened
+from node.jobs.plan.command_files import find_pinned
 from tests.fuzz.target import Target
 
 _OLD = {

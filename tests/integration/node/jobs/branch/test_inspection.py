@@ -6,8 +6,8 @@ from pathlib import Path
 
 import pytest
 
-from node.jobs.branch.command_files import find_pinned
 from node.jobs.branch.weakened_tests import LINES_MAX, changed_lines, find_weakened
+from node.jobs.plan.command_files import find_pinned
 from node.jobs.plan.protected import PROTECTED
 from tests.fakes.job_lines import JobLine
 from tests.fakes.trees import git, make_repository
@@ -98,6 +98,21 @@ def test_a_verifier_pins_only_what_it_runs(verifier, pinned):
         )
         == pinned.split()
     )
+
+
+@pytest.mark.parametrize(
+    ("check", "pinned"),
+    [
+        ("MOCK=1 pytest tests.py && flake8 app.py setup.py", ""),
+        ("uv run python -m pytest -q tests.py::test_a -c ci.ini", "ci.ini"),
+        ("npx eslint --config ci.ini app.py; mypy --config-file=grade.py app.py", "ci.ini grade.py"),
+        ("python tests.py; python setup.py test", "setup.py tests.py"),
+        ("pytest grade.py; unknown app.py", "app.py grade.py"),
+    ],
+)
+def test_a_check_pins_what_it_obeys_and_not_what_it_examines(check, pinned):
+    tracked = {"app.py", "tests.py", "setup.py", "ci.ini", "grade.py"}
+    assert sorted(find_pinned((check,), (), "", tracked) & tracked) == pinned.split()
 
 
 def test_weakened_tests_are_named_and_moved_ones_are_not():

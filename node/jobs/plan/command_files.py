@@ -12,7 +12,7 @@ from hive.shell.file_arguments import changes_nothing
 from hive.shell.invocation import SHELLS, Invocation
 from hive.shell.placeholders import is_unknown
 from hive.shell.shell import read_line_untrusted
-from node.jobs.branch.weakened_tests import is_test
+from node.jobs.plan.file_kinds import is_test, lists_dependencies
 
 _TOP = "/tree"
 _MAKE = ("GNUmakefile", "makefile", "Makefile")
@@ -60,12 +60,12 @@ _RUNNERS = (
     "doctest",
 )
 """Modules for ``python -m`` that a file of the same name in the working folder would replace."""
-_DEPENDENCIES = re.compile(
-    r"pyproject\.toml|setup\.cfg|package\.json|Cargo\.toml|go\.(mod|sum)|Gemfile|Pipfile|pom\.xml|composer\.json|"
-    r"environment\.ya?ml"
-    r"|(.*[-_])?(requirements|constraints).*\.(txt|in)|.*[.-]lock(\.json|\.yaml|b)?"
+_LINTERS = re.compile(
+    r"mypy|ruff|flake8|pylint|pyright|black|isort|bandit|compileall|py_compile|eslint|prettier|tsc|rubocop|shellcheck"
+    r"|gofmt|rustfmt|grep"
 )
-"""Names of manifests, which ordinary work changes, so they are never pinned."""
+_TEST_RUNNERS = re.compile(r"py\.?test|unittest|jest|vitest|mocha|rspec|phpunit|test")
+_SETTINGS_OPTION = re.compile(r"-[cfpr]|--.*(conf|rc|file|ini|plugin|project|require|setup|option|ignore|baseline).*")
 
 
 @dataclass(slots=True)
@@ -77,12 +77,14 @@ class CommandFiles:
         programs: Files that an interpreter is given.
         implied: Files that a tool looks for or is told to obey.
         words: All other arguments.
+        examined: Those of them that a test runner or linter only judges.
     """
 
     scripts: set[str] = field(default_factory=set)
     programs: set[str] = field(default_factory=set)
     implied: set[str] = field(default_factory=set)
     words: set[str] = field(default_factory=set)
+    examined: set[str] = field(default_factory=set)
 
     def obeyed(self, tracked: Collection[str]) -> set[str]:
         """Return the implied files, but not those of a tool that has none yet; a step may be the one that writes the
@@ -103,6 +105,7 @@ def command_files(commands: Iterable[str], folder: str = "") -> CommandFiles:
             found.words |= _paths(
                 one.folder, [*(word.rpartition("=")[2].partition("::")[0] for word in arguments), *one.reads]
             )
+            found.examined |= _paths(one.folder, _examined(one.words))
             found.scripts |= _paths(one.folder, [word for word in one.words[:1] if "/" in word])
             if name in _SHELLS and not one.wraps:
                 found.scripts |= _paths(one.folder, [word for word in operands if word != "pipefail"][:1] or one.reads)
@@ -125,17 +128,35 @@ def find_pinned(commands: Iterable[str], verifiers: Iterable[str], folder: str, 
     """List the paths that no step may change unless it is granted.
 
     Args:
-        commands: The profile's commands and the set-up; every file that they name is pinned.
+        commands: The profile's commands and the set-up; a file that they name is pinned unless they only examine it.
         verifiers: A step's own commands, which also name the files that it is to write; only their scripts are pinned.
         folder: The folder in which the verifiers run.
         tracked: The files of the job's base.
     """
     gate, own = command_files(commands), command_files(verifiers, folder)
-    named = gate.words | own.scripts | {path for path in own.programs if not is_test(path)}
-    found = (
-        gate.scripts | gate.programs | gate.implied | own.obeyed(tracked) | {path for path in named if path in tracked}
-    )
-    return {path for path in found if not _DEPENDENCIES.fullmatch(posixpath.basename(path))}
+    named = (gate.words - gate.examined) | own.scripts | {path for path in own.programs if not is_test(path)}
+    found = gate.scripts | gate.programs | gate.implied | own.obeyed(tracked) | {one for one in named if one in tracked}
+    # Ordinary work changes manifests, and the control restores their parts that steer a check.
+    return {path for path in found if path in gate.programs or not lists_dependencies(path)}
+
+
+def _examined(words: list[str]) -> list[str]:
+    """List the files that a linter or a test runner only judges, also behind ``python -m``, ``npx`` and the like.
+
+    Any other program may obey its arguments. Of a runner's, only tests count, since the control restores those.
+    """
+    programs = [posixpath.basename(word) for word in words]
+    for at, program in enumerate(programs):
+        is_linter = bool(_LINTERS.fullmatch(program))
+        is_started = at == 0 or programs[at - 1] in ("-m", "npx", "uvx", "run", "exec", "go")
+        if is_started and (is_linter or _TEST_RUNNERS.fullmatch(program)):
+            operands = (
+                word.partition("::")[0]
+                for before, word in pairwise(words[at:])
+                if not word.startswith("-") and ("=" in before or not _SETTINGS_OPTION.fullmatch(before))
+            )
+            return [word for word in operands if is_linter or is_test(word)]
+    return []
 
 
 def only_reads(command: str) -> bool:

@@ -1,0 +1,17 @@
+"""The warnings of ``job accept``, which the command and the TUI share."""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+
+def accept_warnings(found: Any) -> list[str]:
+    """List what was not tested, and what ``git commit`` would have done; an older machine tells neither."""
+    lines = [f"untested: {one}" for one in found.get("untested", ())]
+    if hooks := found.get("skipped_hooks"):
+        lines.append(f"your git hooks did not run: {', '.join(hooks)}")
+    if found.get("unsigned"):
+        lines.append("the new commits are not signed, although commit.gpgsign is set")
+    return lines

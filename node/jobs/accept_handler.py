@@ -1,0 +1,192 @@
+"""Handler of ``job accept``: checks the merge with a base branch that has moved, merges, and says what is untested."""
+
+from __future__ import annotations
+
+import re
+from contextlib import nullcontext
+from functools import partial
+from pathlib import Path
+
+import trio
+from msgspec.structs import replace
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.printable import one_line
+from node.base.features import Node
+from node.base.operations.call import Call
+from node.jobs.branch.accept import Accepted, accept, explaining_faults
+from node.jobs.branch.base import as_text, named
+from node.jobs.branch.branch import JobBranch
+from node.jobs.branch.rebase import rebase
+from node.jobs.engine import check_order
+from node.jobs.fleet_jobs import FleetJobs
+from node.jobs.lead.documents import cautions_of
+from node.jobs.result_handlers import agreed_files, load_result
+from node.jobs.service.check_claims import check_delivery
+from node.jobs.service.merge_check import check_merge
+from node.jobs.service.store import Json
+from node.jobs.state.events import Order
+from node.jobs.state.job import Job
+from node.jobs.state.update import Update
+from node.jobs.steps import commands
+from node.jobs.steps.turn import brief, listed
+from node.jobs.steps.update import has_check, own_checks
+from node.tasks.feature import TASKS
+
+TITLE_CHARS_MAX = 60
+"""Characters of a job's text in the first line of its merge commit."""
+
+
+async def accept_job(node: Node, jobs: FleetJobs, call: Call) -> object:
+    """Merge a job into a branch, and then tell the job; one that is accepted already can go into a further branch."""
+    into, tip = _arguments(call)
+    lock = node.get(TASKS).results.lock
+    async with lock:
+        job, job_branch = await _load(jobs, call)
+        update = await _find_update(call, job, job_branch, into)
+        if update is not None and call.flag("update") and (update.conflicts or has_check(job)):
+            _check_tip(update, tip)
+            return await jobs.update(job.id, job_branch.base, replace(update, is_asked=True))
+        if update is not None:  # A conflict or a claim is not to wait for the check.
+            await _rehearse(call, job, job_branch, update)
+        if update is None or update.conflicts or call.flag("no_check") or not has_check(job):
+            return await _merge(jobs, call, job, job_branch)
+    # The check may take long, and other results can be applied meanwhile.
+    trouble = await _check(jobs, call, job, job_branch, update)
+    async with lock:
+        job, job_branch = await _load(jobs, call)
+        if job.line != update.line:
+            raise Refused("the job has gone on meanwhile; accept it again when it is ready", reason="changed")
+        return await _merge(jobs, call, job, job_branch, None if trouble else update, trouble)
+
+
+def _arguments(call: Call) -> tuple[str, str]:
+    into, tip = call.optional_text("into", bytes_max=256), call.optional_text("base", bytes_max=256)
+    if into == "":
+        raise Usage("--into needs the name of a branch")
+    if tip is not None and not re.fullmatch("[0-9a-fA-F]{4,64}", tip):
+        raise Usage("--base needs the id of a commit, or at least its first 4 characters")
+    if call.flag("update") and call.flag("no_check"):
+        raise Usage("--update checks the merge, so it does not go with --no-check")
+    return into or "", (tip or "").lower()
+
+
+async def _load(jobs: FleetJobs, call: Call) -> tuple[Job, JobBranch]:
+    job, job_branch = await load_result(jobs, call)
+    jobs.check_repository(job.id)
+    if job.state != "accepted":
+        check_order(job, Order(verb="accept"))
+    return job, job_branch
+
+
+async def _find_update(call: Call, job: Job, job_branch: JobBranch, into: str) -> Update | None:
+    if into in ("", job_branch.base.branch):
+        with explaining_faults():
+            return await rebase(job_branch, job.line)
+    if call.flag("update"):
+        raise Usage("--update is for the branch on which the job started", hint="leave out --into")
+    return None
+
+
+def _check_tip(update: Update, tip: str) -> None:
+    if not update.head.startswith(tip):
+        raise Refused(
+            f"the branch is at {update.head[:12]}, not at {tip[:12]}; nothing was changed",
+            reason="moved",
+            hint="read its new commits, then name the newest",
+        )
+
+
+async def _rehearse(call: Call, job: Job, job_branch: JobBranch, update: Update) -> None:
+    tip = _arguments(call)[1]
+    try:
+        await accept(
+            job_branch,
+            job.line,
+            "",
+            tip=tip,
+            yes_executes=True,
+            check=partial(check_delivery, job, job_branch, call),
+            is_dry_run=True,
+        )
+    except Refused as refused:
+        if refused.reason != "conflict" or not update.conflicts:
+            raise
+        raise Refused(
+            f"the job conflicts with {job_branch.base.branch or 'HEAD'} in {named(update.conflicts)}; "
+            "nothing was changed",
+            reason="conflict",
+            hint=f"to have an agent resolve them: hivemesh job accept {job.id[:12]} --update; {refused.hint}",
+        ) from None
+
+
+async def _check(jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, update: Update) -> str:
+    async def tell(text: str) -> None:
+        await call.event({"kind": "note", "text": text})
+
+    with jobs.here.using(job.id) as run:
+        origin = replace(run.origin, base=job_branch.base)
+    async with jobs.checking(job.id):
+        return await check_merge(jobs.here.ports, job, origin, update.commit, tell, is_trusted=jobs.is_trusted(job.id))
+
+
+async def _merge(
+    jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, checked: Update | None = None, trouble: str = ""
+) -> Json:
+    into, tip = _arguments(call)
+    # Only the work of a job with a goal has passed the profile's check.
+    async with jobs.here.ports.profiles.accepting(Path(job_branch.base.top)) if job.is_planned else nullcontext():
+        done = await accept(
+            job_branch,
+            job.line,
+            f"Merge job: {brief(one_line(job.text, 4 * TITLE_CHARS_MAX), TITLE_CHARS_MAX)}",
+            into=into,
+            tip=tip,
+            yes_executes=call.flag("yes_executes"),
+            agreed=agreed_files(jobs, job),
+            check=partial(check_delivery, job, job_branch, call),
+            checked=checked,
+        )
+        if job.state != "accepted":
+            with trio.CancelScope(shield=True):
+                await jobs.order(job.id, Order(verb="accept"))
+    return {
+        "job": job.id,
+        "state": "accepted",
+        "branch": as_text(done.branch) or None,
+        "commit": done.commit or None,
+        "top": done.top or None,
+        "files": [
+            {"path": as_text(one.path), "change": "A" if one.before is None else "D" if one.after is None else "M"}
+            for one in done.files
+        ],
+        "runs_later": list(map(as_text, done.runs_later)),
+        "uncommitted": list(map(as_text, done.uncommitted)),
+        "next": list(done.next),
+        "cautions": cautions_of(job),
+        "merge_checked": checked is not None,
+        "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),
+        "skipped_hooks": list(done.skipped_hooks),
+        "unsigned": done.is_unsigned,
+        **done.written.json(as_text),
+    }
+
+
+def _untested(job: Job, done: Accepted, trouble: str, *, is_rebased: bool) -> list[str]:
+    """Say in what the accepted work differs from that which has passed the job's checks."""
+    if not (done.files or done.uncommitted):
+        return []
+    verifiers = dict.fromkeys(text for one in job.landings for text in commands.verifier_commands(job.steps[one.step]))
+    if not (has_check(job) or verifiers):
+        return ["all of it, because the job has no check"]
+    found = []
+    if trouble:
+        found.append(f"the merge, because the check did not run: {brief(trouble)}")
+    if done.untested:
+        found.append(f"{as_text(done.branch) or 'HEAD'} differs from the checked files in {named(done.untested)}")
+    if done.untested_edits:
+        found.append(f"your uncommitted changes to {named(done.untested_edits)}")
+    repeated = {commands.profile_of(job).check, *(one.text for one in own_checks(job).verify)}
+    if is_rebased and (others := [brief(one, 80) for one in verifiers if one not in repeated]):
+        found.append(f"these commands ran only without the branch's new commits: {listed(others)}")
+    return found
