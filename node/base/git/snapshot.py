@@ -34,7 +34,7 @@ from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_bound
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
-from node.base.git.untracked import UNTRACKED_LIMIT, UntrackedFile, check_untracked
+from node.base.git.untracked import UNTRACKED_LIMIT, FindReceived, UntrackedFile, check_new_untracked
 from node.base.messages.tasks import SETUP_PATH
 
 NAMED_MAX = 5
@@ -92,6 +92,7 @@ async def take_snapshot(
     history: History = "all",
     keep_dirty: bool = False,
     find_known: Callable[[], str] | None = None,
+    find_received: FindReceived | None = None,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -106,6 +107,7 @@ async def take_snapshot(
         history: How much history is sent.
         keep_dirty: Also record the branch, HEAD and index; a ``ref`` has none.
         find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
+        find_received: Names the files that need no yes, because the receiver has their content.
 
     Returns:
         The snapshot.
@@ -132,7 +134,7 @@ async def take_snapshot(
                 await stage.prepare()
                 untracked = () if commit else stage.list_untracked()
                 if not yes:
-                    check_untracked(untracked, stage.list_local())
+                    await check_new_untracked(untracked, stage.list_local(), find_received)
                 await stage.add()
                 write = partial(stage.commit, with_history=parent is not None)
                 made, checkouts = await run_both(write, stage.checkouts) if keep_dirty else (await write(), [])

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass
 
 from mesh.base.errors import Refused
@@ -30,6 +30,9 @@ REMEMBERED_MAX = 100_000
 
 _SECRET_WORD = re.compile(r"(?i)(.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)?")
 _SOURCE_FILE = re.compile(r"(?i).*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)")
+
+FindReceived = Callable[[Collection[str]], Awaitable[set[str]]]
+"""Returns those of some paths whose present content the receiver has got before."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,3 +117,17 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
             reason="untracked",
             hint=hint,
         )
+
+
+async def check_new_untracked(
+    files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...], find_received: FindReceived | None
+) -> None:
+    """Do as :func:`check_untracked`, without the files that the receiver has already."""
+    try:
+        check_untracked(files, local)
+    except Refused:
+        if find_received is None:
+            raise
+        # Only now, because comparing contents takes time.
+        known = await find_received([file.path for file in (*files, *local)])
+        check_untracked(*(tuple(file for file in kind if file.path not in known) for kind in (files, local)))

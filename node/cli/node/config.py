@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from typing import Any
 
 from mesh.base.errors import MeshError
@@ -150,6 +151,8 @@ def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, 
     console.note("applied" if found["applied"] else "applies at the next start of the node")
     if key == "rules":
         console.note("these bind only this machine; for all: hivemesh rule add --everywhere LINE")
+    if key == "tasks.sandbox_read" and found["value"] and sys.platform != "darwin":
+        console.note("tasks can also use any socket there, with all the rights of its service")
     if key == "brain.url" and found["value"]:
         console.note("to test the model, and to confirm one that is not on this machine: hivemesh rule drill")
 

@@ -8,8 +8,10 @@ from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
 from node.cli.console import Console, shown
 from node.cli.node.service import LINGER, find_service, install_service
+from node.cli.setup.further_logins import describe_login
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.init import describe_hooks, install_hooks
+from node.hooks.plugins.logins import ADD_LOGINS, further_logins
 
 
 def offer_setup(console: Console) -> str:
@@ -18,7 +20,8 @@ def offer_setup(console: Console) -> str:
     Returns:
         The problems, which were also printed; a failed step does not stop the next one. Empty if there are none.
     """
-    found = plugins_of(console, load_settings(console.home, console.environ))
+    settings = load_settings(console.home, console.environ)
+    found = plugins_of(console, settings)
     plugins = [one for one in found if not one.is_installed() and not one.other_home()]
     service = find_service(console.home, console.environ)
     # A home that --home names is mostly one for a test.
@@ -47,6 +50,8 @@ def offer_setup(console: Console) -> str:
             install_service(agreed)
     except MeshError as error:
         problems.append(_warn(console, f"HiveMesh does not start at login: {error.message}"))
+    for login in further_logins(console.home, settings, console.environ):
+        problems.append(_warn(console, f"{describe_login(login)}; to fix: {ADD_LOGINS}"))
     return shown(". ".join(problems))
 
 

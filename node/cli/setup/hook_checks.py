@@ -14,12 +14,14 @@ from node.base.home.paths import Home
 from node.base.operations.caller import judge, read_chain, read_makers
 from node.base.operations.checks import Check
 from node.cli.console import Console, age
+from node.cli.setup.further_logins import describe_login
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.last_event import last_heard
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
 from node.hooks.plugins.verify import UPGRADE, Problem, check_consent, check_files, probe_hook, probe_tools
-from node.hooks.protocol import CLAUDE, CODEX
+from node.hooks.protocol import CODEX
 from node.hooks.replies import TESTED
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
@@ -41,9 +43,7 @@ class Missing(NamedTuple):
 
 def plugins_of(console: Console, settings: Settings) -> list[Plugin]:
     """List the plugins for the agents' folders in the settings, and those that were installed elsewhere."""
-    return find_plugins(
-        console.home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, console.environ
-    )
+    return find_plugins(console.home, named_folders(settings), console.environ)
 
 
 def refuse_agents(command: str, home: Home, plugins: list[Plugin]) -> None:
@@ -101,6 +101,8 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
         if broken or not consent:
             rows.append(_row("gate", plugin, "fail", broken, "the installed hook stopped a made-up force push"))
         rows.append(_tools(console, plugin, settings))
+    for login in further_logins(console.home, settings, console.environ):
+        rows.append(Check("plugin", "warn", describe_login(login), ADD_LOGINS))
     return rows
 
 

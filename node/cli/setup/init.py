@@ -16,6 +16,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.service import install_service, offer_service, start_node
 from node.cli.setup.folder_role import ask_role, bind_folder
+from node.cli.setup.further_logins import choose_logins, settings_with
 from node.cli.setup.hook_checks import list_missing, plugins_of, refuse_agents
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
@@ -58,6 +59,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         "--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed"
     )
     parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
+    parser.add_argument("--all-logins", action=switch, help="add the agents' other logins, such as ~/.claude-work")
     parser.add_argument(
         "--status-line", action=switch, help="read Claude Code's quota from its status line; your own one stays"
     )
@@ -88,6 +90,7 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     mode = arguments.mode
     for option in (
         "hooks",
+        "all_logins",
         "status_line",
         "service",
         "runs",
@@ -154,13 +157,24 @@ def _check_options(arguments: argparse.Namespace, console: Console) -> None:
 def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugin]) -> dict[str, object]:
     _check_options(arguments, console)
     cap = None if arguments.weekly_usd is None else cap_line(arguments.weekly_usd)
+    logins = []
+    if arguments.hooks is not False or arguments.all_logins:
+        logins = choose_logins(console, _settings(console), arguments.agent, wanted=arguments.all_logins)
+    if logins:
+        refuse_agents("init", console.home, logins)
+        known = {plugin.folder.resolve() for plugin in plugins}
+        plugins = [*plugins, *(one for one in logins if one.folder.resolve() not in known)]
     plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
     if not plugins:
         absent = f"{TITLES[arguments.agent]} was not" if arguments.agent else "neither Claude Code nor Codex was"
         console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
     if any(plan.values()) and not _confirm_hooks(console, plan, is_agreed=bool(arguments.hooks)):
-        plan = {}
+        plan, logins = {}, []
     _make_home(console)
+    for key, folders in settings_with(logins, _settings(console)).items():
+        _set(console, key, ",".join(folders))
+    if logins and lock_holder(console.home) is not None:
+        console.warn("to count their sessions, restart the node: hivemesh down, then hivemesh up -d")
     for key, value in (("sessions.answer_from", arguments.answer_from), ("runs", arguments.runs)):
         if value is not None:
             _set(console, key, value)

@@ -8,13 +8,14 @@ import stat
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import trio
 
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
-from mesh.base.names import TaskId
+from mesh.base.names import NodeId, TaskId
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git, GitFailed, last_line
@@ -22,10 +23,11 @@ from node.base.git.plain_folder import commit_folder, list_unignored, make_priva
 from node.base.git.repository import Repository, find_repository
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
-from node.base.git.untracked import check_untracked
+from node.base.git.untracked import check_new_untracked
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import store_files
+from node.tasks.requester.sent_files import SentFiles
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import REQUESTED, Key
 
@@ -69,7 +71,14 @@ def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[st
 
 
 async def prepare_extra_files(
-    context: TaskContext, repository: Repository, tree: str, names: Sequence[str], folder: Path, *, yes: bool
+    context: TaskContext,
+    repository: Repository,
+    tree: str,
+    names: Sequence[str],
+    folder: Path,
+    *,
+    yes: bool,
+    worker: NodeId,
 ) -> tuple[ExtraFiles, list[str]]:
     """Store the files of ``--with``, and return their part of the offer with notes for the user.
 
@@ -80,6 +89,7 @@ async def prepare_extra_files(
         names: From :func:`checked_names`.
         folder: The task's folder, with the snapshot.
         yes: Untracked files of sibling repositories are sent without asking.
+        worker: The machine that gets them.
 
     Raises:
         Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
@@ -93,14 +103,17 @@ async def prepare_extra_files(
         for name in names:
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
-        if not yes:
-            check_untracked(tuple(listing.untracked))
         if listing.files:
             place = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
             async with context.mirrors.holding(place, context.trees_in_use, sha256=False) as mirror:
                 if mirror is None:
                     hint = "try again when the tasks that use it have ended: hivemesh task list"
                     raise Refused("the stored copy of the files of --with is damaged", reason="git", hint=hint)
+                if not yes:
+                    find_received = partial(
+                        SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
+                    )
+                    await check_new_untracked(tuple(listing.untracked), (), find_received)
                 extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
         return extra, list(_notes(extra, listing))
 

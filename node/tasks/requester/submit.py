@@ -46,6 +46,7 @@ from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.clone_answer import applicable_options, store_answer, stored_answer, stored_options
 from node.tasks.requester.extra_files import checked_names, git_for, open_plain_folder, prepare_extra_files
 from node.tasks.requester.send_pack import copy_all_objects
+from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import (
@@ -314,7 +315,9 @@ class TaskSubmitter:
             raise Usage("--with does not work on a cluster", hint="copy the files to the cluster's file system")
         context, repository = self._context, snapshot.repository
         names = checked_names(context, repository.top, request.cwd, request.with_paths)
-        return await prepare_extra_files(context, repository, snapshot.commit, names, folder, yes=request.yes)
+        return await prepare_extra_files(
+            context, repository, snapshot.commit, names, folder, yes=request.yes, worker=request.node
+        )
 
     async def _with_answer(
         self, request: RunRequest, repository: Repository | None
@@ -429,6 +432,7 @@ class TaskSubmitter:
             earlier=earlier,
             history=run_request.history,
             find_known=None if is_copied else find_known,
+            find_received=SentFiles(self._context, run_request.node, run_request.cluster, repository.top).in_trees,
             keep_dirty=run_request.keep_dirty,
         )
         self._sent[repository.top] = sent
