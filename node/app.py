@@ -33,7 +33,7 @@ from node.coordination.interrupts.feature import INTERRUPTS
 from node.coordination.mail.feature import LOST_ROLES, MAIL, MAIL_COMMANDS, MAIL_DELIVERY
 from node.coordination.roles.feature import ROLE_COMMANDS, ROLES
 from node.coordination.tools.feature import AGENT_TOOLS, MAIL_FOR_TASKS, QUESTIONS, WORK
-from node.hooks.feature import HOOKS
+from node.hooks.feature import HOOKS, RULES_FILE
 from node.hooks.gate.always_allow import keep_rule
 from node.inbox.feature import INBOX
 from node.inbox.notices.feature import NOTICES, RULES
@@ -88,7 +88,8 @@ from node.web.metrics.feature import METRICS
 from node.web.phone_access.feature import PHONES
 
 FEATURES: tuple[Feature[Any], ...] = (
-    SHARE_TABLE, HIVE, WATCHER, HOOKS, INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, CLUSTERS,
+    SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
+    INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, CLAUDE_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,

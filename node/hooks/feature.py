@@ -14,11 +14,16 @@ from node.hooks.rules_file import RulesFile
 from node.hooks.server import Hooks, open_hooks
 
 
-def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Hooks]:
+def _open_rules_file(node: Node, nursery: Supervisor) -> RulesFile:
     rules_file = RulesFile(node.home, lambda: node.live.current)
     node.live.write_on_reload(partial(trio.to_thread.run_sync, rules_file.write))
     node.warnings.append(rules_file.warnings)
+    return rules_file
+
+
+def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Hooks]:
     return open_hooks(node.home, node.journal, read_clock, node.ready)
 
 
+RULES_FILE: Feature[RulesFile] = Feature("the rules of the hooks", _open_rules_file)
 HOOKS: Feature[Hooks] = Feature("hooks", _open)

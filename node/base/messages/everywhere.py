@@ -2,13 +2,19 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Range, Size
 
 EVERYWHERE_REVISION = 4
 """Revision in the presence of machines that take rules from others."""
+REPORT_REVISION = 5
+"""Revision of machines that report where their rules are not enforced."""
+GAP_NAME_BYTES_MAX = 40
+"""Bytes of the name in a gap; a longer one is shortened, and ``doctor`` on its machine has all of it."""
+GAP_COUNT_MAX = 65_535
+"""Largest count of a gap, which is more than a machine lists sessions."""
 IDS_MAX = 48
 """Ids in one record."""
 
@@ -32,6 +38,28 @@ class Allowance:
 
 
 @dataclass(frozen=True, slots=True)
+class Gap:
+    """Agents that a machine's rules do not reach, for one kind of cause.
+
+    Attributes:
+        first: Name of the first such login, session or task.
+        count: Their number.
+    """
+
+    kind: Annotated[str, Size(1, 16)]
+    first: Annotated[str, Size(0, GAP_NAME_BYTES_MAX)]
+    count: Annotated[int, Range(1, GAP_COUNT_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class Enforcement:
+    """A machine's report that its lines have reached all its agents but for some gaps; ``lines`` hashes their ids."""
+
+    lines: Id
+    gaps: Annotated[tuple[Gap, ...], Count(16)]
+
+
+@dataclass(frozen=True, slots=True)
 class RulesBody:
     """A part of what a machine publishes.
 
@@ -46,3 +74,4 @@ class RulesBody:
     ends: Annotated[tuple[Id, ...], Count(IDS_MAX)] = ()
     refusals: Annotated[tuple[Id, ...], Count(IDS_MAX)] = ()
     allowances: Annotated[tuple[Allowance, ...], Count(16)] = ()
+    report: Enforcement | None = field(default=None, metadata=LATER)

@@ -19,6 +19,10 @@ from node.inbox.notices.rule_handlers import changes
 Machines = list[dict[str, Any]] | None
 """The state of each of the owner's machines, this one first; None while the node is down."""
 
+_NODE_DOWN = (
+    "HiveMesh is not running here, so only sessions with hooks follow this now. Running tasks and sandboxed terminals "
+    "get it after: hivemesh up -d"
+)
 _STATES = {
     "away": "{name} is away, and gets this when it is back",
     "unheard": "{name} has not confirmed this yet; to check: hivemesh rule",
@@ -64,13 +68,18 @@ def print_reach(console: Console, machines: Machines, verb: str = "binds") -> No
     console.flush()
     if machines is None:
         if verb:
-            console.warn(f"{verb} this machine now, and your others once HiveMesh runs here")
+            console.warn(_NODE_DOWN)
+            console.warn("it reaches your others once HiveMesh runs here")
         return
-    if verb:
-        names = [one["name"] for one in machines if one["state"] == "bound" and not one["keeps"]]
+    follow = [one for one in machines if one["state"] == "bound" and not one["keeps"]]
+    # A node of 0.3.0 that still runs after an update has no such field.
+    names = [one["name"] for one in follow if verb != "binds" or one.get("enforced")]
+    if verb and names:
         later = ", and each machine that you add" * (len(machines) == 1 and verb == "binds")
         console.warn(shown(f"{verb} {', '.join(names)}{later}"))
     for one in machines:
+        if verb == "binds" or (not verb and shared_lines(console)):
+            _print_gaps(console, one)
         if one["state"] != "bound":
             console.warn(shown(_STATES[one["state"]].format(name=one["name"], quoted=shlex.quote(one["name"]))))
         for line in one["keeps"]:
@@ -80,15 +89,39 @@ def print_reach(console: Console, machines: Machines, verb: str = "binds") -> No
             console.warn(shown(f"  {one['mend']}"), quotes=True)
 
 
-def print_local(console: Console, line: str) -> None:
-    """Say that a line binds only this machine, with the command that widens it if there is one."""
+def _print_gaps(console: Console, machine: dict[str, Any]) -> None:
+    if gaps := machine.get("gaps"):
+        console.warn(shown(f"not enforced for all agents on {machine['name']}:"))
+    for gap in gaps or ():
+        console.warn(shown(f"  {gap['text']}"))
+        if gap["fix"]:
+            console.warn(shown(f"    to fix{', type there' if gap['fix_on'] else ''}: {gap['fix']}"))
+
+
+def _check_enforced_here(console: Console) -> bool:
+    """Return whether this machine reports that its rules reach all its agents; if not, say what escapes."""
+    if (machines := ask_machines(console, ())) is None:
+        console.note(_NODE_DOWN)
+        return False
+    _print_gaps(console, machines[0])
+    return bool(machines[0].get("enforced"))
+
+
+def print_local(console: Console, *lines: str) -> None:
+    """Say that lines are only for this machine, what escapes them here, and how they are widened if they can be."""
     console.flush()
-    rule = parse_rule_untrusted(line)
-    if why_local(rule):
-        console.note("binds only this machine")
+    rules = list(map(parse_rule_untrusted, lines))
+    if any(rule.action in ("deny", "ask", "limit") for rule in rules) and not _check_enforced_here(console):
+        reach = "set only on this machine"
     else:
-        console.note("binds only this machine; to bind all:")
-        console.note(f"  {widening_command(console, rule.text)}", quotes=True)
+        reach = "binds only this machine" if len(rules) == 1 else "they bind only this machine"
+    if all(map(why_local, rules)):
+        console.note(reach)
+    elif len(rules) > 1:
+        console.note(f"{reach}; to bind all, repeat this with --everywhere")
+    else:
+        console.note(f"{reach}; to bind all:")
+        console.note(f"  {widening_command(console, rules[0].text)}", quotes=True)
 
 
 def widening_command(console: Console, line: str) -> str:

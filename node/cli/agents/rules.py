@@ -18,7 +18,7 @@ from node.base.config.file import read_keys
 from node.base.config.gate_rules import ACTIONS, InvalidRule, masked, parse_rule_untrusted, quoted
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import load_settings, parse_setting, remove_from_setting, set_setting
-from node.base.config.shared_rules import FILE, read_shared, travelling_text, why_local
+from node.base.config.shared_rules import FILE, read_shared, travelling_text
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.system.files import inner_place, opened_user_folder
@@ -233,7 +233,7 @@ def _print_list_reach(rows: list[Row], console: Console) -> None:
         if row["origin"] != "everywhere" and row["state"] == "active":
             rule = parse_rule_untrusted(row["rule"])
             if rule.action == "limit" and not state.ids_of(rule.text):
-                console.note(f"rule {row['number']} binds only this machine; to bind all:")
+                console.note(f"rule {row['number']} is set only on this machine; to bind all:")
                 console.note(f"  {widening_command(console, rule.text)}", quotes=True)
 
 
@@ -323,12 +323,7 @@ def _add_here(lines: list[str], arguments: argparse.Namespace, console: Console)
             raise
         console.show(found, _print_added)
         _warn_unmatched(line, found["number"], console)
-    if len(lines) == 1:
-        print_local(console, lines[0])
-    else:
-        console.flush()
-        can_travel = any(not why_local(parse_rule_untrusted(line)) for line in lines)
-        console.note("they bind only this machine" + "; to bind all, repeat this with --everywhere" * can_travel)
+    print_local(console, *lines)
 
 
 def _warn_unmatched(line: str, number: int, console: Console, *, is_own: bool = True) -> None:

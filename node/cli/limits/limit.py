@@ -76,7 +76,7 @@ def _limit(arguments: argparse.Namespace, console: Console) -> int:
         "binds" if to_all else "no longer binds" * bool(from_all),
     )
     for line in (line for line in limits if line not in shared):
-        console.note("one limit binds only this machine; to bind all:")
+        console.note("one limit is set only on this machine; to bind all:")
         console.note(f"  {widening_command(console, line)}", quotes=True)
     if rows:
         warn_unprotected(console)

@@ -59,6 +59,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
                 error.message += f" (stopped before it: {', '.join(one['id'] for one in stopped)})"
             raise
         _print_stopped(console, target, stopped[-1])
+        _warn_unguarded(console, target)
     _warn_without_hooks(console, {one["name"] for one in stopped if one["did"] == "paused"})
     if console.as_json:
         console.json(stopped)
@@ -165,6 +166,7 @@ def _stop_all(console: Console, reason: str | None) -> int:
                 _print_stopped(console, agent, stopped[-1])
         elif agent.session in paused:
             stopped.append(_result(agent, "paused", "hivemesh fleet release --sessions"))
+            _warn_unguarded(console, agent)
         else:
             left.append(f"{agent.label} on {agent.machine} cannot be paused: hivemesh open {agent.short_name}")
     if commands := sum(task["kind"] == "run" and task["state"] == "running" for task in tasks):
@@ -207,10 +209,17 @@ def _warn_unheard(console: Console, machines: list[dict[str, Any]]) -> None:
             console.warn(f"warning: {shown(one['name'])} is not reached; it follows when it is back")
 
 
+def _warn_unguarded(console: Console, target: Target) -> None:
+    if "unguarded" in (target.row.get("health") or ()) and target.row["status"] != "ended":
+        way = f"to interrupt it: hivemesh open {target.short_name}"
+        console.warn(shown(f"warning: {target.label} runs without hooks, so it goes on; {way}"))
+
+
 def _warn_without_hooks(console: Console, names: set[str]) -> None:
     machines: Any = call(console.home, "inbox.hooks") if names else ()
     for one in machines:
         if one["name"] in names and one["hooks"] is False:
             console.warn(
-                f"warning: {shown(one['name'])} has no hooks, so its sessions go on; type there: hivemesh init"
+                f"warning: {shown(one['name'])} has no hooks, so sessions that were started by hand go on; "
+                "type there: hivemesh init"
             )

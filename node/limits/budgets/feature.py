@@ -9,10 +9,11 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import MeshError
 from node.base.features import Feature, Node
 from node.base.journal.journal import Journal
+from node.base.messages.everywhere import Gap
 from node.base.operations.caller import CallingAgent
 from node.base.supervisor import Supervisor
 from node.base.system.processes import boot_id
-from node.hooks.feature import HOOKS
+from node.hooks.feature import HOOKS, RULES_FILE
 from node.hooks.protocol import COUNT
 from node.inbox.feature import INBOX
 from node.inbox.notices.feature import NOTICES, announce
@@ -25,6 +26,7 @@ from node.limits.budgets.service import Budgets
 from node.limits.budgets.stored_state import Memory
 from node.limits.checkpoints.feature import CHECKPOINTS
 from node.limits.everywhere.feature import EVERYWHERE
+from node.limits.everywhere.gaps import COMMAND, OUTDATED, gaps_of
 from node.limits.feature import PAUSES
 from node.limits.quota.feature import QUOTA
 from node.limits.spend.feature import SPEND
@@ -113,6 +115,13 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
             0,
         )
 
+    def gaps() -> list[Gap]:
+        outdated = [id_[:12] for id_ in sandboxes.outdated]
+        if node.get(RULES_FILE).warnings():
+            outdated.insert(0, "its hooks")
+        return [*gaps_of(OUTDATED, outdated), *gaps_of(COMMAND, sandboxes.without_gate())]
+
+    everywhere.gap_sources.append(gaps)
     follow_rules()
     node.live.on_rules(follow_rules)
     nursery.start_soon(_end_pauses, node, budgets)

@@ -9,7 +9,7 @@ from collections.abc import Callable
 from typing import Any
 
 from mesh.base.errors import MeshError
-from node.base.agents.catalog import GATE
+from node.base.agents.catalog import GATE, KNOWN
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.limits.budgets.limit_lines import Subject
@@ -33,7 +33,6 @@ class Sandboxes:
 
     Attributes:
         outdated: For each task or terminal that lacks the present rules, by its id, the cause.
-        on_outdated: Called when that has changed.
     """
 
     def __init__(
@@ -43,7 +42,6 @@ class Sandboxes:
         self._context, self._terminals, self._pauses = context, terminals, pauses
         self._running: set[tuple[str, Key]] = set()
         self.outdated: dict[str, str] = {}
-        self.on_outdated: Callable[[], None] = lambda: None
         self._limits: dict[Key, list[str]] = {}
         self._reached: dict[str, list[dict[str, Any]]] = {}
         self._copied: dict[str, dict[str, Any]] = {}
@@ -103,9 +101,20 @@ class Sandboxes:
                     store_brakes(gate, "rules.json", present, durable=False)
             except MeshError as fault:
                 outdated[task.text_id] = fault.message
-        if outdated != self.outdated:
-            self.outdated = outdated
-            self.on_outdated()
+        self.outdated = outdated
+
+    def without_gate(self) -> list[str]:
+        """List the short ids of the tasks of ``run`` whose command is an agent. Their home has no hooks, unless it is
+        the user's own.
+        """
+        return [
+            task.text_id[:12]
+            for task in self._context.store.live(WORKED)
+            if task.state == "running"
+            and task.spec.agent is None
+            and not task.spec.access.as_me
+            and any(os.fsdecode(os.path.basename(word)) in KNOWN for word in task.spec.argv[:1])
+        ]
 
     def tree_limits(self, task: Task) -> list[str]:
         """Return the limit lines that a task's tree had at its start."""

@@ -6,7 +6,6 @@ from mesh.base.clock import read_clock
 from mesh.base.names import NodeId
 from node.base.config.shared_rules import read_shared
 from node.base.features import Feature, Node
-from node.base.messages.everywhere import EVERYWHERE_REVISION
 from node.base.operations.operation import Operation
 from node.base.peers.record_readers import make_brake_sealer
 from node.base.supervisor import Supervisor
@@ -17,9 +16,9 @@ from node.limits.hold.records import OF_RULES, SealedPages
 
 
 def _open(node: Node, nursery: Supervisor) -> Everywhere:
-    def is_too_old(other: NodeId) -> bool:
+    def is_before(other: NodeId, revision: int) -> bool:
         heard = node.replica.heard.get(other)
-        return heard is not None and heard.presence.revision < EVERYWHERE_REVISION
+        return heard is not None and heard.presence.revision < revision
 
     sealer = make_brake_sealer(node.keyring, node.replica)
     everywhere = Everywhere(
@@ -29,7 +28,7 @@ def _open(node: Node, nursery: Supervisor) -> Everywhere:
         node.live,
         node.journal,
         node.get(HOLDS).holds.others,
-        is_too_old,
+        is_before,
         read_clock,
     )
     node.live.on_reload(everywhere.wake)

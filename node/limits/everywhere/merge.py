@@ -10,17 +10,17 @@ from __future__ import annotations
 import re
 from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
 from node.base.config.shared_rules import SharedRules, line_id, short_hash, travelling_text
-from node.base.messages.everywhere import IDS_MAX, Allowance, RulesBody, SharedLine
+from node.base.messages.everywhere import IDS_MAX, Allowance, Enforcement, RulesBody, SharedLine
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_TOLD_MS
 
 PAGES_MAX = 20
-"""Records with lines, which suffice for all that a machine stores. Ends, refusals and allowances have one each."""
+"""Records with lines, which suffice for all that a machine stores. Each other field has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -33,6 +33,7 @@ class Told:
     grants: Mapping[str, int] = field(default_factory=dict)
     may_brake: bool = False
     may_speak: bool = False
+    report: Enforcement | None = None
 
 
 def read_rules_untrusted(data: bytes) -> RulesBody:
@@ -45,7 +46,7 @@ def read_rules_untrusted(data: bytes) -> RulesBody:
     for line in body.lines:
         with suppress(Usage):
             lines += [line] * (travelling_text(line.text) == line.text)
-    return RulesBody(tuple(lines), body.ends, body.refusals, body.allowances)
+    return replace(body, lines=tuple(lines))
 
 
 def told(found: Collection[RulesBody], *, may_brake: bool, may_speak: bool) -> Told:
@@ -57,6 +58,7 @@ def told(found: Collection[RulesBody], *, may_brake: bool, may_speak: bool) -> T
         {one.count.hex(): one.bound for body in found for one in body.allowances},
         may_brake,
         may_speak,
+        next((body.report for body in found if body.report), None),
     )
 
 
@@ -89,7 +91,9 @@ def refusal(id_: str, remover: NodeId) -> str:
     return short_hash(id_ + remover.hex())
 
 
-def bodies(state: SharedRules, others: Mapping[NodeId, Told], now_ms: int) -> dict[bytes, RulesBody]:
+def bodies(
+    state: SharedRules, others: Mapping[NodeId, Told], now_ms: int, report: Enforcement | None = None
+) -> dict[bytes, RulesBody]:
     """Return this machine's records by key; none if it has nothing to tell."""
     pages: list[RulesBody] = []
     for line in (SharedLine(bytes.fromhex(salt), text) for salt, text in state.lines.values()):
@@ -104,6 +108,7 @@ def bodies(state: SharedRules, others: Mapping[NodeId, Told], now_ms: int) -> di
         RulesBody(ends=_ids(sorted(reversed(own), key=lambda id_: id_ not in needed))),
         RulesBody(refusals=_ids(sorted(refused))),
         RulesBody(allowances=tuple(Allowance(bytes.fromhex(key), bound) for key, bound in state.grants.items())),
+        RulesBody(report=report),
     )
     found = {**dict(enumerate(pages[:PAGES_MAX])), **dict(enumerate(rest, PAGES_MAX))}
     return {bytes([number]): body for number, body in found.items() if body != RulesBody()}

@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import logging
 import math
-from collections.abc import Callable, Collection, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 
@@ -20,12 +20,13 @@ from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.live import LiveSettings
 from node.base.config.shared_rules import SharedRules, changed, short_hash, store_shared
 from node.base.journal.journal import Journal
-from node.base.messages.everywhere import RulesBody
+from node.base.messages.everywhere import EVERYWHERE_REVISION, REPORT_REVISION, Enforcement, Gap, RulesBody
 from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import BRAKE, SPEAK, may, naming_command, roles_for
 from node.base.wakeup import Wakeup
 from node.inbox.notices.rule_handlers import LINE_BYTES_MAX, MORE_MAX, changes
+from node.limits.everywhere.gaps import UNREPORTED, gap_json, lines_digest
 from node.limits.everywhere.merge import Told, bodies, by_date, merged, refusal, told
 from node.limits.hold.handlers import CONFIRM_S
 from node.limits.hold.records import SealedPages
@@ -40,7 +41,9 @@ class Everywhere:
 
     Attributes:
         others: Lists the owner's other machines that run agents.
-        is_too_old: Tells whether a machine runs a version that takes no rules.
+        is_before: Tells whether a machine is known to run a version before a revision.
+        gap_sources: Each lists agents of this machine that the rules do not reach.
+        check_hooks: Brings the gaps of the hooks up to date.
         on_grant: Receives the functions to call when another machine's allowances have changed.
         trouble: The error of the last try to store or publish, or empty.
     """
@@ -51,10 +54,14 @@ class Everywhere:
     live: LiveSettings
     journal: Journal
     others: Callable[[], list[Member]]
-    is_too_old: Callable[[NodeId], bool]
+    is_before: Callable[[NodeId, int], bool]
     clock: Callable[[], Now]
     on_grant: list[Callable[[], None]] = field(default_factory=list)
+    gap_sources: list[Callable[[], list[Gap]]] = field(default_factory=list)
+    check_hooks: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
     trouble: str = ""
+    _checked: bytes = b""
+    _reported: tuple[Gap, ...] = ()
     _published: dict[NodeId, Told] = field(default_factory=dict)
     _granted: dict[str, int] = field(default_factory=dict)
     _lock: trio.Lock = field(default_factory=trio.Lock)
@@ -64,6 +71,11 @@ class Everywhere:
     def wake(self) -> None:
         """Have the records read again, as after a change of rights."""
         self._due.set()
+
+    def follow_gaps(self) -> None:
+        """Publish a new report if the gaps have changed."""
+        if self.state.lines and self._own_gaps() != self._reported:
+            self.wake()
 
     async def run(self) -> None:
         """Follow the records until cancelled."""
@@ -86,15 +98,35 @@ class Everywhere:
             try:
                 self._read()
                 await self._store(merged(self.state, self._published, me.node, now_ms), "machine")
+                report = await self._report()
                 if me.is_in:
                     others = {node: one for node, one in self._published.items() if node != me.node}
-                    await self.pages.publish(bodies(self.state, others, now_ms), now_ms)
+                    await self.pages.publish(bodies(self.state, others, now_ms, report), now_ms)
                 self.trouble = ""
             except MeshError as fault:
                 if self.trouble != fault.message:
                     _log.warning("rules for all machines were not stored or published: %s", fault.message)
                 self.trouble = fault.message
             self._synced.set()
+
+    async def _report(self) -> Enforcement | None:
+        if not self.state.lines:
+            return None
+        if (digest := lines_digest(self.state.lines)) != self._checked:
+            await self.check_hooks()
+            self._checked = digest
+        self._reported = self._own_gaps()
+        return Enforcement(digest, self._reported)
+
+    def _own_gaps(self) -> tuple[Gap, ...]:
+        return tuple(gap for source in self.gap_sources for gap in source())
+
+    def _gaps_of(self, member: Member) -> tuple[Gap, ...] | None:
+        """Return the gaps that another machine has reported for its present lines; None if it has not yet."""
+        if self.is_before(member.node, REPORT_REVISION):
+            return (Gap(UNREPORTED, "", 1),)
+        theirs = self._published.get(member.node, Told())
+        return theirs.report.gaps if theirs.report and theirs.report.lines == lines_digest(theirs.lines) else None
 
     def _read(self) -> None:
         me, rights = self.pages.directory.me, self.live.rights()
@@ -149,6 +181,7 @@ class Everywhere:
             ended = [id_ for line in remove for id_ in self.state.ids_of(line)]
             await self._store(changed(self.state, add, remove, self.clock().wall_ms, self._lifted()), "person")
         await self.journal.flush()
+        self._checked = b""  # A person who repeats the command may just have fixed something.
         await self._sync()
         with trio.move_on_after(CONFIRM_S):
             while any(one["state"] == "unheard" for one in self._machines(add, ended)):
@@ -158,6 +191,7 @@ class Everywhere:
     async def machines(self, call: Call) -> object:
         """Return the state of each machine as to some lines, and to all that were removed here."""
         lines = call.texts("lines", count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX)
+        await self.check_hooks()
         return self._machines(lines, [id_ for id_, at_ms in self.state.ended.items() if at_ms], is_change=False)
 
     def _lifted(self) -> set[str]:
@@ -168,33 +202,54 @@ class Everywhere:
         self, lines: Sequence[str], ended: Collection[str], *, is_change: bool = True
     ) -> list[dict[str, object]]:
         me, wanted = self.pages.directory.me, [self.state.ids_of(line) for line in lines]
-        found = [_machine_json(me, "bound")]
+        found = [_machine_json(me, "bound") | _enforcement_json(me, self._own_gaps(), is_here=True)]
         for member in sorted(self.others(), key=lambda one: one.name):
             theirs = self._published.get(member.node, Told())
             left = [id_ for id_ in ended if id_ in theirs.lines]
             kept = [id_ for id_ in left if refusal(id_, me.node) in theirs.refusals]
             lacking = [ids for ids in wanted if theirs.lines.keys().isdisjoint(ids)]
-            if self.is_too_old(member.node):
+            gaps = self._gaps_of(member)
+            is_behind = bool(lacking) or left != kept or (bool(lines) and gaps is None)
+            if self.is_before(member.node, EVERYWHERE_REVISION):
                 state = "too_old"
             elif lacking and me.roles.isdisjoint(roles_for(BRAKE)):
                 state = "refused"
             elif any(ids and self._lifted().issuperset(ids) for ids in lacking):
                 state = "lifted"
-            elif not is_reachable(member) and (lacking or left != kept or (is_change and ended)):
+            elif not is_reachable(member) and (is_behind or (is_change and ended)):
                 state = "away"
             else:
-                state = "unheard" if lacking or left != kept else "bound"
+                state = "unheard" if is_behind else "bound"
             keeps = list(dict.fromkeys(theirs.lines[id_][1] for id_ in kept))
-            found.append(_machine_json(member, state, keeps, naming_command(me) if keeps else None))
+            row = _machine_json(member, state, keeps, naming_command(me) if keeps else None)
+            found.append(row | _enforcement_json(member, gaps if state == "bound" else None, is_here=False))
         return found
 
     def warnings(self) -> tuple[str, ...]:
         """Name a failure, and the machines that these rules cannot bind."""
-        old = ", ".join(sorted(one.name for one in self.others() if self.state.lines and self.is_too_old(one.node)))
-        return (
-            *[f"rules for all machines cannot be stored or passed on: {self.trouble}"] * bool(self.trouble),
-            *[f"too old for the rules for all machines: {old}; to fix: hivemesh machine update"] * bool(old),
-        )
+        found = [f"rules for all machines cannot be stored or passed on: {self.trouble}"] if self.trouble else []
+        return (*found, *self.warnings_of_others())
+
+    def warnings_of_others(self) -> list[str]:
+        """Name the other machines on which agents escape these rules."""
+        others = sorted(self.others(), key=lambda one: one.name) if self.state.lines else []
+        old, found = [one for one in others if self.is_before(one.node, EVERYWHERE_REVISION)], []
+        if names := ", ".join(one.name for one in old):
+            found.append(f"too old for the rules for all machines: {names}; to fix: hivemesh machine update")
+        for member in (one for one in others if one not in old):
+            for gap in self._gaps_of(member) or ():
+                shown = gap_json(gap, member.name, is_here=False)
+                text = f"your rules do not hold for all agents on {member.name}: {shown['text']}"
+                if shown["fix"]:
+                    text += f"; to fix{', type there' if shown['fix_on'] else ''}: {shown['fix']}"
+                found.append(text)
+        return found
+
+
+def _enforcement_json(member: Member, gaps: Sequence[Gap] | None, *, is_here: bool) -> dict[str, object]:
+    if gaps is None:
+        return {"enforced": None, "gaps": []}
+    return {"enforced": not gaps, "gaps": [gap_json(gap, member.name, is_here=is_here) for gap in gaps]}
 
 
 def _machine_json(member: Member, state: str, keeps: Sequence[str] = (), mend: str | None = None) -> dict[str, object]:

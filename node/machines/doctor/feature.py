@@ -12,6 +12,7 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.purposes import PURPOSE_CLOCK
 from node.base.supervisor import Supervisor
 from node.base.system.build import software
+from node.limits.everywhere.feature import EVERYWHERE
 from node.machines.doctor.handlers import DoctorHandler, sandbox_warnings
 from node.machines.doctor.watch_protections import ProtectionWatch
 from node.machines.feature import MACHINES
@@ -42,10 +43,17 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
         await watch.refresh()
         return await handler(call)
 
+    async def for_fleet() -> list[str]:
+        return [*await watch.refresh(), *everywhere.warnings_of_others()]
+
+    everywhere = node.get(EVERYWHERE)
+    everywhere.gap_sources.append(lambda: watch.gaps)
+    everywhere.check_hooks, watch.on_look = watch.refresh, everywhere.follow_gaps
+    watch.is_heard = lambda state: node.get(WATCHER).hook_state(state.body.agent, state.body.session) is not None
     node.wrap("status", after_look)
     node.wrap("doctor", after_look)
     node.warnings.append(watch.warnings)
-    node.get(FLEET).warnings = watch.refresh
+    node.get(FLEET).warnings = for_fleet
     nursery.keep_running(PROTECTIONS.name, watch.run)
     return watch
 

@@ -17,6 +17,7 @@ from mesh.link.ticks import next_tick
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
+from node.base.messages.everywhere import Gap
 from node.base.system.processes import start_time
 from node.base.wakeup import Wakeup
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
@@ -24,6 +25,8 @@ from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.verify import Problem
 from node.hooks.protocol import CODEX
+from node.limits.everywhere.gaps import UNCHECKED
+from node.machines.doctor.hook_gaps import hook_gaps
 from node.machines.doctor.protections import (
     plugins_here,
     repository_warnings,
@@ -52,6 +55,11 @@ class ProtectionWatch:
         settings: Returns the settings in force.
         sessions: Lists the sessions of this machine.
         is_overridden: The rules were given for this run, so those of the file are not meant to hold.
+
+    Attributes:
+        gaps: The logins and sessions that no hook reached at the last look.
+        is_heard: Tells whether a hook of a session has reported.
+        on_look: Called after each look.
     """
 
     def __init__(
@@ -62,6 +70,10 @@ class ProtectionWatch:
         is_overridden: bool = False,
     ) -> None:
         self._home, self._settings, self._sessions, self._is_overridden = home, settings, sessions, is_overridden
+        self.gaps = [Gap(UNCHECKED, "", 1)]
+        self.is_heard: Callable[[SessionState], bool] = lambda state: False
+        self.on_look: Callable[[], None] = lambda: None
+        self._heard: set[str] = set()
         self._found: list[str] = []
         self._wanted, self._done = Wakeup(), trio.Event()
         self._running_at_mend: dict[str, set[int | None]] = {}
@@ -85,15 +97,20 @@ class ProtectionWatch:
                 await self._wanted.wait()
             done, self._done = self._done, trio.Event()
             running = [state for state in self._sessions() if state.alive]
+            self._heard = {state.body.session for state in running if self.is_heard(state)}
             self._found = await trio.to_thread.run_sync(self.look, self._settings(), running, abandon_on_cancel=True)
             done.set()
+            self.on_look()
 
     def look(self, settings: Settings, running: Sequence[SessionState]) -> list[str]:
         """Mend what can be mended, and return the warnings about the rest; blocks."""
         home, plugins = self._home, plugins_here(self._home, settings)
         remember_settings(home, hook_is_older=False)
+        problems = [(plugin, problem) for plugin in plugins if (problem := self._check(plugin, settings, running))]
+        outdated = list(filter(self._is_outdated, running))
+        self.gaps = hook_gaps(home, settings, [plugin for plugin, _ in problems], running, self._heard, outdated)
         return [
-            *(sentence(problem) for plugin in plugins if (problem := self._check(plugin, settings, running))),
+            *(sentence(problem) for _, problem in problems),
             *self._outdated_sessions(running),
             *unhooked_warnings(home, settings.rules_in_force, plugins),
             *lost_warnings(home),
@@ -122,12 +139,17 @@ class ProtectionWatch:
                 self._trust[plugin.receipt.folder] = version, problem
         return problem and unless_heard(plugin, problem)
 
+    def _is_outdated(self, state: SessionState) -> bool:
+        pids = self._running_at_mend.get(state.body.agent)
+        if pids is None or not state.pid:
+            return False
+        return state.pid in pids or 0 < start_time(state.pid) < start_time(os.getpid())
+
     def _outdated_sessions(self, running: Sequence[SessionState]) -> list[str]:
         """Warn of sessions that began before their hooks were mended; an agent reads hooks only at its start."""
         found = []
-        for agent, pids in self._running_at_mend.items():
-            own = [state.pid for state in running if state.body.agent == agent and state.pid]
-            if count := sum(pid in pids or 0 < start_time(pid) < start_time(os.getpid()) for pid in own):
+        for agent in self._running_at_mend:
+            if count := sum(state.body.agent == agent and self._is_outdated(state) for state in running):
                 found.append(
                     f"the hooks of {TITLES[agent]} were mended, but no rule holds in sessions that ran before "
                     f"({count}); to fix: restart them"

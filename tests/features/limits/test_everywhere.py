@@ -35,6 +35,8 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
         for node in (mini, tower):
             node.ask("join", ask(laptop, "invite")["link"])
         linked(*nodes)
+        for node in nodes:
+            node.run("init", "--yes", "--agent", "claude")
         mini.ask("config", "add", "sessions.answer_from", "laptop")
         yield nodes
 

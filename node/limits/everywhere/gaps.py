@@ -1,0 +1,60 @@
+"""Gaps: the agents of a machine that its rules do not reach, and the words for them. No I/O."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Iterable, Sequence
+
+from node.base.config.shared_rules import short_hash
+from node.base.messages.everywhere import GAP_COUNT_MAX, GAP_NAME_BYTES_MAX, Gap
+from node.hooks.plugins.logins import ADD_LOGINS
+from node.limits.hold.records import plain
+
+NO_HOOKS = "no_hooks"
+BROKEN_HOOKS = "broken_hooks"
+UNGUARDED = "unguarded"
+OTHER_AGENT = "other_agent"
+COMMAND = "command"
+OUTDATED = "outdated"
+UNCHECKED = "unchecked"
+UNREPORTED = "unreported"
+"""Stands for the report that a machine of 0.3.0 does not make."""
+
+_WORDS = {
+    NO_HOOKS: ("{} has no hooks when started by hand", ADD_LOGINS),
+    BROKEN_HOOKS: ("the hooks of {} do not work", "hivemesh doctor"),
+    UNGUARDED: ("session {} runs without hooks; restart it", None),
+    OTHER_AGENT: ("{} takes no hooks; use Claude Code or Codex", None),
+    COMMAND: ("task {} runs an agent without hooks; use delegate for it", None),
+    OUTDATED: ("the rules for {} cannot be written", "hivemesh doctor"),
+    UNCHECKED: ("its hooks have not been checked yet", "hivemesh doctor"),
+    UNREPORTED: (
+        "it runs 0.3.0, which gives no new rule to running tasks or sandboxed terminals, and may lack hooks",
+        None,
+    ),
+}
+_OF_LATER_VERSION = ("some agents escape: {}", "hivemesh doctor")
+
+
+def gaps_of(kind: str, names: Sequence[str]) -> list[Gap]:
+    """Return the gap that stands for all things of one kind; none without any."""
+    if not names:
+        return []
+    return [Gap(kind, plain(names[0], GAP_NAME_BYTES_MAX), min(len(names), GAP_COUNT_MAX))]
+
+
+def lines_digest(ids: Iterable[str]) -> bytes:
+    """Hash the ids of a machine's lines, so that an earlier report never confirms a new line."""
+    return bytes.fromhex(short_hash(" ".join(sorted(ids))))
+
+
+def gap_json(gap: Gap, machine: str, *, is_here: bool) -> dict[str, object]:
+    """Convert a gap to the JSON object that scripts rely on."""
+    words, fix = _WORDS.get(gap.kind, _OF_LATER_VERSION)
+    name = plain(gap.first, GAP_NAME_BYTES_MAX)
+    if gap.count > 1:
+        name += f" (and {gap.count - 1} more)"
+    fix_on = machine if fix and not is_here else None
+    if gap.kind == UNREPORTED:
+        fix = f"hivemesh machine update {shlex.quote(machine)}"
+    return {"kind": gap.kind, "text": words.format(name), "fix": fix, "fix_on": fix_on}
