@@ -9,10 +9,12 @@ import re
 from collections.abc import Callable, Iterable
 from difflib import get_close_matches
 from typing import NamedTuple
+from unicodedata import category
 
 from node.base.config.gate_rules import InvalidRule, Rule, format_rule, lacks_program, parse_rule_untrusted
 from node.hooks.gate.call import tool_name
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
+from node.hooks.gate.rules.lookalikes import describe, plain_spelling
 
 LINES_SHOWN_MAX = 8
 """Lines that are offered in place of one; with more, none is."""
@@ -22,6 +24,7 @@ _GROUP = (
     r"(?<![$\w])\((?:\?:)?([^()|]*+(?>\|[^()|]*+)++)\)|(?<=\w)\(([^()|]*+(?>\|[^()|]*+)++)\)|(?<!\$)\{([^{},:]*+(?>,"
     r"[^{},:]*+)++)\}"
 )
+_WILDCARD = r"\?|\[[\w-]+\]"
 _PROSE = ("echo", "printf", "select", "insert", "update", "grant", "revoke", "alter", "drop", "truncate", "create")
 """Programs and SQL statements whose words have commas."""
 _TOOLS = ("Bash", "Read", "Edit", "Write", "Grep", "Glob", "WebFetch", "WebSearch")
@@ -111,6 +114,51 @@ def _plain_dashes(found: re.Match[str]) -> str:
     return ("--" if is_long else "-") + re.sub(f"[{_DASHES}]", "-", found[2])
 
 
+def _lookalikes(value: str, plain: str) -> Reading:
+    if plain == value:
+        return None
+    odd = next(one for one in value if value.count(one) > plain.count(one))
+    return f"has the character {describe(odd)}", [plain]
+
+
+def _plain_words(value: str, *, are_names: bool) -> Reading:
+    return _lookalikes(value, re.sub(r"[^\s/]+", lambda word: plain_spelling(word[0], is_name=are_names), value))
+
+
+def _enclosed(value: str) -> Reading:
+    """Find a second pair of quotes, or spaces, around a whole value."""
+    if found := re.fullmatch(r"""(['"`])([^'"`]+)\1|<([^<>]+)>""", value):
+        return "has marks around it that count as its text", [found[2] or found[3]]
+    return ("begins or ends with a space", [value.strip()]) if value != value.strip() else None
+
+
+def _command_characters(value: str, bare: str) -> Reading:
+    """Check the characters of a command; those between quotes may be any text."""
+    plain, words = value, list(re.finditer(r"\S+", bare))
+    if not words:
+        return None
+    for word in reversed(words):
+        text = value[word.start() : word.end()]
+        if text == word[0]:
+            is_name = word is not words[0] and ("/" in text or "." in text or text.isalpha())
+            plain = plain[: word.start()] + plain_spelling(text, is_name=is_name) + plain[word.end() :]
+    if plain != value:
+        return _lookalikes(value, plain)
+    # Subcommands and options are ASCII in every language, and have no wildcards of the shell.
+    program, *rest = (word[0] for word in words)
+    fixed = [word.partition("=")[0] for word in rest if word.startswith("--")]
+    if program in WITH_SUBCOMMAND and program not in ("claude", "codex"):
+        fixed += [word for word in rest[:1] if word[0] != "-" and not {".", "/"} & set(word)]
+    signs = [one for one in program.rpartition("/")[2] if category(one)[0] in "PS"]
+    if odd := next((one for one in "".join(signs + fixed) if not one.isascii()), None):
+        return f"has the character {describe(odd)}", []
+    if any(re.search(_WILDCARD, word) for word in (program.rpartition("/")[2], *fixed)):
+        return "knows only *, not ? or [...]", [re.sub(_WILDCARD, "*", value)]
+    if len(words) == 1 and " " in value.strip() and "/" not in value.split()[0]:
+        return _enclosed(value)
+    return None
+
+
 def _command(value: str) -> Reading:
     bare = re.sub(_QUOTED, lambda found: "_" * len(found[0]), value)
     words = bare.split() or [""]
@@ -141,7 +189,7 @@ def _command(value: str) -> Reading:
         and (re.search(comma, bare) or ("," in words[0] and "=" not in words[0]))
     ):
         return _LIST, _pieces("," if "," in words[0] else comma, value)
-    return None
+    return _command_characters(value, bare)
 
 
 def _are_paths(pieces: Iterable[str], form: str) -> bool:
@@ -149,6 +197,8 @@ def _are_paths(pieces: Iterable[str], form: str) -> bool:
 
 
 def _path(value: str) -> Reading:
+    if reading := _plain_words(value, are_names=True) or _enclosed(value):
+        return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives
     if value.startswith("^") or re.search(r"\.\w+\$\Z", value):
@@ -171,6 +221,10 @@ def _path(value: str) -> Reading:
 
 
 def _url(value: str) -> Reading:
+    authority = value.split("://", 1)[-1].partition("/")[0]
+    dashed = value.replace(authority, re.sub(f"[{_DASHES}]", "-", authority), 1)
+    if reading := _lookalikes(value, dashed) or _plain_words(value, are_names=True) or _enclosed(value):
+        return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives
     if value.startswith(("^", ".*")) or value.endswith("$") or "\\." in value or "https?:" in value:
@@ -183,10 +237,21 @@ def _url(value: str) -> Reading:
 
 
 def _branch(value: str) -> Reading:
+    dashed = re.sub(f"[{_DASHES}]", "-", value)
+    if reading := _lookalikes(value, dashed) or _plain_words(value, are_names=True) or _enclosed(value):
+        return reading
     if alternatives := _alternatives(value, value):
         return "knows no alternatives", alternatives
     if value.startswith("^") or value.endswith(("$", "/.*", "-.*")) or "\\" in value:
         return _REGEX, [_glob(value)]
+    if re.search(_WILDCARD, value):
+        return "knows only *, not ? or [...]", [re.sub(_WILDCARD, "*", value)]
+    if value.startswith("!"):
+        return "knows no !, for which there is not_branch=", []
+    if value.endswith("/"):
+        return "is a whole name", [f"{value}*"]
+    if found := re.search(r"[~^:\[]|\.\.|\.\Z", value):
+        return f"has {found[0]} where git allows none", []
     if value.startswith("refs/heads/"):
         return "is the short name of a branch", [value.removeprefix("refs/heads/")]
     return (_LIST, _pieces(r"[,|\s]", value)) if re.search(r"[,|\s]", value) else None
