@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import posixpath
 
-from hive.shell.invocation import Invocation, joined
+from hive.shell.invocation import FETCHERS, Invocation, joined
 from hive.shell.wrappers import found_paths, started_by
 
 TYPE_CHECKING = False
@@ -62,6 +62,7 @@ _LOOKERS = (
     "pwd",
 )
 """Programs that do not open the files which they name."""
+_COPIERS = ("cp", "mv", "ln", "install", "rsync", "scp")
 _KEY_USERS = ("ssh", "ssh-add", "ssh-copy-id", "sftp")
 _WRITERS = (
     "tee",
@@ -160,7 +161,7 @@ _FORESEEN = (
 def file_uses(command: Invocation, is_folder: Callable[[str], bool]) -> Uses:
     """List a command's uses of paths, which are absolute unless their start is unknown."""
     name, operands = command.program, command.arguments.operands
-    if name in ("cp", "mv", "ln", "install", "rsync", "scp"):
+    if name in _COPIERS:
         uses = _copy(command, is_folder)
     elif name in _USES:
         uses = _USES[name](command)
@@ -205,6 +206,12 @@ def has_unknown_effect(command: Invocation) -> bool:
     if name in ("sed", "awk", "yq"):
         return given.has("-i") or given.open
     return not command.wraps and name not in (*_READERS, *_LOOKERS, *_FORESEEN)
+
+
+def is_known_program(name: str) -> bool:
+    """Return whether the meaning of a program's operands is known."""
+    tables = (_USES, _COPIERS, _READERS, _LOOKERS, _WRITERS, _KEY_USERS, _FORESEEN, FETCHERS)
+    return any(name in table for table in tables)
 
 
 def patched_files(patch: str) -> list[str]:

@@ -60,6 +60,7 @@ class Invocation:
         wraps: It starts commands that are listed on their own.
         transparent: A wrapper such as ``timeout``, which adds no effect to the commands that it starts.
         globs: Its words that the shell may replace by names of files, or made from braces.
+        is_guessed: It stands behind an unknown program, which may or may not start it.
     """
 
     def __init__(
@@ -85,6 +86,7 @@ class Invocation:
         self.wraps = False
         self.transparent = False
         self.globs: list[str] = []
+        self.is_guessed = False
 
     @property
     def has_effect(self) -> bool:

@@ -70,8 +70,7 @@ def read_line_untrusted(
         top_of: Gives the top of the work tree that holds a folder.
     """
     walker = _Walker(is_folder, top_of)
-    state = {_FOLDER: folder, "PWD": folder, "TMPDIR": "/tmp/", "USER": NAME, "RANDOM": NAME, **environment}
-    walker.exported.update(state)
+    state = walker.first_state(folder, environment)
     try:
         if len(line) > LINE_CHARS_MAX:
             raise Unparsable("it is too long")
@@ -81,6 +80,16 @@ def read_line_untrusted(
         while walker.uncalled:
             body, state = walker.uncalled.popitem()
             walker.run(body, [{**state, "@": WORDS}])
+    except Unparsable as error:
+        walker.reading.problem, walker.reading.unread = str(error), None
+    return walker.reading
+
+
+def read_command(command: Invocation, environment: dict[str, str], *, is_folder: Callable[[str], bool]) -> Reading:
+    """Find what one expanded command starts, with the arguments of :func:`read_line_untrusted`; it comes first."""
+    walker = _Walker(is_folder, lambda _: None)
+    try:
+        walker.start(command, walker.first_state(command.folder, environment))
     except Unparsable as error:
         walker.reading.problem, walker.reading.unread = str(error), None
     return walker.reading
@@ -102,6 +111,11 @@ class _Walker:
         self.jumps: list[State] = []  # the states at break, continue and return
         self.contents: dict[str, str] = {}  # of downloaded files and process substitutions, by path
         self.made: set[str] = set()
+
+    def first_state(self, folder: str, environment: dict[str, str]) -> State:
+        state = {_FOLDER: folder, "PWD": folder, "TMPDIR": "/tmp/", "USER": NAME, "RANDOM": NAME, **environment}
+        self.exported.update(state)
+        return state
 
     def script(self, code: str, state: State) -> Outcome:
         node, problem = parse_untrusted(code, self.budget)
@@ -316,7 +330,7 @@ class _Walker:
             expander.variables = self._assigned(expander.variables, command.assignments[-1:])
         state = {**(state if words else expander.variables), **dict.fromkeys(expander.assigned, TEXT)}
         if words:
-            outcome = self._start(command, state)
+            outcome = self.start(command, state)
         else:
             self._record(command)
             self._print(TEXT if command.reads else "")
@@ -335,7 +349,7 @@ class _Walker:
             self.reading.problem = self.reading.problem or "its program is only known when it runs"
             command.script = name
 
-    def _start(self, command: Invocation, state: State) -> Outcome:
+    def start(self, command: Invocation, state: State) -> Outcome:
         self._descend()
         self._record(command)
         name = "".join(command.words[:1])
@@ -364,7 +378,7 @@ class _Walker:
         elif inners := started_by(command):
             command.wraps, inners[0].wrapper = True, command
             inners[0].globs = command.globs
-            outcomes = [self._start(inner, state) for inner in inners]
+            outcomes = [self.start(inner, state) for inner in inners]
             if command.program in ("command", "builtin", "time", "noglob"):
                 return outcomes[0]
             if command.program == "trap":

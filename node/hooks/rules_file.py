@@ -11,6 +11,7 @@ from typing import Any, Protocol
 from mesh.base.errors import OurFault
 from node.base.home.paths import Home
 from node.hooks.gate.compiled import compile_rules, write_compiled
+from node.hooks.gate.git_programs import note_node_git
 
 _PACKAGES = os.path.abspath(__file__).rsplit("/", 3)[0]
 _INSTALLED = (os.path.dirname(_PACKAGES),) if _PACKAGES.endswith("/hivemesh/packages") else ()
@@ -79,6 +80,7 @@ class RulesFile:
         with self._writing:
             try:
                 write_rules_file(self._home, self._settings(), durable=durable)
+                note_node_git(self._home.gate_dir)
                 self._trouble = ""
             except OurFault as fault:
                 self._trouble = f"the agents' hooks do not have the current rules: {fault.message}"

@@ -10,6 +10,7 @@ from mesh.base.errors import OurFault, Refused
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
 from node.hooks.gate.call import Call
 from node.hooks.gate.danger import ROWS, find_dangers
+from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
 from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.projects.owners import FILE_NAME, assign, folder_of, named_tree, subject_of
@@ -34,7 +35,7 @@ def exact_rule(verdict: str, *, agent: str, project: str | None, cwd: str, tool:
     if verdict == "allow":
         if call.problem or not call.literal:
             raise _refused(call.problem or "a part of it is only known when it runs")
-        for row, _, _ in find_dangers(call, Places(call.home, [call.tree.top]), []):
+        for row, _, _ in find_dangers(with_guessed(call), Places(call.home, [call.tree.top]), []):
             raise _refused(f"it {ROWS[row]} (danger table)")
     pairs = {**_subject(call), "exact": "yes", "project": project, "agent": agent}
     line = format_rule(verdict, pairs)

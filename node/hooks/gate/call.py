@@ -13,6 +13,7 @@ from hive.shell.file_arguments import (
     changes_nothing,
     file_uses,
     has_unknown_effect,
+    is_known_program,
     patched_files,
 )
 from hive.shell.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
@@ -134,7 +135,7 @@ class Access:
         self.use = use
         self.path = path
         self.real = real
-        self.folded = {text.lower().rstrip("/") + "/" for text in (path, real)}
+        self.folded = {folded(text).rstrip("/") + "/" for text in (path, real)}
         self.is_unknown = is_unknown(path)
         self.command = command
 
@@ -155,6 +156,8 @@ class Call:
         sql: The statements that it gives to a database's own tool.
         patches: The patches that it applies as a tool, each with its folder.
         literal: It does what its words say, so an ``allow`` line may pass it.
+        is_saved: The hook sets aside what it discards.
+        certain: The call without the commands that are only guessed.
     """
 
     def __init__(self, cwd: str, tool: str, tool_input: object, own_home: str = TEXT) -> None:
@@ -172,13 +175,25 @@ class Call:
         self.problem = self.sql = ""
         self.unread: list[str] | None = []
         self.literal = True
-        self.changes = False
+        self.changes = self.is_saved = False
+        self.certain = self
         self._environment = {"HOME": self.home, "HIVEMESH_HOME": own_home}
         self._environment |= {"CLAUDE_CONFIG_DIR": f"{self.home}/.claude", "CODEX_HOME": f"{self.home}/.codex"}
         self._links: dict[str, str] = {}
         self._written: list[str] = []
         self._parts_left, self._entries_left = PATH_PARTS_MAX, GLOB_ENTRIES_MAX
         self.subject = self._read(tool, tool_input if isinstance(tool_input, dict) else {"input": tool_input})
+
+    def with_commands(self, commands: list[Invocation]) -> Call:
+        """Copy the call for a list of its own commands and guessed ones."""
+        wider = object.__new__(Call)  # The module `copy` is slow to import.
+        vars(wider).update(vars(self), commands=commands, _links=dict(self._links))
+        wider.accesses, wider.urls = list(self.accesses), list(self.urls)
+        for command in commands:
+            # The wrapper has named the paths of an unknown program already.
+            if command.is_guessed and (is_known_program(command.program) or command.reads or command.writes):
+                wider._add_command(command)
+        return wider
 
     def trees(self) -> list[WorkTree]:
         """List the work trees that the call starts in or reaches."""
@@ -400,6 +415,15 @@ def _remote_line(fields: Mapping[str, Any]) -> str:
     from shlex import join
 
     return join(["hivemesh", "run", _text(fields, "on").strip() or "any", "--", "sh", "-c", _text(fields, "command")])
+
+
+def folded(path: str) -> str:
+    """Put a path in lower case, with accents composed: macOS stores many as two characters, and keyboards type one."""
+    if path.isascii():
+        return path.lower()
+    from unicodedata import normalize
+
+    return normalize("NFC", path).lower()
 
 
 def tool_name(tool: str) -> str:

@@ -8,6 +8,8 @@ import time
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import read_role, read_session_facts
 from node.hooks.gate.decide import Decider, outcome
+from node.hooks.gate.git_programs import use_node_git
+from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.repository import RulesInForce
 from node.hooks.gate.work_tree import TreeFinder, is_within, resolved
 
@@ -63,15 +65,17 @@ def check_call(
     """
     started = time.perf_counter()
     own = compiled or _NO_RULES
-    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
-    on_read(call)
+    use_node_git(gate_dir)
+    call = with_guessed(Call(cwd, tool, tool_input, os.path.dirname(gate_dir)))
+    call.is_saved = not task
+    on_read(call.certain)
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
     start = own.get("start") or repositories.start
     if agent == "codex" and start:  # Codex reports the folder that its model chose for this call.
         began_in = call.finder.nearest(resolved(start))
         if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
-            call.own_top = began_in.top
+            call.own_top = call.certain.own_top = began_in.top
 
     def read_facts() -> dict[str, Any]:
         role = "" if task else read_role(gate_dir, agent, session, start or resolved(cwd))
@@ -98,7 +102,7 @@ def check_call(
     if claims and (call.changes or call.problem) and decided["verdict"] != "deny":
         from node.hooks.gate.claims import claim_fields
 
-        decided = _with_claims(decided, claim_fields(call), gate_dir, agent, session)
+        decided = _with_claims(decided, claim_fields(call.certain), gate_dir, agent, session)
     return {
         "decision": os.urandom(8).hex(),
         "at": time.time_ns() // 1_000_000,
@@ -127,6 +131,7 @@ def _with_claims(
 
 def meet(gate_dir: str, agent: str, session: str, cwd: str) -> None:
     """Put a session under the rules of the folder in which it begins."""
+    use_node_git(gate_dir)
     RulesInForce(gate_dir, remember=True).add_session(
         agent, session, TreeFinder().around(resolved(cwd)), start=resolved(cwd)
     )

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import contextlib
+import functools
 import os
 import select
 import signal
@@ -11,15 +12,18 @@ import time
 from collections.abc import Sequence
 
 from node.base.system.processes import descendants, stat_fields
-from node.hooks.gate.work_tree import WorkTree, is_within, resolved
+from node.hooks.gate.git_programs import git_programs
+from node.hooks.gate.work_tree import WorkTree
 
 ASLEEP_S = 0.1
 """Seconds that git may sleep on Linux, as it does on a named pipe; waiting for the processor or the disk does not
 count.
 """
+REF_S = 2.0
+"""Seconds that git has to open a repository, or to name one ref."""
 _LOOK_S = 0.02
 _LIST_BYTES_MAX = 1 << 20
-_FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
+_UNREADABLE = "git cannot read the repository; it is damaged, or needs a newer git"
 _SETTINGS = ("core.fsmonitor=", "core.hooksPath=/dev/null", "core.useReplaceRefs=false", "core.warnAmbiguousRefs=false")
 ENVIRONMENT = {
     "PATH": "/usr/bin:/bin",
@@ -100,6 +104,26 @@ def are_merged(tree: WorkTree, refs: Sequence[str], into: str, timeout_s: float)
     return True
 
 
+@functools.lru_cache(256)
+def read_ref(top: str, name: str, _version: str) -> str:
+    """Return what the file of a ref would hold: ``ref: TARGET``, an id, or nothing, also for a detached HEAD.
+
+    The answer is kept for a version of the repository's refs. Raises as :func:`read_committed` does.
+    """
+    tree = WorkTree(top)
+    _check_start(tree, REF_S)
+
+    def git(*words: str) -> str:
+        return os.fsdecode(_run([*git_command(tree), *words], b"", _LIST_BYTES_MAX, REF_S)).strip()
+
+    if name == "HEAD":
+        branch = git("branch", "--show-current")
+        return branch and f"ref: refs/heads/{branch}"
+    form = "--format=%(refname) %(if)%(symref)%(then)ref: %(symref)%(else)%(objectname)%(end)"
+    found, _, value = git("for-each-ref", "--count=1", form, name).partition(" ")
+    return value if found == name else ""
+
+
 def _check_start(tree: WorkTree, timeout_s: float) -> None:
     config = f"{tree.common_dir}/config"
     if timeout_s <= 0 or (os.path.exists(config) and not os.path.isfile(config)):
@@ -112,24 +136,34 @@ def git_command(tree: WorkTree) -> list[str]:
     Raises:
         OSError: Git is not installed.
     """
-    return [
-        _find_git(tree),
-        "--no-pager",
-        f"--git-dir={tree.git_dir}",
-        *(word for setting in _SETTINGS for word in ("-c", setting)),
-    ]
+    return _command(_find_git(tree), tree)
+
+
+def _command(program: str, tree: WorkTree) -> list[str]:
+    settings = [word for setting in _SETTINGS for word in ("-c", setting)]
+    return [program, "--no-pager", f"--git-dir={tree.git_dir}", *settings]
 
 
 def _find_git(tree: WorkTree) -> str:
-    """Find git in the system's folders, or else in a folder of PATH that lies in no project."""
-    for folder in (*_FOLDERS, *os.environ.get("PATH", "").split(":")):
-        program = f"{folder}/git"
-        is_outside = (
-            folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), tree.top)
-        )
-        if (folder in _FOLDERS or is_outside) and os.access(program, os.X_OK):
-            return program
-    raise OSError("git is not installed")
+    """Find the first git that knows a repository's format."""
+    programs = git_programs(tree.top)
+    if not programs:
+        raise OSError("git is not installed")
+    if len(programs) == 1 or not (extensions := tree.extensions()):
+        return programs[0]
+    return _first_that_opens(tree.top, extensions, tuple(programs))
+
+
+@functools.lru_cache(64)
+def _first_that_opens(top: str, _extensions: str, programs: tuple[str, ...]) -> str:
+    tree = WorkTree(top)
+    for program in programs:
+        try:
+            _run([*_command(program, tree), "rev-parse", "--git-dir"], b"", _LIST_BYTES_MAX, REF_S)
+        except OSError:
+            continue
+        return program
+    raise OSError(_UNREADABLE)
 
 
 def _is_asleep(pid: int) -> bool:
@@ -156,7 +190,7 @@ def _run(argv: list[str], request: bytes, bytes_max: int, timeout_s: float) -> b
                         raise TimeoutError("git does not answer")
                 if not (piece := git.stdout.read(65_536)):
                     if git.wait(timeout_s):
-                        raise OSError("git cannot read the repository")
+                        raise OSError(_UNREADABLE)
                     return output
                 output += piece
             raise OSError("the file is too large")

@@ -359,7 +359,7 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
     if call.sql and any(_drops_data(words) == YES for words in _split_sql([call.sql])):
         yield "drop-data", YES, Invocation([call.tool], call.cwd)
     for access in call.accesses:
-        if access.use == DELETES_TREE and (result := _deletes_too_much(access.real, call)):
+        if access.use == DELETES_TREE and (result := _deletes_unsaved(access, call)):
             yield "recursive-delete", result, access
         if _touches_keys(access, places) or _touches_own_keys(access, places, protected):
             yield "read-keys", YES, access
@@ -621,6 +621,7 @@ def _opens_shell(command: Invocation, call: Call) -> int:
     """Check for a local shell that reads its terminal: Codex can type into it later, and calls no hook for that."""
     if (
         command.program not in SHELLS
+        or command.is_guessed  # Many tools take the name of a shell, as in `starship init bash`.
         or code_of(command)[:2] != (None, None)
         or command.arguments.has("-n", "--version", "--help")
     ):
@@ -671,6 +672,15 @@ def _drops_data(words: list[str]) -> int:
     return MAYBE if is_unknown(words[0][0]) else NO
 
 
+def _deletes_unsaved(access: Access, call: Call) -> int:
+    result = _deletes_too_much(access.real, call)
+    if result != YES or not call.is_saved:
+        return result
+    from node.hooks.gate.small_cleanup import is_small_cleanup
+
+    return NO if is_small_cleanup(access, call) else YES
+
+
 def _deletes_too_much(path: str, call: Call) -> int:
     if is_unknown(path):
         return MAYBE
@@ -681,13 +691,32 @@ def _deletes_too_much(path: str, call: Call) -> int:
         return YES
     if is_within(path, top) and not is_within(call.home, top):
         return NO
-    if any(path.startswith(f"{call.home}/{name}/") for name in CACHES):
+    if any(path.startswith(f"{call.home}/{name}/") for name in CACHES) or _is_in_sibling_tree(path, call):
         return NO
     for folder in TEMPORARY:
         if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
             part = f"{folder}/{path[len(folder) + 1 :].partition('/')[0]}"
             return YES if is_within(top, part) or is_within(call.home, part) else NO
     return YES
+
+
+def _is_in_sibling_tree(path: str, call: Call) -> bool:
+    """Check for a path inside another work tree of the session's repository."""
+    own = call.finder.nearest(call.own_top)
+    return any(
+        tree.common_dir == own.common_dir
+        and tree.is_registered()
+        and path != tree.top
+        and not is_within(call.home, tree.top)
+        and not is_within(path, tree.common_dir)
+        for tree in call.finder.around(path)[:1]
+    )
+
+
+def _prints_only_facts(access: Access) -> bool:
+    from node.hooks.gate.public_facts import prints_only_public_facts
+
+    return access.use < WRITES and access.command is not None and prints_only_public_facts(access.command)
 
 
 def _may_open_keys(access: Access) -> bool:
@@ -709,7 +738,7 @@ def _touches_keys(access: Access, places: Places) -> bool:
 
     # A copy or an archive of a folder takes its keys along; a search there is for something else.
     from_above = _reads_all_below(access) and not (access.command and access.command.program in _SEARCHERS)
-    return reaches_secret(access, places, from_above=from_above)
+    return reaches_secret(access, places, from_above=from_above) and not _prints_only_facts(access)
 
 
 def _touches_own_keys(access: Access, places: Places, protected: list[str]) -> bool:

@@ -83,6 +83,7 @@ class Decider:
         self._facts: dict[str, Any] | None = None
         self._met: dict[tuple[str, int], list[Rule]] = {}
         self._scopes: list[tuple[WorkTree, Scope]] = []
+        self._lacks_branch = False
         self._gate_dir = repositories.gate_dir
         self._given: dict[tuple[str, str], bool] = {}
         self._plain: dict[Invocation, list[str] | None] = {}
@@ -134,6 +135,8 @@ class Decider:
             return self._by_danger("ask", dangers[:1], "a part of it is only known when it runs, so perhaps it")
         if self._repositories.broken and self._call.changes:
             return _by_broken_files(self._repositories.broken)
+        if self._lacks_branch:
+            return _unclear("git does not tell the branch, which a rule names")
         return self._by_problem()
 
     def _by_problem(self) -> dict[str, Any] | None:
@@ -288,6 +291,8 @@ class Decider:
         if not (scoped := _SCOPES & rule.keys()):
             return True
         if rule["action"] != "allow":
+            if scoped != {"project"} and any(tree.has_unread_refs for tree, _ in self._scope()):
+                self._lacks_branch = True
             return any(all(_is_in_scope(name, rule[name], scope) for name in scoped) for _, scope in self._scope())
         scopes = self._scope()[:1] if rule.get("exact") == "yes" else self._scope()
         return all(
@@ -346,7 +351,7 @@ class Decider:
     # allow
 
     def _allowance(self) -> dict[str, Any] | None:
-        call, used = self._call, []
+        call, used = self._call.certain, []
         parts: list[Invocation | Access | None] = [command for command in call.commands if command.has_effect]
         for part in parts or call.accesses or [None]:
             self._check_time()
@@ -400,7 +405,7 @@ class Decider:
         rules = (*self._repositories.rules.values(), *self._compiled["rules"])
         guards = [rule for rule in rules if rule["action"] != "allow" and "path" in rule and self._applies(rule)]
         return reaches_too_far(
-            self._call,
+            self._call.certain,
             part,
             (lambda access: any(self._match_access(one, access) for one in guards)) if guards else None,
         )
@@ -431,7 +436,7 @@ class Decider:
         from node.hooks.gate.plain_wildcards import plain_pattern  # slow to import
 
         if command not in self._plain:
-            self._plain[command] = plain_pattern(self._call, command)
+            self._plain[command] = plain_pattern(self._call.certain, command)
         return self._plain[command]
 
     def _allows_path(self, rule: Rule, access: Access) -> bool:
@@ -503,12 +508,10 @@ def _by_rules(verdict: str, rules: list[Rule], relation: str) -> dict[str, Any]:
 
 def _by_broken_files(notes: list[dict[str, Any]]) -> dict[str, Any]:
     because = [(f"{note['file']}:{note['line']}", note["why"]) for note in notes]
-    return outcome(
-        "ask",
-        "repository",
-        because,
-        f"the rules at {because[0][0]} cannot be read. `hivemesh rule check` shows the cause.",
-    )
+    why = f"the rules at {because[0][0]} cannot be read. `hivemesh rule check` shows the cause."
+    if notes[0]["file"].startswith("HEAD:"):  # The commit may well have no such file.
+        why = f"the last commit cannot be checked for rules: {notes[0]['why']}."
+    return outcome("ask", "repository", because, why)
 
 
 def _unclear(problem: str) -> dict[str, Any]:

@@ -19,6 +19,7 @@ from mesh.base.crypto import digest
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted, pattern_commands
 from node.hooks.gate.call import Call, input_for
 from node.hooks.gate.danger import find_dangers
+from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
 from node.hooks.gate.patterns import YES, match_command
 from node.hooks.gate.work_tree import TreeFinder, resolved
@@ -179,7 +180,7 @@ def _line(action: str, target: Target, more: dict[str, str], folder: str) -> str
 def _is_dangerous(target: Target, folder: str) -> bool:
     subject = target.pattern.removesuffix(" *").replace("*", "x")
     call = Call(_expanded(folder) or "/project", target.tool, input_for(target.tool, subject))
-    return bool(call.problem) or any(find_dangers(call, Places(call.home, [call.tree.top]), []))
+    return bool(call.problem) or any(find_dangers(with_guessed(call), Places(call.home, [call.tree.top]), []))
 
 
 def _expanded(folder: str) -> str:

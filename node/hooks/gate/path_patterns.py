@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from hive.shell.file_arguments import MOVES, WRITES_TREE
-from node.hooks.gate.call import Access
+from node.hooks.gate.call import Access, folded
 from node.hooks.gate.patterns import match_path
 from node.hooks.gate.work_tree import is_within, resolved
 
@@ -38,7 +38,7 @@ class Places:
             self.check_time()
         if pattern not in self._anchors:
             self._anchors[pattern] = self._anchored(pattern)
-            self._needles[pattern] = max(pattern.lower().lstrip("~").replace("/", "*").split("*"), key=len)
+            self._needles[pattern] = max(folded(pattern).lstrip("~").replace("/", "*").split("*"), key=len)
         anchors = () if access.is_unknown else self._anchors[pattern]
         for path in access.folded:
             if not anchors and self._needles[pattern] in path and self._reaches_anywhere(pattern, path):
@@ -55,8 +55,8 @@ class Places:
     def _reaches_anywhere(self, pattern: str, path: str) -> bool:
         """Match at any depth; for a single name, the folders above the session's tree do not count."""
         self.check_time()
-        top = self.tops[0].lower() + "/" if "/" not in pattern.strip("*/") else ""
-        return match_path("**/" + pattern.lower().removeprefix("~"), path.removeprefix(top))
+        top = folded(self.tops[0]) + "/" if "/" not in pattern.strip("*/") else ""
+        return match_path("**/" + folded(pattern).removeprefix("~"), path.removeprefix(top))
 
     def _anchored(self, pattern: str) -> list[tuple[str, str, str]]:
         """Split a pattern into base, literal folder and rest, for each base; one that matches at any depth has none.
@@ -76,7 +76,7 @@ class Places:
             else self.tops
         )
         return [
-            (base, folder.lower().rstrip("/") + "/", rest.lower())
+            (folded(base), folded(folder).rstrip("/") + "/", folded(rest))
             for base in bases
             for folder in _spellings(base.rstrip("/"), start)
         ]

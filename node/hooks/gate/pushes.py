@@ -43,7 +43,8 @@ class Push:
 
     def is_to_side_branches(self) -> bool:
         """Check that all branches are known, and that none is the default one or has a name of its kind."""
-        return {"", *SHARED, self._tree.default_branch()}.isdisjoint(self.branches)
+        shared = {"", *SHARED, self._tree.default_branch()}
+        return shared.isdisjoint(self.branches) and not self._tree.has_unread_refs
 
     def deletes_only_merged(self) -> bool:
         """Check that the default branch has all that the deleted ones changed, as far as they were fetched."""
@@ -65,7 +66,7 @@ class Push:
         if name in ("HEAD", "@") or (name == NAME and _substitutes_only_head(self._call.subject)):
             return self._current()
         name = name.removeprefix("refs/").removeprefix("heads/")
-        is_tag = name.startswith("tags/") or os.path.lexists(f"{self._tree.common_dir}/refs/tags/{name}")
+        is_tag = name.startswith("tags/") or self._tree.has_ref(f"refs/tags/{name}")
         return "" if is_tag else _known(name)
 
     def _current(self) -> str:

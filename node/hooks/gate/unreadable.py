@@ -12,6 +12,7 @@ from hive.shell.invocation import RESERVED_WORDS, Invocation
 from hive.shell.placeholders import RESERVED, is_unknown
 from node.hooks.gate.call import Call
 from node.hooks.gate.danger import find_dangers, fits_some_program, restores_a_copy
+from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
 
 CHARS_MAX = 100_000
@@ -29,7 +30,7 @@ def may_meet_a_row(call: Call, places: Places, protected: list[str]) -> bool:
     if call.unread is None or sum(map(len, call.unread)) > CHARS_MAX:
         return True
     is_powershell = re.search(_CMDLET, call.subject) is not None
-    for command in (one for one in call.commands if one.script and one.script == one.program):
+    for command in (one for one in call.certain.commands if one.script and one.script == one.program):
         # A variable alone is code, except in PowerShell.
         is_code = is_unknown(command.program) and all(map(is_unknown, command.words)) and not is_powershell
         if is_code or _may_be_dangerous_program(command, call, places, protected):
@@ -51,7 +52,7 @@ def _meets_a_row(line: str, call: Call, places: Places, protected: list[str]) ->
     loose.own_top = call.own_top
     if loose.unread != [] or any(map(restores_a_copy, loose.commands)):
         return True
-    return any(row != "open-shell" for row, _, _ in find_dangers(loose, places, protected))
+    return any(row != "open-shell" for row, _, _ in find_dangers(with_guessed(loose), places, protected))
 
 
 def _loose_line(text: str, tokens: str) -> str:

@@ -1,6 +1,6 @@
 """Finds the work trees around a folder, with their project and branch, by reading git's files.
 
-Git is not run, because a repository's configuration can name programs to start.
+Git is run only for refs in the reftable format, and then so that a repository's configuration can start no program.
 """
 
 from __future__ import annotations
@@ -26,11 +26,13 @@ class WorkTree:
         top: Its folder.
         git_dir: ``.git``, or the folder that a ``.git`` file names; empty for a plain folder.
         common_dir: The git folder that all work trees of the repository share. It identifies the repository.
+        has_unread_refs: Git failed when it was asked for a ref, so there may be a branch although none is known.
     """
 
     def __init__(self, top: str) -> None:
         marker = os.path.join(top, ".git")
         self.top, self.git_dir, self.common_dir = top, "", marker
+        self.has_unread_refs = False
         if os.path.isdir(marker):
             self.git_dir = marker
         elif (text := _read(marker)).startswith("gitdir: "):
@@ -69,6 +71,17 @@ class WorkTree:
         """Return the address of the remote ``origin``, or empty."""
         return "".join(self._settings('remote "origin"', "url")[:1])
 
+    def extensions(self) -> str:
+        """Return the settings by which a repository shuts out older versions of git, or empty."""
+        return _read(f"{self.common_dir}/config").lower().partition("[extensions]")[2].partition("[")[0]
+
+    def is_registered(self) -> bool:
+        """Check that the repository knows this work tree, since any folder can get a ``.git`` file."""
+        if not self.linked:
+            return self.common_dir == f"{self.top}/.git"
+        noted = resolved(os.path.join(self.git_dir, _read(f"{self.git_dir}/gitdir")))
+        return noted == f"{self.top}/.git" and is_within(resolved(self.git_dir), self.common_dir)
+
     def _settings(self, wanted_section: str, wanted_name: str) -> list[str]:
         section, found = "", []
         for line in _read(f"{self.common_dir}/config").splitlines():
@@ -81,15 +94,15 @@ class WorkTree:
 
     def branch(self) -> str | None:
         """Return the branch that is checked out, if there is one and it is known."""
-        return self._branch_in(f"{self.git_dir}/HEAD", "ref: refs/heads/") or None
+        return self._branch_in(self._ref("HEAD"), "ref: refs/heads/") or None
 
     def rebased_branch(self) -> str:
         """Return the branch to which an unfinished rebase will return, or empty."""
-        return self._branch_in(f"{self.git_dir}/rebase-merge/head-name", "refs/heads/")
+        return self._branch_in(_read(f"{self.git_dir}/rebase-merge/head-name"), "refs/heads/")
 
     def default_branch(self) -> str:
         """Return the default branch of ``origin``; unless git has noted it, ``main`` or a lone ``master``."""
-        if noted := self._branch_in(f"{self.common_dir}/refs/remotes/origin/HEAD", "ref: refs/remotes/origin/"):
+        if noted := self._branch_in(self._ref("refs/remotes/origin/HEAD"), "ref: refs/remotes/origin/"):
             return noted
         return "master" if self._has_branch("master") and not self._has_branch("main") else "main"
 
@@ -98,15 +111,31 @@ class WorkTree:
         return [ref.removeprefix("refs/heads/") for ref in self._settings(f'branch "{branch.lower()}"', "merge")]
 
     def _has_branch(self, name: str) -> bool:
-        ref = f"refs/heads/{name}"
-        return (
-            self.branch() == name
-            or os.path.lexists(f"{self.common_dir}/{ref}")
-            or ref in _read(f"{self.common_dir}/packed-refs").split()
-        )
+        return self.branch() == name or self.has_ref(f"refs/heads/{name}")
 
-    def _branch_in(self, path: str, prefix: str) -> str:
-        before, _, name = _read(path).partition(prefix) if self.git_dir else ("", "", "")
+    def has_ref(self, name: str) -> bool:
+        """Check for a ref by its full name."""
+        return bool(self._ref(name)) or name in _read(f"{self.common_dir}/packed-refs").split()
+
+    def _ref(self, name: str) -> str:
+        """Read the file of a ref, or ask git where refs have no files."""
+        if not self.git_dir:
+            return ""
+        head = _read(f"{self.git_dir}/HEAD")
+        if head != f"ref: refs/heads/{_NO_BRANCH}":
+            return head if name == "HEAD" else _read(f"{self.common_dir}/{name}")
+        if self.has_unread_refs:
+            return ""
+        from node.hooks.gate.committed_files import read_ref  # slow to import
+
+        try:
+            return read_ref(self.top, name, self.head_version())
+        except (OSError, ValueError):
+            self.has_unread_refs = True
+            return ""
+
+    def _branch_in(self, text: str, prefix: str) -> str:
+        before, _, name = text.partition(prefix) if self.git_dir else ("", "", "")
         is_valid = not before and len(name) <= 200 and name.isprintable() and not set(name) & set(" ~^:?*[\\")
         return name if is_valid and name != _NO_BRANCH else ""
 

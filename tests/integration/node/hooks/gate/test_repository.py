@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Usage
-from node.hooks.gate import committed_files, repository, seen_repository_rules
+from node.hooks.gate import git_programs, repository, seen_repository_rules
 from node.hooks.gate.check import meet
 from node.hooks.gate.repository import end_rule, list_rules
 
@@ -157,7 +157,7 @@ def test_a_hostile_repository_runs_nothing_and_hides_nothing(gate, monkeypatch):
         config.write(f"[core]\nfsmonitor={script}\npager={script}\nuseReplaceRefs=true\n[protocol]\nallow=always\n")
         config.write(f'[remote "origin"]\npromisor=true\nurl=ext::{script}\n')
     monkeypatch.setenv("PATH", f"{gate.shop}:.:{os.environ['PATH']}")
-    monkeypatch.setattr(committed_files, "_FOLDERS", ())
+    monkeypatch.setattr(git_programs, "_FOLDERS", ())
     assert gate.verdict(PUSH, remember=False) == "deny"
     (gate.shop / ".git/objects" / blob[:2] / blob[2:]).unlink()
     gate.check(PUSH)
