@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import re
 from contextlib import nullcontext
 from functools import partial
@@ -126,8 +127,11 @@ async def _check(jobs: FleetJobs, call: Call, job: Job, job_branch: JobBranch, u
 
     with jobs.here.using(job.id) as run:
         origin = replace(run.origin, base=job_branch.base)
-    async with jobs.checking(job.id):
-        return await check_merge(jobs.here.ports, job, origin, update.commit, tell, is_trusted=jobs.is_trusted(job.id))
+    is_trusted = jobs.is_trusted(job.id)
+    with trio.move_on_after(call.optional_integer("wait_s", low=1, high=86_400) or math.inf):
+        async with jobs.checking(job.id):
+            return await check_merge(jobs.here.ports, job, origin, update.commit, tell, is_trusted=is_trusted)
+    raise Refused("the merge is still being checked", reason="checking", hint="repeat the request to wait for it")
 
 
 async def _merge(

@@ -46,7 +46,11 @@ class ReadyHandlers:
             return []  # There are none, so their code is not loaded.
         found: Any = await self.node.handlers["job.list"](Call("job.list", {"state": "ready"}))
         # A push that waits for a yes is an item of the inbox, and the job cannot go on without it: it is one wait.
-        return [job for job in found["jobs"] if not (job.get("deliver") == "pr" and job.get("inbox"))]
+        return [
+            job
+            for job in found["jobs"]
+            if not (job.get("applied") or (job.get("deliver") == "pr" and job.get("inbox")))
+        ]
 
 
 def _of_task(task: dict[str, Any]) -> dict[str, object]:

@@ -70,12 +70,21 @@ def require(console: Console, text: str, *, machines: bool = False) -> Target:
     """
     if (target := resolve(console, text, machines=machines)) is None:
         raise Usage(
-            f"no session, terminal, task or job has the name {text[:40]!r}",
+            f"no session, terminal, task or job has the name {text[:40]!r}{_unheard(console, text)}",
             reason=NOT_FOUND,
             hint=similar_name(console, text)
             or "list them: `hivemesh fleet --all`, `hivemesh task list --all`, `hivemesh job list`",
         )
     return target
+
+
+def _unheard(console: Console, text: str) -> str:
+    """Name the machines that could have a job with this id and did not answer, as the end of a sentence."""
+    start = text.partition("/")[0].lower()
+    if not start or not _BASE32.issuperset(start):
+        return ""
+    names = (_ask(console, "job.list") or {}).get("unreachable")
+    return f", but {', '.join(names)} did not answer and may have such a job" if names else ""
 
 
 def similar_name(console: Console, text: str) -> str:

@@ -160,7 +160,7 @@ def _as_command(reviewer: Task) -> Task:
         folder=b"",
         setup=step.second_sandbox.setup,
         auto_setup=step.second_sandbox.auto_setup,
-        step=StepSpec(step.job, step.step, step.action, is_unproved=True, drops_changes=True),
+        step=StepSpec(step.job, step.step, step.action, is_unproved=True, drops_changes=True, setups_of=step.setups_of),
     )
     return replace(reviewer, spec=spec, caps=replace(reviewer.caps, sandbox=True))
 

@@ -7,7 +7,8 @@ it may change. The next copy is made in advance and only moved into place, so a 
 a small one (decisions/0032).
 
 A setup can run any file of its tree, and the hash covers only the well-known ones. So an entry that was made from a
-tree that a job's step wrote, or that nobody agreed to, serves only that very commit.
+tree that a job's step wrote, or that nobody agreed to, serves only that very commit, and the tasks for which
+the same job names that commit (:mod:`node.jobs.steps.setups`).
 
 The files were written by tasks and are untrusted: no path is followed through a link, and nothing in them is run.
 """
@@ -158,11 +159,15 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     step = task.spec.step
     shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
     if task.spec.access.isolated or (step is not None and not step.shares_setup):
-        of_commit = base32(digest(f"{key} {task.spec.tree}".encode(), person=b"hivemesh-setup")[:16])
-        own = mirror.folder.with_name(f"{mirror.name}-{of_commit}.env")
-    entry = own if (own / "files").is_dir() else shared
+        own = _entry_of(shared, mirror.name, key, str(task.spec.tree))
+    entries = [
+        own,
+        shared,
+        *(_entry_of(shared, mirror.name, key, commit) for commit in (step.setups_of if step else ())),
+    ]
+    entry = next((one for one in entries if (one / "files").is_dir()), shared)
     if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
-        for one in {shared, own}:
+        for one in set(entries):
             set_aside(one)
     elif await _copy_from_cache(context, entry, folder / "kept"):
         try:
@@ -178,6 +183,19 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     if has_own_setup(task) and not (folder / WORKSPACE).exists():  # Git has read a tree that was made in advance.
         await trio.to_thread.run_sync(forget_reads, folder / "tree", sources)
     return SetupState(own, False, key=key, folder=folder, is_shared=own == shared)
+
+
+def _entry_of(shared: Path, repository: str, key: str, commit: str) -> Path:
+    of_commit = base32(digest(f"{key} {commit}".encode(), person=b"hivemesh-setup")[:16])
+    return shared.with_name(f"{repository}-{of_commit}.env")
+
+
+def _date_changed_files(tree: ChangedTree) -> None:
+    """Make changed files newer than cached build output, which a checkout that was made in advance need not be."""
+    for path in tree.changed:
+        if path in tree.files:
+            with suppress(FileNotFoundError), inner_place(tree.at, os.fsencode(path)) as (at, name):
+                os.utime(name, dir_fd=at, follow_symlinks=False)
 
 
 def _restore(
@@ -199,6 +217,8 @@ def _restore(
         if not restore_copy(entry, kept, folder, tree, home, project.keep):
             return None
         SetupRecord(sources, record.read).save(folder / "kept")
+        if any(os.path.basename(path) == "target" for path in places):
+            _date_changed_files(changed)
         return renew(changed, project.installs, [path for path in places if not path.startswith("~/")])
 
 

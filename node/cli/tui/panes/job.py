@@ -19,6 +19,7 @@ from textual.app import SuspendNotSupported
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError
 from node.cli.console import Console
+from node.cli.jobs.accept_text import accept_warnings
 from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.diff import diff_lines
@@ -47,7 +48,7 @@ READ_S = 2.0
 ORDER_S = 180.0
 """Time in which the node must answer an action."""
 _BY_KEY = {key: do for do, key in ACTION_KEYS.items()}
-_OPERATIONS = {"cancel": "job.cancel", "discard": "job.discard", "accept": "job.accept"}
+_OPERATIONS = {"cancel": "job.cancel", "discard": "job.discard"}
 _CONFIRMED_BY = {"runs_later": "yes_executes", "claimed": "ignore_claims", "stale_token": "ignore_claims"}
 """By the reason for which a job is not accepted: the argument that confirms it."""
 _WITH_REASON = ("reject", "retry", "override", "discard")
@@ -85,6 +86,7 @@ class JobPane(ListPane):
         self._job: Row | None = None
         self._items: list[Row] = []
         self._flipped = ""
+        self._read_steps: set[str | None] = set()
         self._page: tuple[str, Sequence[Line]] | None = None
         """Title and lines of a text that fills the pane."""
         self._is_menu = bool(subject.get("menu"))
@@ -214,6 +216,7 @@ class JobPane(ListPane):
 
     async def _read_diff(self, step: str | None) -> None:
         found = await self.client.call("job.diff", {"job": self._id, "step": step}, timeout_s=ORDER_S)
+        self._read_steps.add(step)
         rest = [Line(f"this is only the start; for all of it: hivemesh job diff {self._id[:12]}", YELLOW)] * found[
             "cut"
         ]
@@ -277,6 +280,8 @@ class JobPane(ListPane):
         )
         if do == "approve":
             self._approve()
+        elif do == "accept":
+            self._ask_accept(job)
         elif action["needs"] == "text":
             self.ask_text(f"{question}:", lambda text: text.strip() and send(args | {"text": text}))
         elif do in _WITH_REASON:
@@ -284,10 +289,7 @@ class JobPane(ListPane):
                 f"{question}? A reason, if any, then Enter; Esc cancels:", lambda text: send(args | {"text": text})
             )
         else:
-            self.ask_key(
-                f"{question}{' into ' + (job['base']['branch'] or 'HEAD') if do == 'accept' else ''}? y yes",
-                {"y": partial(send, args)},
-            )
+            self.ask_key(f"{question}? y yes", {"y": partial(send, args)})
 
     def _approve(self) -> None:
         gate = next((item for item in self._items if item["kind"] in APPROVED_KINDS and item["complete"]), None)
@@ -313,18 +315,54 @@ class JobPane(ListPane):
 
         async def send() -> None:
             try:
-                found = await self.client.call(operation, args, timeout_s=ORDER_S)
+                await self.client.call(operation, args, timeout_s=ORDER_S)
+            finally:
+                self.reload()
+            self.tell(f"{args['verb']}: done")
+
+        self.start(send)
+
+    def _ask_accept(self, job: Row) -> None:
+        """Ask before a merge; the change with which an agent has updated the job is shown first."""
+        update = job.get("update")
+        if isinstance(update, dict) and update.get("files") and update.get("step") not in self._read_steps:
+            self.start_reading(partial(self._read_diff, update.get("step")))
+            self.tell("an agent fitted the job to your new commits; read this, then q and A")
+            return
+        self.ask_key(f"Accept into {job['base']['branch'] or 'HEAD'}? y yes", {"y": partial(self._accept, job, {})})
+
+    def _accept(self, job: Row, options: Mapping[str, bool]) -> None:
+        async def send() -> None:
+            try:
+                found = await self.client.call("job.accept", {"job": self._id, **options}, timeout_s=None)
             except NodeError as refusal:
-                name = _CONFIRMED_BY.get(refusal.reason) if operation == "job.accept" else None
-                if name is None or name in args:
-                    raise
-                self._page = "Accept", [Line(refusal.message, YELLOW)]
-                self.ask_key(
-                    "Accept it all the same? Y yes", {"Y": partial(self._send, operation, {**args, name: True})}
-                )
+                self._page = None
+                self._offer_ways(job, options, refusal)
                 return
             finally:
                 self.reload()
-            self.tell(f"accepted into {found['branch']}" if operation == "job.accept" else f"{args['verb']}: done")
+            warnings = [Line(one, YELLOW) for one in accept_warnings(found)]
+            self._page = ("Accepted", warnings) if warnings else None
+            is_merged = found["state"] == "accepted"
+            self.tell(f"accepted into {found['branch']}" if is_merged else "it is being updated; accept it when ready")
 
+        self._page = (
+            ("Accept", [Line("the branch has moved; testing the merge…", DIM)]) if job["base"].get("moved") else None
+        )
         self.start(send)
+
+    def _offer_ways(self, job: Row, options: Mapping[str, bool], refusal: NodeError) -> None:
+        """Ask how to go on after a refused merge; raises the refusal if nothing here helps."""
+        may_have_moved = job["base"].get("moved") or not job.get("repository")
+        if refusal.reason == "check_failed":
+            question, ways = "u have an agent fix it  Y accept it all the same", {"u": "update", "Y": "no_check"}
+        elif refusal.reason == "conflict" and may_have_moved:
+            question, ways = "Have an agent resolve it? u yes", {"u": "update"}
+        elif refusal.reason in _CONFIRMED_BY:
+            question, ways = "Accept it all the same? Y yes", {"Y": _CONFIRMED_BY[refusal.reason]}
+        else:
+            raise refusal
+        if any(name in options for name in ways.values()):
+            raise refusal
+        self._page = "Accept", [Line(refusal.message, YELLOW)]
+        self.ask_key(question, {key: partial(self._accept, job, {**options, name: True}) for key, name in ways.items()})

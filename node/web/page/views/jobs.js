@@ -32,12 +32,39 @@ function jobRow(job, chosen) {
       h("span.dim.number", age(job.created))));
 }
 
+/** One request waits only so long for the check of a merge, and the next one finds the same check. */
+const patiently = (url, body) => post(url, body).catch((error) => (error.reason === "checking" ? patiently(url, body) : Promise.reject(Object.assign(error, { body }))));
+
+/** The outcome of Accept: its warnings, or its refusal with the ways on. */
+function accepted(job, { error, result }, send) {
+  const again = (more) => () => send("accept", { ...error.body, ...more });
+  const offer = (...ways) => confirmation(`accept ${job.job} ${error.reason}`, error.message, ...ways);
+  const mayHaveMoved = job.base.moved || !job.repository;
+  if (error?.reason === "runs_later") return offer("Yes, accept it", again({ yes_executes: true }));
+  if (error?.reason === "conflict" && mayHaveMoved && !error.body.update) return offer("Have an agent resolve it", again({ update: true, no_check: false }));
+  if (error?.reason === "check_failed")
+    return offer("Have an agent fix it", again({ update: true }), button("Accept it as it is", () => confirm("Merge it although the check fails?") && again({ no_check: true })(), { class: "danger" }));
+  if (error) return problem(error);
+  const warnings = [
+    ...(result.untested ?? []).map((one) => `Untested: ${one}`),
+    result.skipped_hooks?.length > 0 && `Your git hooks did not run: ${result.skipped_hooks.join(", ")}`,
+    result.unsigned && "The new commits are not signed, although commit.gpgsign is set.",
+  ];
+  return [warnings.filter(Boolean).map((text) => h("p.banner.amber", text)), result.next?.length > 0 && h("pre.command", result.next.join("\n"))];
+}
+
+/** The change with which an agent fitted the job to a branch that had moved. */
+function updateChange(job) {
+  if (!["ready", "failed"].includes(job.state) || !job.update?.files.length) return null;
+  return diffView({ name: `jobs ${job.job} ${job.update.step}`, refused: null }, `${path("jobs", job.job, "diff")}?step=${encodeURIComponent(job.update.step)}`);
+}
+
 function controls(job, step) {
   const name = `job ${job.job} ${step?.step ?? ""}`;
   const acting = action(name);
   const offered = (step ?? job).actions.filter((one) => !one.refused && !OF_GATE.includes(one.do) && may(one.do === "cancel" ? "work" : "always"));
   const text = draft(name).trim();
-  const send = (verb, body) => acting.run(() => post(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
+  const send = (verb, body) => acting.run(() => patiently(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
   const press = (one) => {
     const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
@@ -49,10 +76,8 @@ function controls(job, step) {
       field("textarea", name, { rows: 1, placeholder: "Your words or reason", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
     offered.length > 0 && h("div.tools",
       offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
-    acting.sent === "accept" && acting.error?.reason === "runs_later"
-      ? confirmation(`accept ${job.job}`, acting.error.message, "Yes, accept it", () => send("accept", { yes_executes: true }))
-      : problem(acting.error),
-    acting.sent === "accept" && acting.result?.next?.length > 0 && h("pre.command", acting.result.next.join("\n")),
+    acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
+    acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),
   ];
 }
 
@@ -133,6 +158,7 @@ function jobDetail(id, part, chosen) {
     }),
     requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
     job.cautions?.length > 0 && h("pre.command", job.cautions.join("\n")),
+    updateChange(job),
     controls(job),
     h("div.tools", tabs(tab("Steps", "steps", "c"), tab("Plan", "plan", "p"), tab("Diff", "diff", "d"))),
     shown === "diff" ? diffView({ name: `jobs ${id}`, refused: null }, path("jobs", id, "diff")) : h("div.parts", shown === "plan" ? plan(job) : steps(job, chosen)));
