@@ -10,7 +10,7 @@ import trio
 from hive.redaction.redact import contains_secret
 from mesh.base.clock import rfc3339
 from mesh.base.crypto import digest
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels, Member, Sealer
 from mesh.records.kinds import SESSION, WAITING
@@ -28,6 +28,7 @@ from node.inbox.items.how_to_answer import answer_there, how_to_answer
 from node.inbox.items.open_items import OpenItems
 from node.inbox.items.upkeep import item_without_hook
 from node.inbox.remote import ask_hooks, fetch_whole
+from node.inbox.shared_cause import SharedCauses, covered_by, is_of_limit, may_allow
 from node.sessions.publishing.session_records import remote_bodies_untrusted
 
 LOOK_S = 5.0
@@ -55,6 +56,7 @@ class InboxHandlers:
     core: Inbox
     open_items: OpenItems
     has_hooks: Callable[[], bool]
+    _causes: SharedCauses = field(default_factory=SharedCauses)
     _wholes: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
     """Whole form of the long items that were fetched, by machine and digest of the cut form."""
     _shown: set[tuple[NodeId, bytes]] = field(default_factory=set)
@@ -74,7 +76,8 @@ class InboxHandlers:
         """List the inbox or the items whose id starts with ``id``, once or after each change.
 
         The caller promises to show texts of up to ``whole_bytes`` in full; only these are completed, and can then be
-        allowed. With ``unseen`` it promises nothing, and only the digests in its own rows allow them.
+        allowed. With ``unseen`` it promises nothing, and only the digests in its own rows allow them. With ``id`` or
+        ``covered`` it also gets the items for which a limit's item stands.
         """
         if not call.flag("watch"):
             return await self._rows(call)
@@ -90,14 +93,19 @@ class InboxHandlers:
 
     def listed(self) -> list[dict[str, object]]:
         """List the items as they are known here; nothing is fetched."""
-        return [self._row(item) for item in (*self.core.items(), *self._of_older_machines())]
+        return [self._row(item) for item in self._items()]
+
+    def _items(self, *, covered: bool = False) -> list[InboxItem]:
+        items = [*self.core.items(), *self._of_older_machines()]
+        return items if covered else self._causes.shown(items, self.replica.me.node, trio.current_time())
 
     async def _rows(self, call: Call) -> list[dict[str, object]]:
         start, whole_bytes = (
             call.optional_text("id", bytes_max=128) or "",
             call.optional_integer("whole_bytes", low=0, high=1 << 31),
         )
-        items = [item for item in (*self.core.items(), *self._of_older_machines()) if item.text_id.startswith(start)]
+        covered = call.flag("covered") or bool(start)
+        items = [item for item in self._items(covered=covered) if item.text_id.startswith(start)]
         items.sort(key=lambda item: item.body.since_ms)
         if call.agent is not None:
             return [self._agents_row(call, item) for item in items]
@@ -168,6 +176,10 @@ class InboxHandlers:
             "questions": more.questions or None,
             "options": list(more.options) or None,
         }
+        row["covers"] = None
+        if is_of_limit(item):
+            covered = map(self.core.item_json, covered_by(item, self.core.items(), me.node))
+            row["covers"] = [{name: one[name] for name in ("id", "node", "name")} for one in covered]
         row["dangerous"] = bool(more.why) or GATE_ASKS in item.body.what
         row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
         if item.body.of_session is not None and machine is not None:
@@ -227,6 +239,29 @@ class InboxHandlers:
             return False
         return any(part.isdecimal() and len(part) == 1 for part in words.replace(",", " ").split())
 
+    async def _answer_covered(self, covered: list[InboxItem], *, allow: bool) -> list[str]:
+        """Pass the answer to a limit's item on to the other machines; returns a note for each that still waits."""
+        me, notes = self.replica.me.node, []
+
+        async def pass_on(twin: InboxItem) -> None:
+            name, why = self.core.item_json(twin)["name"], "it did not answer in time"
+            with trio.move_on_after(FETCH_S):
+                try:
+                    await self.core.answer(twin, allow=allow)
+                    return
+                except Refused as refusal:
+                    if not allow or may_allow(twin, me):
+                        return  # It is settled already, as by the allowance in this machine's record.
+                    why = refusal.message
+                except MeshError as error:
+                    why = error.message
+            notes.append(f"{name} still waits: {why}")
+
+        async with trio.open_nursery() as nursery:
+            for twin in filter(is_of_limit, covered):
+                nursery.start_soon(pass_on, twin)
+        return sorted(notes)
+
     async def answer(self, call: Call) -> object:
         """Answer an inbox item; ``secret`` confirms words that look like a secret."""
         word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
@@ -262,6 +297,8 @@ class InboxHandlers:
             )
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
         literal = call.flag("literal") and allow and bool(words)
+        covered = covered_by(item, self.core.items(), self.replica.me.node)
+        self._causes.expect_closed(covered, self.replica.me.node, trio.current_time(), allow=allow)
         try:
             taken = await self.core.answer(
                 self.core.item(text),
@@ -274,7 +311,7 @@ class InboxHandlers:
             )
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None
-        note = taken.note
+        note = "; ".join(filter(None, (taken.note, *await self._answer_covered(covered, allow=allow))))
         if literal and self._may_take_for_choice(item, words):
             older = f"{name} runs an older version, which may take a number for that choice"
             note = "; ".join(filter(None, (older, note)))

@@ -413,6 +413,8 @@ class WaitingBody:
         since_ms: Time of the request.
         of_session: Further fields if an ordinary session asks, else None.
         advice: The hive's advice, or None; only the owner's machines get it.
+        cause: Hash of the limit's count for which it waits, or empty. A machine that may speak can accept such a
+            proposal.
     """
 
     kind: Annotated[str, Size(1, 16)]
@@ -427,6 +429,7 @@ class WaitingBody:
     since_ms: WallMs
     of_session: SessionRequest | None = field(default=None, metadata=LATER)
     advice: ItemAdvice | None = field(default=None, metadata=LATER)
+    cause: Annotated[bytes, Size(0, 8)] = field(default=b"", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -227,7 +227,7 @@ def _jobs(console: Console, name: str) -> list[Target]:
 
 
 def _items(console: Console, name: str) -> list[Target]:
-    items = _ask(console, "inbox") if name else ()
+    items = _ask(console, "inbox", covered=True) if name else ()
     return [Target("item", one["id"], facts=one) for one in items or () if one["id"].startswith(name.lower())]
 
 

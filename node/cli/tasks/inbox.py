@@ -158,6 +158,8 @@ def answer_elsewhere(row: Mapping[str, Any]) -> str:
 def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
     """Return the gate's reason, the hive's advice and the deadline of an item, not escaped."""
     lines = []
+    if names := sorted({one["name"] for one in row.get("covers") or ()} - {row.get("name")}):
+        lines.append(f"agents wait for this on {', '.join(names)} too")
     if row.get("why"):
         lines.append(f"gate: {row['why']}")
     if advice := row.get("advice"):
@@ -247,7 +249,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
 
 def _find(console: Console, named: str, answer: str) -> Any:
     """Find the item to answer by the start of its id, or by the name of what asks."""
-    waiting: Any = call(console.home, "inbox")
+    waiting: Any = call(console.home, "inbox", {"covered": True})
     start = named.lower()
     items = find_by_id("inbox items", start, waiting, lambda item: str(item["id"]))
     if not items and (target := resolve(console, named)):

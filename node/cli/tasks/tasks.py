@@ -67,7 +67,7 @@ def _task(arguments: argparse.Namespace, console: Console) -> int:
     if console.as_json:
         console.json(found)
         return 0
-    waiting: Any = call(console.home, "inbox") if found.get("asks") else []
+    waiting: Any = call(console.home, "inbox", {"covered": True}) if found.get("asks") else []
     asked = next((item for item in waiting if item["id"] == found["asks"]), None)
     for head, line in details(found, datetime.now(UTC), machine(found), asked, _approval(console, found)):
         # The task's command is printed unchanged; only these lines contain a command for the user.

@@ -35,7 +35,7 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     if request.mode == PROBLEM:
         there = "" if here else f" on {machine.name}, type there"
         return named, f"to find the cause{there}: hivemesh doctor; to dismiss this{'' if named else there}: {deny}"
-    if request.mode == PROPOSAL and not here:
+    if request.mode == PROPOSAL and not here and not (body.cause and named):
         return False, f"{deny}; to accept it on {machine.name}, type there: hivemesh allow {short}"
     if request.withheld:
         return (

@@ -57,6 +57,7 @@ class OpenItem:
         line: The rule that an answer with ``--always`` proposed.
         folder: Folder of the call for which it was proposed.
         settle: Applies the answer to any other proposal.
+        settle_remote: Applies it instead if it comes from another machine.
         decide: Applies the answer to a decision, with its machine and its words.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
         barred: A machine that may not answer that decision.
@@ -77,6 +78,7 @@ class OpenItem:
     line: str = ""
     folder: str | None = None
     settle: Callable[[bool], Awaitable[str]] | None = None
+    settle_remote: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None
     barred: NodeId | None = None

@@ -72,6 +72,8 @@ def headline(notice: Notice) -> str:
         return str(row["text"])
     if items := row.get("items"):
         first = f"{_KINDS.get(items[0]['kind'], 'An item')} on {items[0]['name']}"
+        if items[0].get("covers") is not None:
+            first = "A request to go past a spending limit"
         return (
             f"{first} waits in the inbox" if len(items) == 1 else f"{first} and {len(items) - 1} more wait in the inbox"
         )

@@ -58,6 +58,10 @@ class ItemSchedule:
             due: dict[str, Row] = {}
             for item in items:
                 key = f"{trigger.id} {item['node']} {item['id']}"
+                # A limit's item may arrive after one for which it stands.
+                covered = (f"{trigger.id} {one['node']} {one['id']}" for one in item.get("covers") or ())
+                if any(one in self._sent for one in covered):
+                    self._sent.setdefault(key, Sent(0, 1))
                 if key in self._sent:
                     self._sent[key] = self._sent.pop(key)  # The last ones are forgotten last.
                 elif item["reachable"] and _holds(trigger, item):

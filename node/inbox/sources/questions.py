@@ -1,7 +1,8 @@
 """The inbox's source for the node's own questions: decisions and proposals.
 
 A decision is answered with an option or in words, from any machine that may answer for tasks. A proposal is a change
-that takes effect only after a person on this machine has accepted its text.
+that takes effect only after a person on this machine has accepted its text; one about a limit can also be
+accepted on a machine that may speak here.
 """
 
 from __future__ import annotations
@@ -73,7 +74,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A proposed change, which only a person on this machine can accept.
+    """A proposed change, which only a person on this machine can accept, unless it has a ``cause``.
 
     Attributes:
         key: Its name; another text under the same name replaces it.
@@ -83,6 +84,8 @@ class Proposal:
         form: ``text`` or ``diff``.
         published: The owner's other machines list it, and may deny it.
         advice: The evidence for it, which may change while the id stays.
+        cause: Hash of the count, if it is about a limit; see :mod:`node.inbox.shared_cause`.
+        settle_remote: Takes the place of ``settle`` for an answer from another machine.
     """
 
     key: str
@@ -93,6 +96,8 @@ class Proposal:
     form: str = "text"
     published: bool = True
     advice: ItemAdvice | None = None
+    cause: bytes = b""
+    settle_remote: Callable[[bool], Awaitable[str]] | None = None
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -130,7 +135,7 @@ class NodeQuestions:
             one.barred, one.passes_words = one.barred or question.barred, question.passes_words
             one.decide, one.published = partial(_decide, question), question.published
         else:
-            one.settle = question.settle
+            one.settle, one.settle_remote = question.settle, question.settle_remote
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -159,7 +164,8 @@ class NodeQuestions:
             settle = partial(one.decide, answerer, allowed, answer.reason)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
-            settle = partial(one.settle, allowed)
+            remote = one.settle_remote if answerer.node != me.node else None
+            settle = partial(remote or one.settle, allowed)
         else:
             return None
         one.settling = True
@@ -173,7 +179,7 @@ class NodeQuestions:
         notes = await self._items.record_answer(one, answer, answerer)
         if answerer.node == me.node:
             return Answered(True, "", "", "; ".join(filter(None, (note, *notes))))
-        return Answered(True, "", "", truncate(note, NOTE_BYTES) if one.decide else "")
+        return Answered(True, "", "", truncate(note, NOTE_BYTES) if one.decide or one.settle_remote else "")
 
     def _check_decision(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> None:
         me = self._directory.me
@@ -220,6 +226,7 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
         text = CallText(question.what, question.form, question.text)
         request = SessionRequest(PROPOSAL, "", question.project)
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
+        item = replace(item, body=replace(item.body, cause=question.cause))
         guessable = item.request.withheld == "secret" and question.published
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]

@@ -65,7 +65,13 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         nursery,
     )
     questions = Questions(
-        node.get(INBOX).questions, meter, pauses, lambda: budgets.wake(), everywhere.binds_others, share_allowance
+        node.get(INBOX).questions,
+        meter,
+        pauses,
+        lambda: budgets.wake(),
+        everywhere.binds_others,
+        share_allowance,
+        context.me,
     )
     sandboxes = Sandboxes(context, node.get(TERMINALS), pauses, node.get(TASKS).agent_sessions)
     budgets: Budgets = Budgets(
@@ -128,6 +134,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     node.live.write_on_reload(partial(_end_pauses, node, budgets))
     node.get(HOOKS).respond(COUNT, budgets.count)
     context.brakes.at_start.append(wait_of)
+    context.brakes.cause_of = budgets.cause_of
     context.brakes.session_left = session_left
     everywhere.on_grant.append(budgets.wake)
     ledger.limits = budgets.listed

@@ -5,10 +5,13 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
+from mesh.base.names import NodeId
+from node.base.config.shared_rules import short_hash
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.budgets.act_on_sessions import BY_RULE
 from node.limits.budgets.limit_lines import CLOCK_JUMPED, Standing, Subject
 from node.limits.budgets.meter import Meter
+from node.limits.everywhere.merge import by_date
 from node.limits.pauses import Pauses
 
 OPEN_MAX = 8
@@ -36,8 +39,9 @@ class Questions:
         changed: Callable[[], None],
         binds_others: Callable[[str], bool],
         share: Callable[[Standing], Awaitable[None]],
+        me: NodeId,
     ) -> None:
-        self._binds_others, self._share = binds_others, share
+        self._binds_others, self._share, self._me = binds_others, share, me
         self._proposals, self._meter, self._pauses, self._changed = proposals, meter, pauses, changed
         self._open: set[str] = set()
         self._denied: set[str] = set()
@@ -75,7 +79,9 @@ class Questions:
                 if standing.doubt == CLOCK_JUMPED
                 else "lets calls pass in spite of that; what is counted still holds"
             )
-        yes += ". A yes to the same item of a machine that may speak here counts too" * is_common
+        if is_common:
+            yes += f" to {whom}" if standing.scope else ""
+            yes += " on all machines where the one that answers may speak"
         text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
@@ -86,7 +92,15 @@ class Questions:
             project=(subject.project or "") if standing.scope.keys() - {"agent"} else "",
             # Each machine has this item, so the others list it only if something waits here.
             published=not is_common or bool(subject.session),
+            cause=self.cause(standing),
+            # Another machine's yes is not shared, or it would borrow this machine's right to speak.
+            settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),
         )
+
+    def cause(self, standing: Standing) -> bytes:
+        """Hash a count; machines that have reached one limit by the same count get the same hash."""
+        text = by_date(standing.key) if self._is_common(standing) else self._me.hex() + _key(standing)
+        return bytes.fromhex(short_hash(text))
 
     def _is_common(self, standing: Standing) -> bool:
         """Tell whether other machines have reached the same limit by the same count."""

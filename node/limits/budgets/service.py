@@ -171,6 +171,15 @@ class Budgets:
             ("", ""),
         )
 
+    def cause_of(self, task: Task) -> bytes:
+        """Return the cause of the inbox item whose limit has paused a task together with other agents; else nothing."""
+        if self._own:
+            self.meter.begin()
+        for one in self.meter.standings(self._own, subject_of(task)):
+            if one.is_reached and one.line.then == "pause" and "session" not in one.scope:
+                return self.questions.cause(one)
+        return b""
+
     def left_usd(self, project: str) -> float | None:
         """Return the money that the limits of the day, the week and a project leave to all its agents; None without
         such a line.

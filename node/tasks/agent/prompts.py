@@ -71,6 +71,7 @@ class OpenPrompt:
 
     Attributes:
         name: Name of its file without the ending.
+        cause: Hash of the count whose limit had paused its task when it began, or empty.
     """
 
     question: AgentQuestion
@@ -78,6 +79,7 @@ class OpenPrompt:
     name: str
     since_ms: int
     advice: ItemAdvice | None = None
+    cause: bytes = b""
 
 
 class TaskGate(Protocol):
@@ -125,7 +127,7 @@ class AgentPrompts:
         body = question_body(
             one.question, one.task, requester.name if requester else "a machine", one.since_ms, full=full
         )
-        return replace(body, advice=one.advice)
+        return replace(body, advice=one.advice, cause=one.cause)
 
     def _excluded_machine(self, one: OpenPrompt) -> NodeId:
         """Return the machine that may not answer: the agent's requester, since it must not approve its own task.
@@ -325,7 +327,7 @@ class AgentPrompts:
             self._write(task, name, encode_answer(question, *repeated))
             return
         _log.info("the agent of task %s waits for a person's answer (%s)", task.text_id, question.kind)
-        one = OpenPrompt(question, task, name, self._context.now_ms())
+        one = OpenPrompt(question, task, name, self._context.now_ms(), cause=self._context.brakes.cause_of(task))
         if self.gate is not None and question.tool_input is None:
             self._record_decisions(task)  # The gate's decision to ask comes before its prompt.
             one = replace(one, advice=await self.gate.advise_task(one))

@@ -87,6 +87,7 @@ class StartConditions:
         use_elsewhere: Returns the use of all machines but a worker, for a task of a project.
         counted_micro: Returns the cost of a task whose agent states none; None if it is unknown.
         book_run: Counts a run of an agent that is neither task nor session, from its project, model and events.
+        cause_of: Returns the hash of the shared count whose limit has paused a running task, or nothing.
         status: Each returns further fields of ``hold status``.
     """
 
@@ -101,6 +102,7 @@ class StartConditions:
         self.use_elsewhere: Callable[[NodeId, str], FleetUse | None] = lambda worker, project: None
         self.counted_micro: Callable[[Task], Awaitable[int | None]] | None = None
         self.book_run: Callable[[str, str, list[Event]], Awaitable[None]] | None = None
+        self.cause_of: Callable[[Task], bytes] = lambda task: b""
         self.status: list[Callable[[], Mapping[str, object]]] = []
         self._ready = ready
         self._changed = Wakeup()

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 from collections.abc import Iterator
+from functools import partial
 
 import pytest
 import trio
@@ -75,10 +76,14 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     assert "of $3.00 used today" in verdict(third, "end_turn")
     linked(*fleet)
 
-    # Each machine with a stopped session asks, in any order; laptop can accept only its own item.
-    (own,) = until("laptop asks", lambda: [one for one in items(laptop, "limit of $3.00") if one["name"] == "laptop"])
-    until("mini asks", lambda: "mini" in {one["name"] for one in items(laptop, "limit of $3.00")})
-    answer(laptop, own, "allow")
+    def covered() -> list[set[str]]:
+        return [{one["name"] for one in item["covers"]} for item in items(laptop, "limit of $3.00")]
+
+    until("one item stands for all", lambda: covered() == [{"mini", "tower"}])
+    assert "agents wait for this on mini, tower too" in laptop.run("inbox").out
+    note = laptop.ask("allow", items(laptop, "limit of $3.00")[0]["id"])["note"]
+    assert "tower still waits" in note
+    assert "mini" not in note
     until("one yes settles both", lambda: {one["name"] for one in items(laptop, "limit of $3.00")} == {"tower"})
     until("mini may go on", lambda: ask(mini, "spend")["limits"][0]["limit_usd"] > 6)
     verdict(second, "none")
@@ -94,6 +99,53 @@ def test_a_limit_stops_all_three_also_one_that_was_away_and_only_a_speaker_loose
     verdict(third, "none")
     assert "no longer binds laptop, mini, tower" in laptop.run("spend", "limit", "--remove").err
     tower.ask("config", "set", "sessions.answer_from", "")
+
+
+def test_a_speaker_answers_a_limit_elsewhere_and_its_yes_borrows_no_right(fleet):
+    laptop, mini, tower = fleet
+    tower.ask("config", "add", "sessions.answer_from", "mini")
+    laptop.ask("spend", "limit", "2", "--per", "project", "--project", "borrowed")
+    there, further = (Spender(node, repository(node, "borrowed")).spend(1_000_000) for node in (mini, tower))
+    for one in (there, further):
+        verdict(one, "end_turn")
+    until("mini has the sum", lambda: ask(mini, "spend")["limits"][0]["used_usd"] == 6)
+    verdict(there, "end_turn")
+
+    def of_mini(node: Node) -> dict:
+        listed = partial(ask, node, "inbox", covered=True)
+        return until("it is listed", lambda: [one for one in listed() if one["name"] == "mini"])[0]
+
+    assert [of_mini(node)["can_answer"] for node in (laptop, tower)] == [True, False]
+    tower.fault("allow", of_mini(tower)["id"], code=5)
+    answer(laptop, of_mini(laptop), "allow")
+    verdict(there, "none")
+    mini.ask("rule", "add", "--everywhere", DENY)  # Once tower confirms this, it has all earlier records of mini.
+    verdict(further, "end_turn")
+    for node in (laptop, laptop, tower, tower):
+        node.ask("rule", "remove", "1")
+    tower.ask("config", "set", "sessions.answer_from", "")
+
+
+def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
+    laptop, mini, tower = fleet
+    mini.run("init", "--remove", "--yes")
+    said = laptop.run("rule", "add", "--everywhere", DENY).err.splitlines()
+    assert said == [
+        "binds laptop, tower",
+        "not enforced for all agents on mini:",
+        "  Claude Code has no hooks when started by hand",
+        "    to fix, type there: hivemesh init --all-logins",
+    ]
+    for command in ("rule", "status", "fleet"):
+        ran = laptop.run(command)
+        assert "for all agents on mini" in ran.out + ran.err
+    assert "binds" not in mini.run("rule", "add", "deny tool=Write").err
+    mini.ask("rule", "remove", "1")
+    mini.run(*said[-1].partition("hivemesh ")[2].split(), "--yes")
+    until("mini reports it", lambda: mini.ask("status") and not laptop.run("rule").err)
+    assert laptop.run("rule", "add", "--everywhere", DENY).err == "binds laptop, mini, tower\n"
+    for node in (laptop, tower):
+        node.ask("rule", "remove", "1")
 
 
 def test_a_rule_travels_and_a_removal_does_not_borrow_the_right_of_another_machine(fleet):
