@@ -179,6 +179,7 @@ def _stop_all(console: Console, reason: str | None) -> int:
         console.flush()
         console.note("  to go on: hivemesh fleet release --sessions")
         console.note("  a session whose turn has ended then waits for a message")
+        console.note("  sessions that you start from now on are not paused")
     for line in left:
         console.warn(f"warning: {shown(line)}")
     _warn_unheard(console, held["machines"])
