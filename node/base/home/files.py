@@ -421,6 +421,7 @@ PARTS = (
                     "unsaved-asked/*.json",
                     "rules.json",
                     "facts.json",
+                    "git.json",
                     "triggers.json",
                     "limits.json",
                     "exclusive.json",

@@ -1,23 +1,21 @@
-import subprocess
-
 import pytest
 
 from query.indexing.head import check_stale
 from query.search.index import IndexMeta
 from query.search.stale import is_stale
 from tests.fakes.indexes import commit, git
+from tests.fakes.newest_git import use_newest_git
 
 
 @pytest.mark.parametrize(
     "layout", ["plain", "packed", "detached", "linked", "bare", "sha256", "reftable", "reftable linked"]
 )
-def test_staleness_is_known_with_and_without_git(tmp_path, layout):
+def test_staleness_is_known_with_and_without_git(tmp_path, monkeypatch, layout):
     folder = tmp_path / "r"
     options = {"sha256": ["--object-format=sha256"], "reftable": ["--ref-format=reftable"]}.get(layout.split()[0], [])
-    try:
-        git(tmp_path, "init", "-q", "--template=", *options, "r")
-    except subprocess.CalledProcessError:
-        pytest.skip("reftable needs Git 2.45")
+    if "reftable" in layout:
+        use_newest_git(monkeypatch)
+    git(tmp_path, "init", "-q", "--template=", *options, "r")
     first = commit(folder, {})
     steps = {
         "packed": "pack-refs --all",

@@ -93,7 +93,7 @@ def test_a_folder_that_is_not_here_is_a_project_by_its_name(cwd, project):
     assert read_place(cwd).project == project
 
 
-def test_the_branch_of_a_repository_in_the_reftable_format_is_unknown(repository):
+def test_the_placeholder_of_the_reftable_format_is_no_branch(repository):
     (repository / ".git/HEAD").write_text("ref: refs/heads/.invalid\n")
     assert read_place(str(repository)) == Workspace("my-shop", None, present=True)
 
