@@ -1,4 +1,4 @@
-"""Recognises what tools make and can make again, which is never saved."""
+"""Recognises what tools make and can make again."""
 
 from __future__ import annotations
 
@@ -91,11 +91,22 @@ _PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 def is_output_folder(path: str, *, ignored: bool) -> bool:
     """Return whether a folder without tracked files is a cache, an environment or the output of a build."""
-    name = os.path.basename(path)
-    if name in TOOL_FOLDERS or (
-        ignored
-        and (name in _OUTPUT_FOLDERS or name.endswith((".egg-info", ".dSYM")) or name.startswith("cmake-build-"))
-    ):
+    return (ignored and _is_output_name(os.path.basename(path))) or is_tool_folder(path)
+
+
+def is_named_like_output(name: str) -> bool:
+    """Return whether the relative path of an ignored file, or of a folder with a final slash, suggests build output."""
+    *folders, last = name.split("/")
+    return not last.startswith(".env") and (last.endswith(_OUTPUT_SUFFIXES) or any(map(_is_output_name, folders)))
+
+
+def _is_output_name(name: str) -> bool:
+    return name in _OUTPUT_FOLDERS or name.endswith((".egg-info", ".dSYM")) or name.startswith("cmake-build-")
+
+
+def is_tool_folder(path: str) -> bool:
+    """Return whether a folder is marked or known as a tool's own. Only these are skipped without a word."""
+    if os.path.basename(path) in TOOL_FOLDERS:
         return True
     return any(os.path.lexists(f"{path}/{marker}") for marker in _MARKERS) and not any(
         os.path.lexists(f"{path}/{marker}") for marker in _SOURCE_MARKERS

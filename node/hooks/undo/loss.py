@@ -13,6 +13,27 @@ EDITED, UNTRACKED, IGNORED, BUILD_OUTPUT = "edited", "untracked", "ignored", "bu
 """Kinds of files. One outside any repository is ``UNTRACKED``."""
 DELETED = frozenset({EDITED, UNTRACKED, IGNORED})
 """The kinds that are saved before a path is deleted."""
+LIKELY_OUTPUT = "likely output"
+"""A further kind: ignored files that only a name such as ``out/`` or ``*.log`` suggests to be build output.
+``BUILD_OUTPUT`` has these and the folders of tools.
+"""
+TOO_LARGE, TOO_MANY, TOO_SLOW, UNREADABLE, OUTPUT = "too_large", "too_many", "too_slow", "unreadable", "build_output"
+NO_SPACE, NO_REPOSITORY = "no_space", "repository_deleted"
+REASONS = {
+    TOO_LARGE: "too large",
+    TOO_MANY: "too many files",
+    TOO_SLOW: "out of time",
+    UNREADABLE: "cannot be read",
+    OUTPUT: "build output",
+    NO_SPACE: "no space for a copy",
+    NO_REPOSITORY: "its repository was deleted",
+}
+"""The reasons for which a file or folder is left out of a copy, with their words for a person."""
+IGNORED_BYTES_MAX = 10_000_000
+IGNORED_FILES_MAX = 200
+"""Size of an ignored file or folder, and files in such a folder, above which it is saved after all other work."""
+IGNORED_SEEN_MAX = 2_000
+"""Files of an ignored folder at which the hook looks, from its top down; the rest is left out."""
 
 
 class Loss:
@@ -61,17 +82,18 @@ class Loss:
 
 
 class Limits:
-    """Bounds of saving while an agent waits. With them, scratch files and large ignored files do not count as work.
+    """Bounds of saving while an agent waits. With them, scratch files do not count as work.
 
     Args:
         bytes_max: Size of all that is saved.
         seconds: Time to find and copy it.
+        space_bytes: Size of all copies of the project, if a setting gives one.
     """
 
-    __slots__ = ("bytes_max", "seconds")
+    __slots__ = ("bytes_max", "seconds", "space_bytes")
 
-    def __init__(self, bytes_max: int, seconds: float) -> None:
-        self.bytes_max, self.seconds = bytes_max, seconds
+    def __init__(self, bytes_max: int, seconds: float, space_bytes: int | None = None) -> None:
+        self.bytes_max, self.seconds, self.space_bytes = bytes_max, seconds, space_bytes
 
 
 class NotSaved(Exception):

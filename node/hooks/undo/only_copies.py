@@ -9,11 +9,31 @@ from __future__ import annotations
 import os
 import re
 import stat
+import sys
+from collections import deque
 from collections.abc import Container, Iterable, Iterator, Sequence
+from itertools import islice
 
 from node.hooks.gate.work_tree import WorkTree, is_within, resolved
-from node.hooks.undo.build_output import is_output_file, is_output_folder
-from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, EDITED, IGNORED, UNTRACKED, Limits, Loss, NotSaved
+from node.hooks.undo.build_output import is_output_file, is_output_folder, is_tool_folder
+from node.hooks.undo.loss import (
+    BUILD_OUTPUT,
+    DELETED,
+    EDITED,
+    IGNORED,
+    IGNORED_BYTES_MAX,
+    IGNORED_FILES_MAX,
+    IGNORED_SEEN_MAX,
+    LIKELY_OUTPUT,
+    OUTPUT,
+    TOO_LARGE,
+    TOO_MANY,
+    UNREADABLE,
+    UNTRACKED,
+    Limits,
+    Loss,
+    NotSaved,
+)
 from node.hooks.undo.repository import (
     SUBMODULE,
     Deadline,
@@ -29,11 +49,6 @@ from node.hooks.undo.repository import (
 
 SECONDS_MAX = 600.0
 """Time for a loss without limits."""
-IGNORED_BYTES_MAX = 10_000_000
-IGNORED_FILES_MAX = 200
-"""Size of an ignored file or folder, and files in such a folder, above which the hook takes it for generated."""
-NAMED_BYTES_MAX = 100_000_000
-"""The same size for one ignored file that a call names, such as a database."""
 PUSHED_BYTES_MAX = 50_000_000
 """Size of a git folder up to which it is saved with uncommitted work although all its commits are pushed."""
 DEPTH_MAX = 200
@@ -72,6 +87,8 @@ class OnlyCopies:
         absent: Tracked files that the user had deleted.
         in_git: Staged files and refs that are only copies, by their path or name.
         named: Paths that a person is shown in place of all others, if git could not tell which files have changed.
+        left_out: Files and folders that may exist nowhere else and are not in ``files``, with a key of ``REASONS``.
+        bulk: The files of large ignored folders, which are saved last.
     """
 
     def __init__(self) -> None:
@@ -81,6 +98,8 @@ class OnlyCopies:
         self.parts: list[GitPart] = []
         self.in_git: list[str] = []
         self.named: list[str] = []
+        self.left_out: dict[str, str] = {}
+        self.bulk: set[str] = set()
 
     def __bool__(self) -> bool:
         return bool(self.files or self.in_git)
@@ -93,24 +112,30 @@ class OnlyCopies:
         self.parts += other.parts
         self.in_git += other.in_git
         self.named += other.named
+        self.left_out |= other.left_out
+        self.bulk |= other.bulk
 
-    def take_largest(self, bytes_max: int) -> list[str]:
-        """Take out the largest files until the rest has at most a size, a git folder only as a whole; returns their
-        names.
-        """
-        before, size, largest_first = (
-            self.names(),
-            self.size,
-            sorted(self.files, key=lambda path: -self.files[path].st_size),
-        )
-        start, taken = self.top.rstrip("/") + "/", set()
-        for path in largest_first:
-            if size > bytes_max:
-                size -= self.files[path].st_size
-                taken.add(_listed_as(path))
+    def in_order(self) -> list[str]:
+        """List the files in the order of saving: the smallest first, and those of large ignored folders last."""
+        return sorted(self.files, key=lambda path: (path in self.bulk, self.files[path].st_size, path))
+
+    def trim(self, bytes_max: int) -> None:
+        """Leave out the files that do not fit into a size."""
+        beyond = {}
+        for path in self.in_order():
+            if self.files[path].st_size > bytes_max:
+                beyond[path] = TOO_LARGE
+            else:
+                bytes_max -= self.files[path].st_size
+        self.leave_out(beyond)
+
+    def leave_out(self, reasons: dict[str, str]) -> None:
+        """Move files to ``left_out``; a git folder goes as a whole, because a part of it is of no use."""
+        taken = {_listed_as(path): reason for path, reason in reasons.items()}
         self.files = {path: status for path, status in self.files.items() if _listed_as(path) not in taken}
         self.folders = {path: mode for path, mode in self.folders.items() if _listed_as(f"{path}/") not in taken}
-        return [name for name in before if start + name in taken]
+        self.named = [path for path in self.named if path not in taken]
+        self.left_out |= taken
 
     @property
     def size(self) -> int:
@@ -123,9 +148,9 @@ class OnlyCopies:
         places = [*map(os.path.dirname, self.files), *(part.repository.tree.top for part in self.parts)]
         return tree_around(os.path.commonpath(places)).top if places else "/"
 
-    def names(self) -> list[str]:
+    def names(self, top: str = "") -> list[str]:
         """List the files and refs for a person; a git folder is one name."""
-        start = self.top.rstrip("/") + "/"
+        start = (top or self.top).rstrip("/") + "/"
         if self.named:
             return [path.removeprefix(start) for path in self.named]
         return sorted({_listed_as(f"/{path.removeprefix(start)}")[1:] for path in (*self.files, *self.in_git)})
@@ -142,14 +167,16 @@ def find_only_copies(
     """Find what would be gone for good after one or several losses; without ``nested``, in no whole work tree.
 
     Raises:
-        NotSaved: The time is over, or a folder cannot be read.
+        NotSaved: The time is over, or git cannot read the refs.
     """
     deadline, found = deadline or Deadline(limits.seconds if limits else SECONDS_MAX), OnlyCopies()
     losses = [loss] if isinstance(loss, Loss) else loss
     lost_refs = {ref for one in losses for ref in one.refs}
     for one in losses:
         try:
-            found.add(_Search(one, lost_refs, deadline, is_hook=limits is not None, nested=nested).run())
+            search = _Search(one, lost_refs, deadline, is_hook=limits is not None, nested=nested)
+            found.add(search.run())
+            found.left_out |= search.left_out
         except OSError as error:
             raise NotSaved(f"{error.filename} cannot be read: {error.strerror}", one.paths) from error
         except GitError as error:
@@ -189,6 +216,28 @@ class _Search:
         self.nested = nested
         self.loss, self.lost_refs, self.deadline, self.is_hook = loss, lost_refs, deadline, is_hook
         self.paths = {_without_links(path) for path in loss.paths}
+        self.left_out: dict[str, str] = {}
+
+    def status(self, path: str) -> os.stat_result | None:
+        """Return the state of a path; None if it is missing, or is left out because its folder cannot be entered."""
+        try:
+            return _status(path)
+        except PermissionError:
+            self.left_out[path] = UNREADABLE
+            return None
+
+    def skips(self, path: str, mode: int, *, ignored: bool) -> bool:
+        """Return whether a file or folder is skipped as build output, and note it unless it is a tool's own."""
+        if BUILD_OUTPUT in self.loss.kinds:
+            return False
+        if stat.S_ISDIR(mode) and is_tool_folder(path):
+            return True
+        if not ignored or LIKELY_OUTPUT in self.loss.kinds:
+            return False
+        is_output = is_output_folder(path, ignored=True) if stat.S_ISDIR(mode) else is_output_file(path, mode)
+        if is_output and IGNORED in self.loss.kinds:
+            self.left_out[path] = OUTPUT
+        return is_output
 
     def run(self) -> OnlyCopies:
         if self.loss.ignored is not None:
@@ -222,14 +271,14 @@ class _Search:
             if os.path.basename(path) == ".git" and is_wanted:
                 found.add(self.plain(path, in_repository=True, whole=True))
             elif stat.S_ISDIR(status.st_mode) and (
-                path in self.paths or not is_output_folder(path, ignored=is_ignored)
+                path in self.paths or not self.skips(path, status.st_mode, ignored=is_ignored)
             ):
                 found.folders[path] = stat.S_IMODE(status.st_mode)
                 left += ((*entry, is_ignored) for entry in self.entries(path))
             elif (
                 (stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode))
                 and is_wanted
-                and not (is_ignored and is_output_file(path, status.st_mode))
+                and not self.skips(path, status.st_mode, ignored=is_ignored)
             ):
                 found.files[path] = status
         bare = [
@@ -249,42 +298,47 @@ class _Search:
         self.deadline.left_s()
         if folder.count("/") > DEPTH_MAX:
             raise NotSaved(f"folders are nested more than {DEPTH_MAX} deep")
-        with os.scandir(folder) as listed:
-            paths = [
-                entry.path for entry in listed if start + entry.name not in known or entry.is_dir(follow_symlinks=False)
-            ]
-        for path in paths:
-            if (found := _status(path)) and stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
-                yield path, found
+        try:
+            with os.scandir(folder) as listed:
+                for entry in listed:
+                    if start + entry.name in known and not entry.is_dir(follow_symlinks=False):
+                        continue
+                    found = self.status(entry.path)
+                    if found and stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
+                        yield entry.path, found
+        except PermissionError:
+            self.left_out[folder] = UNREADABLE
 
     def plain(self, start: str, *, in_repository: bool, ignored: bool = False, whole: bool = False) -> OnlyCopies:
         """Take the files at and below a path, of which git has none; ``whole`` takes build output and git
         folders too.
         """
-        found, own, status = OnlyCopies(), OnlyCopies(), _status(start)
-        left, size = [(start, status)] if status else [], 0
-        with_output = whole or BUILD_OUTPUT in self.loss.kinds
-        bytes_max = (
-            NAMED_BYTES_MAX if start in self.paths and status and stat.S_ISREG(status.st_mode) else IGNORED_BYTES_MAX
-        )
+        found, own, status = OnlyCopies(), OnlyCopies(), self.status(start)
+        left = deque([(start, status)] if status else [])
+        seen_max = IGNORED_SEEN_MAX if ignored and self.is_hook else sys.maxsize - 1
         skips_files = self.is_hook and not in_repository and _is_scratch(start)
         while left:
-            path, status = left.pop()
+            path, status = left.popleft()
             if stat.S_ISREG(status.st_mode) or stat.S_ISLNK(status.st_mode):
-                if not skips_files and (with_output or not (ignored and is_output_file(path, status.st_mode))):
-                    own.files[path], size = status, size + status.st_size
-                if ignored and self.is_hook and (size > bytes_max or len(own.files) > IGNORED_FILES_MAX):
-                    found.files |= self._settings_in(start)
-                    return found
+                if not skips_files and (whole or not self.skips(path, status.st_mode, ignored=ignored)):
+                    own.files[path] = status
             elif not stat.S_ISDIR(status.st_mode):
                 continue
             elif not whole and is_work_tree(path):
                 found.add(self.work_tree(WorkTree(path), [""], self.loss.kinds | DELETED, staged=True))
-            elif with_output or not is_output_folder(path, ignored=ignored):
+            elif whole or not self.skips(path, status.st_mode, ignored=ignored):
                 own.folders[path] = stat.S_IMODE(status.st_mode)
-                left += self.entries(path)
+                room = max(0, seen_max - len(own.files) - len(left))
+                inside = list(islice(self.entries(path), room + 1))
+                if len(inside) > room:
+                    own.left_out[start] = TOO_MANY
+                left += inside[:room]
             elif in_repository:
                 found.files |= self._settings_in(path)
+        is_named_file = start in self.paths and start in own.files
+        if ignored and not is_named_file and (own.size > IGNORED_BYTES_MAX or len(own.files) > IGNORED_FILES_MAX):
+            found.files |= self._settings_in(start)
+            own.bulk = own.files.keys() - found.files.keys()
         found.add(own)
         return found
 
@@ -322,7 +376,7 @@ class _Search:
             if is_removed and tree.linked:
                 self._unlink(files.part, found)
         except GitError:  # Then nothing is known to be committed.
-            return self._all_of(tree, names)
+            return self._all_of(tree, names, is_removed=is_removed)
         if not is_removed or tree.linked:
             return found
         if not any(is_within(tree.common_dir, path) for path in self.paths):  # A submodule, whose repository stays.
@@ -346,11 +400,12 @@ class _Search:
         )
         return found
 
-    def _all_of(self, tree: WorkTree, names: Sequence[str]) -> OnlyCopies:
+    def _all_of(self, tree: WorkTree, names: Sequence[str], *, is_removed: bool) -> OnlyCopies:
         found = OnlyCopies()
         for name in names:
             for path in [f"{tree.top}/{name}"] if name else [path for path, _ in self.entries(tree.top)]:
-                found.add(self.plain(path, in_repository=True, whole=path == f"{tree.top}/.git"))
+                if is_removed or path != f"{tree.top}/.git":
+                    found.add(self.plain(path, in_repository=True, whole=path == f"{tree.top}/.git"))
         return found
 
     def _unlink(self, part: GitPart, found: OnlyCopies) -> None:
@@ -407,10 +462,12 @@ class _WorkTreeFiles:
                 if folder not in folders:
                     self._search.deadline.left_s()
                     folders[folder] = resolved(folder) == folder
-                self._tracked_file(name, _status(path) if folders[folder] else None)
+                self._tracked_file(name, self._search.status(path) if folders[folder] else None)
         for name in self._names if self._walks else ():
             path = f"{self._top}/{name}".rstrip("/")
-            if (status := _status(path)) and (BUILD_OUTPUT in self._kinds or not self._lies_in_output(name)):
+            if (status := self._search.status(path)) and (
+                BUILD_OUTPUT in self._kinds or not self._lies_in_output(name)
+            ):
                 self._walk(path, status)
         self.part.committed.sort()
         return self._found
@@ -429,6 +486,8 @@ class _WorkTreeFiles:
                 self._found.in_git.append(path)
         if EDITED not in self._kinds or (entries and entries[0].mode == SUBMODULE):
             return
+        if path in self._search.left_out:
+            return
         if status is None:
             self._found.add(self._search.plain(_first_file_above(path), in_repository=True))
             self._found.absent += [] if entries and entries[0].is_skipped else [path]
@@ -446,7 +505,7 @@ class _WorkTreeFiles:
         if name in self._untracked or os.path.basename(name).startswith(".env"):
             return False
         parents = _with_parents([os.path.dirname(name)]) - self._tracked - self._untracked
-        return any(is_output_folder(f"{self._top}/{parent}", ignored=True) for parent in parents)
+        return any(self._search.skips(f"{self._top}/{parent}", stat.S_IFDIR, ignored=True) for parent in parents)
 
     def _walk(self, start: str, start_status: os.stat_result) -> None:
         left = [(start, start_status)]
@@ -467,12 +526,11 @@ class _WorkTreeFiles:
                 left += self._search.entries(path, self._index, name and f"{name}/")
             elif (UNTRACKED if is_untracked else IGNORED) in self._kinds:
                 self._found.add(self._search.plain(path, in_repository=True, ignored=not is_untracked))
-            elif (
-                is_folder
-                and UNTRACKED in self._kinds
-                and not (empty := self._search.plain(path, in_repository=True, ignored=True))
-            ):
-                self._found.folders |= empty.folders  # Git lists no empty folder, but cleans it.
+            elif is_folder and UNTRACKED in self._kinds:
+                left_out = dict(self._search.left_out)
+                if not (empty := self._search.plain(path, in_repository=True, ignored=True)):
+                    self._found.folders |= empty.folders  # Git lists no empty folder, but cleans it.
+                self._search.left_out = left_out  # The ignored files stay.
 
 
 def _first_file_above(path: str) -> str:

@@ -80,7 +80,7 @@ def _bounded(files: dict[str, os.stat_result]) -> OnlyCopies:
     found = OnlyCopies()
     found.files = files
     if found.size > BYTES_MAX:
-        found.take_largest(BYTES_MAX)
+        found.trim(BYTES_MAX)
     newest_first = sorted(found.files.items(), key=lambda item: (-item[1].st_mtime_ns, item[0]))
     found.files = dict(newest_first[:FILES_MAX])
     return found

@@ -8,22 +8,45 @@ import stat
 import time
 from collections.abc import Mapping, Sequence
 from contextlib import closing, suppress
-from typing import Any
+from typing import Any, NamedTuple
 
 from mesh.base.disk import sync_to_disk
 from node.base.storage.checksummed import digest, write_object
 from node.base.system.fast_json import dumps
 from node.base.system.open_at import open_file
 from node.hooks.undo.folders import Parents
-from node.hooks.undo.loss import Limits, Loss, NotSaved
+from node.hooks.undo.loss import OUTPUT, REASONS, TOO_LARGE, TOO_SLOW, UNREADABLE, Limits, Loss, NotSaved
 from node.hooks.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_only_copies
 from node.hooks.undo.repository import SUBMODULE, Deadline, GitError, is_work_tree, tree_around
 from node.hooks.undo.store import MOVED, NAMES_MAX, ROUTINE, STORE_BYTES_MAX, Copy, list_copies, make_room
 
-__all__ = ["Limits", "NotSaved", "adopt", "set_aside", "store_routine_copy"]
+__all__ = ["Limits", "NotSaved", "Saved", "adopt", "save_only_copies", "set_aside", "store_routine_copy"]
 
 WHAT_CHARS_MAX = 200
 _PIECE_BYTES = 1 << 20
+
+
+class Saved(NamedTuple):
+    """The outcome of saving only copies.
+
+    Attributes:
+        copy: None if nothing was saved.
+        left_out: Paths of the files and folders that were not saved, each with a key of ``REASONS``.
+    """
+
+    copy: Copy | None
+    left_out: dict[str, str]
+
+    def check(self, limits: Limits | None = None) -> None:
+        """Raise ``NotSaved`` if anything but build output was left out."""
+        lost = {path: reason for path, reason in sorted(self.left_out.items()) if reason != OUTPUT}
+        if not lost:
+            return
+        path, reason = next(iter(lost.items()))
+        causes = {UNREADABLE: f"{path} cannot be read"}
+        if limits:
+            causes |= {TOO_LARGE: _too_large(limits), TOO_SLOW: Deadline(limits.seconds).missed().why}
+        raise NotSaved(causes.get(reason, REASONS[reason]), list(lost))
 
 
 def set_aside(
@@ -36,7 +59,39 @@ def set_aside(
     link: bool = False,
     spared: str = "",
 ) -> Copy | None:
-    """Save what one or several losses would destroy for good, as one copy.
+    """Do as :func:`save_only_copies` does, for a caller that must not go on if work was left out.
+
+    Returns:
+        The copy; None if everything exists elsewhere.
+
+    Raises:
+        NotSaved: Something other than build output was not saved. Only with ``limits`` is the rest kept.
+    """
+    started_ms = time.time_ns() // 1_000_000
+    saved = save_only_copies(store, loss, what=what, by=by, limits=limits, link=link, spared=spared)
+    try:
+        saved.check(limits)
+    except NotSaved:
+        if saved.copy and not limits and saved.copy.at_ms >= started_ms:  # The originals stay.
+            shutil.rmtree(saved.copy.folder, ignore_errors=True)
+        raise
+    return saved.copy
+
+
+def save_only_copies(
+    store: str,
+    loss: Loss | Sequence[Loss],
+    *,
+    what: str,
+    by: str,
+    limits: Limits | None = None,
+    link: bool = False,
+    spared: str = "",
+    bytes_max: int | None = None,
+    copy_id: str = "",
+    stored: Mapping[str, str] | None = None,
+) -> Saved:
+    """Save what one or several losses would destroy for good as one copy, the smallest files first.
 
     Args:
         store: The home's ``undo_dir``.
@@ -46,28 +101,37 @@ def set_aside(
         limits: Bounds for a caller that cannot wait; without them a full store refuses nothing.
         link: Make hard links where possible. Only for a caller that deletes the originals next.
         spared: Id of a copy that must not make room for this one.
-
-    Returns:
-        The copy; None if everything exists elsewhere.
+        bytes_max: Size of the files, for a caller without ``limits``.
+        copy_id: The id for the copy; by default a new one.
+        stored: Files of the store that already have the content of a path, and are linked.
 
     Raises:
-        NotSaved: A limit was reached, or something cannot be read or written. Past the size, the smaller files are
-            saved and it names the others; else no part of a copy stays.
+        NotSaved: The search took too long, or the copy cannot be written; no part of it stays.
     """
     deadline = Deadline(limits.seconds if limits else SECONDS_MAX)
     found = find_only_copies(loss, limits, deadline)
-    # A quarter leaves time to copy it, and room for git's objects.
-    too_large = found.take_largest(limits.bytes_max // 4) if limits and found.size > limits.bytes_max else []
-    try:
-        kind = MOVED if link else ""
-        copy = (
-            _store(store, found, deadline, what=what, by=by, limits=limits, kind=kind, spared=spared) if found else None
-        )
-    except NotSaved as error:
-        raise NotSaved(error.why, [*too_large, *error.names]) from error
-    if limits and too_large:
-        raise NotSaved(_too_large(limits), too_large)
-    return copy
+    if limits and found.size > limits.bytes_max:
+        work = sum(status.st_size for path, status in found.files.items() if path not in found.bulk)
+        # A quarter leaves time to copy it, and room for git's objects.
+        found.trim(max(limits.bytes_max // 4, work if work <= limits.bytes_max else 0))
+    if bytes_max is not None:
+        found.trim(bytes_max)
+    if not found:
+        return Saved(None, found.left_out)
+    kind = MOVED if link else ""
+    copy = _store(
+        store,
+        found,
+        deadline,
+        what=what,
+        by=by,
+        limits=limits,
+        kind=kind,
+        spared=spared,
+        earlier=stored,
+        copy_id=copy_id,
+    )
+    return Saved(copy, found.left_out)
 
 
 def store_routine_copy(
@@ -133,20 +197,19 @@ def _store(
     limits: Limits | None = None,
     spared: str = "",
     earlier: Mapping[str, str] | None = None,
-) -> Copy:
-    at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), _new_id()
+    copy_id: str = "",
+) -> Copy | None:
+    at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), copy_id or _new_id()
     tree, parts, folder = (
         tree_around(found.top),
         [_described(part) for part in found.parts],
         f"{store}/{at_ms}-{id_}.part",
     )
-    about = {
+    about: dict[str, Any] = {
         "what": what[:WHAT_CHARS_MAX],
         "project": tree.project(),
         "path": tree.top,
         "repository": tree.common_dir if is_work_tree(tree.top) else "",
-        "files": names[:NAMES_MAX],
-        "files_count": len(names),
         "by": by,
         "fingerprint": digest(
             dumps(
@@ -160,14 +223,25 @@ def _store(
     }
     try:
         newest = list_copies(store, 1)
-        if newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000:
+        is_repeated = newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000
+        if is_repeated and copy_id in ("", newest[0].id) and newest[0].left_out_count == len(found.left_out):
             return newest[0]  # The same call again, as after a person's yes.
         if not make_room(store, at_ms, found.size, kind=kind, spared=spared) and limits:
             raise NotSaved(f"the copies of the last day fill the {STORE_BYTES_MAX // 10**9} GB that are kept")
         os.makedirs(store, 0o700, exist_ok=True)
         os.mkdir(folder, 0o700)
+        size = sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
         files = _copy_files(found, tree.top, f"{folder}/files", deadline, earlier or {}, link=kind == MOVED)
-        size = found.size + sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
+        if not found:
+            shutil.rmtree(folder)
+            return None
+        size, names, start = size + found.size, found.names(tree.top), tree.top.rstrip("/") + "/"
+        about |= {
+            "files": tuple(names[:NAMES_MAX]),
+            "files_count": len(names),
+            "left_out": {path.removeprefix(start): why for path, why in sorted(found.left_out.items())[:NAMES_MAX]},
+            "left_out_count": len(found.left_out),
+        }
         if limits and size > limits.bytes_max:
             raise NotSaved(_too_large(limits))
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
@@ -183,7 +257,7 @@ def _store(
         raise NotSaved(
             f"the copy cannot be made: {error.strerror}" if isinstance(error, OSError) else str(error), names
         ) from error
-    return Copy(id_, final, at_ms, **about | {"files": tuple(names[:NAMES_MAX])})  # type: ignore[arg-type]  # the fields of Copy
+    return Copy(id_, final, at_ms, **about)
 
 
 def _too_large(limits: Limits) -> str:
@@ -232,14 +306,19 @@ def _pack(part: GitPart, path: str) -> int:
 def _copy_files(
     found: OnlyCopies, top: str, target: str, deadline: Deadline, earlier: Mapping[str, str], *, link: bool
 ) -> dict[str, int]:
-    """Copy the files below a folder of the store; returns the mode of each that was still there, by its name."""
-    modes, made = {}, {os.path.dirname(target)}
+    """Copy the files below a folder of the store, and leave out those that cannot be read or find no time; returns the
+    mode of each that was copied, by its name.
+    """
+    modes, made, failed, start = {}, {os.path.dirname(target)}, {}, top.rstrip("/") + "/"
     with closing(Parents()) as parents:
-        for path, status in sorted(found.files.items(), key=lambda item: (stat.S_ISLNK(item[1].st_mode), item[0])):
-            deadline.left_s()
-            name = path.removeprefix(top.rstrip("/") + "/")
-            _make_folders(os.path.dirname(copy := f"{target}/{name}"), made)
-            with suppress(FileNotFoundError):
+        # Links come last, so that nothing is written through one.
+        for path in sorted(found.in_order(), key=lambda path: stat.S_ISLNK(found.files[path].st_mode)):
+            status, copy = found.files[path], f"{target}/{path.removeprefix(start)}"
+            if deadline.has_passed and not stat.S_ISLNK(status.st_mode):
+                failed[path] = TOO_SLOW
+                continue
+            _make_folders(os.path.dirname(copy), made)
+            try:
                 at, last = parents.of(path)
                 if stat.S_ISLNK(status.st_mode):
                     os.symlink(os.readlink(last, dir_fd=at), copy)
@@ -248,8 +327,16 @@ def _copy_files(
                     or (path in earlier and _link(None, earlier[path], copy))
                 ):
                     _copy_file(at, last, copy, 0o600 | status.st_mode & 0o100, deadline)
-                modes[name] = status.st_mode
-    return modes
+                modes[path] = status.st_mode
+            except FileNotFoundError:
+                continue
+            except PermissionError:
+                failed[path] = UNREADABLE
+            except NotSaved:
+                os.unlink(copy)
+                failed[path] = TOO_SLOW
+    found.leave_out(failed)
+    return {path.removeprefix(start): mode for path, mode in modes.items() if path in found.files}
 
 
 def _make_folders(folder: str, made: set[str]) -> None:

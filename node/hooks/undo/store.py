@@ -10,6 +10,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
+from collections.abc import Mapping
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -48,6 +49,7 @@ class Copy(NamedTuple):
         files: Names of the files and refs, at most ``NAMES_MAX`` of ``count``.
         by: The session or part of HiveMesh that did it.
         fingerprint: Equal for copies of the same, unchanged files.
+        left_out: Names that were not saved, with a key of ``REASONS``; at most ``NAMES_MAX`` of ``left_out_count``.
     """
 
     id: str
@@ -61,6 +63,8 @@ class Copy(NamedTuple):
     files_count: int = 0
     by: str = ""
     fingerprint: str = ""
+    left_out: Mapping[str, str] = {}
+    left_out_count: int = 0
 
     @property
     def expires_at_ms(self) -> int:

@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from node.hooks.undo import only_copies, store
+from node.hooks.undo import store
 from node.hooks.undo.build_output import is_output_folder
 from node.hooks.undo.folders import Parents
-from node.hooks.undo.loss import EDITED, Limits, Loss, NotSaved
+from node.hooks.undo.loss import EDITED, IGNORED_BYTES_MAX, Limits, Loss, NotSaved
 from node.hooks.undo.only_copies import find_only_copies
 from node.hooks.undo.repository import Deadline
 from node.hooks.undo.save import set_aside
@@ -73,12 +73,12 @@ def test_a_project_that_is_its_own_python_environment_is_no_build_output(clean: 
     ]
 
 
-def test_a_large_ignored_folder_is_generated_for_the_hook_and_work_for_our_own_deleters(clean: Path) -> None:
+def test_a_large_ignored_folder_is_work(clean: Path) -> None:
     (clean / "data").mkdir()
-    (clean / "data/set").write_bytes(bytes(only_copies.IGNORED_BYTES_MAX + 1))
+    (clean / "data/set").write_bytes(bytes(IGNORED_BYTES_MAX + 1))
     shell(clean, "mkdir build; touch .env build/.env data/.env")
 
-    assert names(clean, "data", ".env", "build/.env") == [".env", "build/.env", "data/.env"]
+    assert names(clean, "data", ".env", "build/.env") == [".env", "build/.env", "data/.env", "data/set"]
     assert names(clean, "data", limits=None) == ["data/.env", "data/set"]
 
 
@@ -105,6 +105,7 @@ def test_a_repository_that_git_cannot_read_is_saved_whole(clean: Path) -> None:
     (clean / ".git/index").write_bytes(b"damaged")
 
     assert names(clean, "") == [".git/", ".gitignore", "src/a.c"]
+    assert find_only_copies(Loss([str(clean)], [EDITED])).names() == [".gitignore", "src/a.c"]
 
 
 def test_files_outside_a_repository_are_saved_unless_the_hook_finds_them_in_a_temporary_folder(
@@ -200,13 +201,13 @@ def test_a_large_file_does_not_keep_the_small_ones_from_being_saved(clean: Path,
             by="pytest",
             limits=Limits(1_000_000, 60),
         )
-    assert raised.value.names == ["film", "inner/.git/"]
+    assert raised.value.names == [f"{clean}/film", f"{clean}/inner/.git/"]
     assert [copy.files for copy in store.list_copies(f"{tmp_path}/undo")] == [(".env", "inner/notes", "src/a.c")]
 
 
 def test_a_database_that_a_call_names_and_settings_in_build_output_are_saved(clean: Path) -> None:
     shell(clean, "echo dev.db >> .git/info/exclude; mkdir build; touch build/.env build/a")
-    (clean / "dev.db").write_bytes(bytes(only_copies.IGNORED_BYTES_MAX + 1))
+    (clean / "dev.db").write_bytes(bytes(IGNORED_BYTES_MAX + 1))
 
     assert names(clean, "dev.db", "build") == ["build/.env", "dev.db"]
 
