@@ -67,6 +67,15 @@ _NETWORK_FILE_SYSTEMS: dict[int | str, str] = {
 }
 """File systems that are refused: types on Linux, names on macOS. FUSE and 9p are not in the list, because local disks
 can have these types: gVisor reports 9p for every directory of a container."""
+_CLUSTER_FILE_SYSTEMS: dict[int | str, str] = {
+    0x0BD00BD0: "Lustre",
+    0x47504653: "GPFS",
+    0x00C36400: "CephFS",
+    0x19830326: "BeeGFS",
+    0x01161970: "GFS2",
+    0xAAD7AAEA: "PanFS",
+}
+"""Further refused ones. Versions before 0.4.0 accepted them, so a home that has databases there still opens."""
 
 
 class StorageFull(OurFault):
@@ -299,17 +308,23 @@ def restore_database(copy: Path, path: Path) -> None:
     return copy_database(copy, path)
 
 
+def network_disk(folder: Path) -> str:
+    """Name the network file system of a folder; empty for a local or missing one."""
+    try:
+        return (_NETWORK_FILE_SYSTEMS | _CLUSTER_FILE_SYSTEMS).get(_file_system_type(os.fsencode(folder)), "")
+    except OSError:
+        return ""
+
+
 def _refuse_network_disk(path: Path) -> None:
     """Refuse a database on a network file system: SQLite's WAL mode needs shared memory, which those lack."""
-    folder = os.fsencode(path.parent)
-    try:
-        kind = _file_system_type(folder)
-    except OSError:
+    name = network_disk(path.parent)
+    if name in _CLUSTER_FILE_SYSTEMS.values() and any(any(folder.glob("*.db")) for folder in path.parents[:2]):
         return
-    name = _NETWORK_FILE_SYSTEMS.get(kind)
     if name:
         raise Refused(
             f"{path.parent} is on a network disk ({name})",
+            reason="network_disk",
             hint="put the home on a local disk: --home DIR or HIVEMESH_HOME",
         )
 

@@ -10,6 +10,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
+from node.hooks.plugins.logins import named_folders
 from node.sessions.callers import Callers
 from node.sessions.conversations import Conversations
 from node.sessions.delivery.service import Delivery, start_delivery
@@ -23,6 +24,7 @@ from node.sessions.share.client import ShareClient
 from node.sessions.share.handlers import ShareHandlers
 from node.sessions.share.projects import Projects
 from node.sessions.share.table import ShareTable
+from node.sessions.shared_home import SharedHome
 from node.sessions.watcher import Watcher
 
 
@@ -38,6 +40,7 @@ def _open_watcher(node: Node, nursery: Supervisor) -> Watcher:
         settings.sessions_gemini_dir,
         settings.sessions_opencode_dir,
         node.home.tasks_dir,
+        SharedHome(node.home, named_folders(settings)),
     )
 
 

@@ -26,6 +26,7 @@ from node.sessions.processes.codex_openers import Openers
 from node.sessions.processes.codex_retries import latest_retries
 from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
+from node.sessions.shared_home import SharedHome
 from node.sessions.show import detail
 from node.sessions.status.health_checks import Finding
 from node.sessions.status.hook_state import HookState
@@ -86,6 +87,7 @@ class Watcher:
         gemini_dirs: Gemini CLI's folders.
         opencode_dirs: Folders with opencode's database.
         tasks_dir: The node's folder of tasks; an agent that the node asks a question there is no session.
+        shared: Knows the sessions of other machines that have the same folders.
 
     Attributes:
         on_read: Called after each pass that has stored something or ended a long scan.
@@ -104,6 +106,7 @@ class Watcher:
         gemini_dirs: Sequence[Path] = (),
         opencode_dirs: Sequence[Path] = (),
         tasks_dir: Path | None = None,
+        shared: SharedHome | None = None,
     ) -> None:
         self._database = database
         self._redact = redact
@@ -128,6 +131,10 @@ class Watcher:
         self._due = trio.Event()
         self._unread: set[Key] = set()
         self._moved: Collection[Key] = ()
+        self._shared = shared
+        self._heard_ms: dict[Key, int] = {}
+        if shared is not None:
+            self._transcripts.own_parts = shared.own_parts
         self.disk_trouble = ""
         self.on_read: list[Callable[[], None]] = []
         self.of_tasks: Callable[[], list[SessionState]] = list
@@ -139,7 +146,7 @@ class Watcher:
         """Reason why sessions are missing from the list, or empty: an error of the disk, or a transcript that is left
         out.
         """
-        return self.disk_trouble or self._transcripts.trouble
+        return self.disk_trouble or self._transcripts.trouble or (self._shared.trouble if self._shared else "")
 
     @property
     def database(self) -> Database:
@@ -154,6 +161,8 @@ class Watcher:
     def listed(self) -> list[SessionState]:
         """Return the sessions as of the last pass: running ones, and those active in the last ``listed_h`` hours."""
         listed = self._listing.listed()
+        if self._shared is not None and (elsewhere := self._shared.elsewhere):
+            listed = [state for state in listed if (state.body.agent, state.body.session) not in elsewhere]
         for extend in self.extensions:
             listed = list(map(extend, listed))
         return (
@@ -273,6 +282,10 @@ class Watcher:
         key = event.agent, event.session
         self._load_missing(key)
         self._listing.observe(event)
+        if self._shared is not None and event.name in ("SessionStart", "UserPromptSubmit"):
+            self._heard_ms[key] = event.at_ms
+            if key in self._shared.elsewhere:
+                self._due.set()
         ends = event.name == "SessionEnd" or (event.name == "Stop" and self._files_show_turns(key))
         if ends:
             self._hurry_until_s = self._clock().steady_s + PROCESS_PERIOD_S
@@ -389,6 +402,7 @@ class Watcher:
                 look = await self._look(now)
             if look is not None:
                 self._note_running(look, now)
+            await self._judge_shared(oldest_ms)
             changed = False
             if look is not None or touched:
                 await self._find_conflicts(now)
@@ -439,7 +453,14 @@ class Watcher:
             body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)
         ]
 
+        heard_ms, self._heard_ms = self._heard_ms, {}
+        started_ms = {
+            key: one.life.started_ms or 0 for key, one in self._running.processes.items() if one.life.state == "alive"
+        }
+
         def look() -> tuple[ProcessLook, dict[str, int]]:
+            if self._shared is not None:
+                self._shared.take(started_ms, heard_ms, self._clock().wall_ms)
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
             retries = latest_retries(self._codex_dirs, thinking, now.wall_ms)
             found = self._processes.look(now, hooked, by_folder=by_folder, resting=resting)
@@ -447,6 +468,18 @@ class Watcher:
 
         found, self._listing.guard.expected_ms = await trio.to_thread.run_sync(look)
         return found
+
+    async def _judge_shared(self, oldest_ms: int) -> None:
+        """Follow a change of the machines that share the agents' folders, and sessions that came from them."""
+        if (shared := self._shared) is None:
+            return
+        if shared.is_changed:
+            reader = self._database.reader
+            keys = [(row.agent, row.session) for row in store.sessions_since(reader, oldest_ms, KEPT_MAX)]
+            await trio.to_thread.run_sync(shared.judge_all, {key: store.main_path(reader, *key) or "" for key in keys})
+            self._wake()
+        if shared.arrived_ms:
+            self._listing.guard.arrived_ms = {**self._transcripts.arrived_ms, **shared.arrived_ms}
 
     def _update(self, only: Key | None = None) -> bool:
         changed = self._listing.update(self._places, self._clock().wall_ms, only, self._unread)

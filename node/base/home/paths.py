@@ -248,6 +248,15 @@ def mac_folders(own: str) -> tuple[str, str]:
     )
 
 
+def _home_of_host(environ: Mapping[str, str]) -> str:
+    """Read the link by which each of several machines with one home folder has its own home; empty without one."""
+    folder = os.path.join(environ.get("HOME") or os.path.expanduser("~"), ".config", "hivemesh-homes")
+    try:
+        return os.path.join(folder, os.readlink(os.path.join(folder, os.uname().nodename)))
+    except OSError:
+        return ""
+
+
 def find_home(option: str | None, environ: Mapping[str, str]) -> Home:
     """Determine which home a command uses.
 
@@ -258,7 +267,7 @@ def find_home(option: str | None, environ: Mapping[str, str]) -> Home:
     Returns:
         The node's folders, which may not exist yet.
     """
-    named = option or environ.get("HIVEMESH_HOME")
+    named = option or environ.get("HIVEMESH_HOME") or _home_of_host(environ)
     if named:
         folder = os.path.abspath(os.path.expanduser(named))
         return Home(folder, folder, os.path.join(folder, "log"), one_folder=True)

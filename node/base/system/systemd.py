@@ -23,7 +23,7 @@ UNIT = """\
 # {comment}
 [Unit]
 Description=HiveMesh node
-
+{condition}
 [Service]
 ExecStart={command}
 {environ}
@@ -79,7 +79,8 @@ class SystemdService:
         """
         check_words([*command, *environ.values()])
         is_new = not self.file.exists()
-        changed = write_file(self.file, lambda comment: render_unit(comment, command, environ))
+        only_with = self._own_home(command)
+        changed = write_file(self.file, lambda comment: render_unit(comment, command, environ, only_with))
         call_manager("systemctl", "--user", "daemon-reload")
         enabled = call_manager("systemctl", "--user", "enable", self.unit)
         if not enabled.works:
@@ -89,6 +90,14 @@ class SystemdService:
                 f"systemd does not accept the service: {enabled.text}", hint=f"see: systemctl --user status {self.unit}"
             )
         return changed
+
+    def _own_home(self, command: Sequence[str]) -> str:
+        """Return the command's home if other machines read this unit too, and would each make a new node there."""
+        from mesh.base.db import network_disk  # slow to import
+
+        if "--home" in command and any(map(network_disk, self.file.parents[:4])):
+            return command[command.index("--home") + 1]
+        return ""
 
     def definition(self) -> Definition | None:
         """Read what the unit starts; None if it is not installed."""
@@ -126,21 +135,25 @@ class SystemdService:
         return {"Linger=yes": True, "Linger=no": False}.get(text.strip())
 
 
-def render_unit(comment: str, command: Sequence[str], environ: Mapping[str, str]) -> bytes:
+def render_unit(comment: str, command: Sequence[str], environ: Mapping[str, str], only_with: str = "") -> bytes:
     """Write a unit file; see systemd.service(5) and, for the quotes, systemd.syntax(7).
 
     Args:
         comment: First line.
         command: The program's absolute path with its arguments.
         environ: Variables to set for it.
+        only_with: A path without which the service does not start.
     """
+    condition = f"ConditionPathExists={only_with.replace('%', '%%')}\n" if only_with else ""
     if set(command[0]) & set("'\"\\"):
         command = [ENV, *command]
     # A colon in front of the program turns off the substitution of variables; before systemd 244 it is an error.
     literal = ":" if any("$" in word for word in command) else ""
     words = [literal + command[0], *command[1:]]
     lines = [f"Environment={_quoted(f'{name}={value}')}" for name, value in environ.items()]
-    return UNIT.format(comment=comment, command=" ".join(map(_quoted, words)), environ="\n".join(lines)).encode()
+    return UNIT.format(
+        condition=condition, comment=comment, command=" ".join(map(_quoted, words)), environ="\n".join(lines)
+    ).encode()
 
 
 def _quoted(word: str) -> str:

@@ -67,6 +67,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         metavar="USER@HOST",
         help="add this machine at once: install hivemesh there over ssh, start it and join it",
     )
+    parser.add_argument("--ssh-home", metavar="DIR", help="with --ssh: keep its data in this folder, on a local disk")
     parser.add_argument(
         "--for",
         dest="person",
@@ -127,6 +128,11 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         args["ephemeral"] = f"{parse_duration_s(arguments.ephemeral)}s"
     if arguments.person is not None:
         args["for"] = arguments.person
+    if arguments.ssh_home is not None and (arguments.ssh is None or not arguments.ssh_home.startswith("/")):
+        raise Usage(
+            "--ssh-home needs --ssh, and an absolute path on that machine",
+            hint="hivemesh invite --ssh USER@HOST --ssh-home /local/hivemesh",
+        )
     if arguments.ssh is not None:
         from node.cli.machines.invite_ssh import invite_by_ssh
 

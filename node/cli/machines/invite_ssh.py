@@ -78,7 +78,10 @@ def invite_by_ssh(arguments: argparse.Namespace, invite: Mapping[str, object], c
             offer_setup(console)
             start_node(console)
         with _open_invite(invite, console) as link:
-            added = RemoteMachine(connection, console).add(link, mine="for" not in invite, is_guided=is_guided)
+            remote = RemoteMachine(connection, console)
+            if arguments.ssh_home is not None:
+                remote.choose_home(arguments.ssh_home)
+            added = remote.add(link, mine="for" not in invite, is_guided=is_guided)
     if console.as_json:
         console.json(added)
     return 0
@@ -156,6 +159,13 @@ class RemoteMachine:
         self._command = ""
         """Path of ``hivemesh`` there; empty if it is not installed."""
         self._home = ""
+
+    def choose_home(self, folder: str) -> None:
+        """Make a folder the home of HiveMesh on that machine, also for later commands."""
+        output = self._run("choose_home", folder)
+        if "chosen" not in output.replies:
+            cause = "".join([*output.lines][-1:]).rpartition(": ")[2] or "no answer"
+            raise OurFault(f"{self._host} cannot use {folder}: {cause}", hint="name a folder that you can write there")
 
     def add(self, invite: Mapping[str, Any], *, mine: bool, is_guided: bool = False) -> dict[str, object]:
         """Install, start and join, as far as it is missing.
@@ -276,10 +286,13 @@ class RemoteMachine:
         if code == "0":
             return result
         error = result.get("error") or {"message": "hivemesh failed there without a message", "kind": "failed"}
+        hint = self._console.advice(error.get("hint", ""), self._there())
+        if error.get("reason") == "network_disk":
+            hint = f"name a folder on a local disk there: hivemesh invite --ssh {quote(self._host)} --ssh-home DIR"
         raise NodeError(
             f"{self._host}: {error['message']}",
             kind=error["kind"],
-            hint=self._console.advice(error.get("hint", ""), self._there()),
+            hint=hint,
             exit_code=int(code or 1),
             reason=error.get("reason", ""),
         )

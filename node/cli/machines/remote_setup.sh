@@ -56,6 +56,13 @@ find_installer() {
   fi
 }
 
+# choose_home FOLDER: make it the home of every later command on this host, also those of links and updates.
+choose_home() {
+  exec 2>&1
+  homes=$HOME/.config/hivemesh-homes
+  (umask 077 && mkdir -p "$1" "$homes") && ln -sfn "$1" "$homes/$(uname -n)" && reply chosen yes
+}
+
 survey() {
   reply system "$(uname -sm)"
   reply home "$HOME"

@@ -321,6 +321,8 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
     write_rules_file(console.home, _settings(console))
     for plugin in plan:
         plugin.install(time.time_ns() // 1_000_000)
+        if plan[plugin] and (hosts := _other_hosts(plugin)):
+            _print(console, f"{plugin.folder} is shared with {hosts}; each machine keeps its own rules and sessions")
     if changed := [plugin for plugin, changes in plan.items() if changes]:
         _print(console, f"installed for {_titles(changed)}; restart their sessions to load the hooks and tools")
     elif plan:
@@ -341,6 +343,8 @@ def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
     for plugin in plugins:
         if other := plugin.other_home():
             console.warn(f"{shown(plugin.root)} stays: it is the plugin of the home {shown(other)}")
+        elif hosts := _other_hosts(plugin):
+            console.warn(f"{shown(plugin.root)} stays for the machines that share it: {hosts}")
         plugin.remove()
     _print(
         console,
@@ -384,6 +388,10 @@ def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:
 def _print(console: Console, text: str) -> None:
     if not console.as_json:
         console.text(shown(text))
+
+
+def _other_hosts(plugin: Plugin) -> str:
+    return shown(", ".join(one.host for one in plugin.other_machines().values()))
 
 
 def _titles(plugins: list[Plugin]) -> str:

@@ -21,7 +21,7 @@ def server_argv(home: Home) -> list[str]:
     return [sys.executable, "-I", "-S", SCRIPT, home.data_dir]
 
 
-def servers_config(home: Home, **options: object) -> dict[str, object]:
+def servers_config(argv: list[str], **options: object) -> dict[str, object]:
     """Build the content of a plugin's ``.mcp.json``."""
-    program, *arguments = server_argv(home)
+    program, *arguments = argv
     return {"mcpServers": {SERVER: {"command": program, "args": arguments, "env": MARK, **options}}}

@@ -23,6 +23,7 @@ from node.hooks.last_event import last_heard
 from node.hooks.plugins.codex_config import has_plugin, has_trust, hook_settings
 from node.hooks.plugins.content import HOOKS_FILE, TITLES, loaded_folder
 from node.hooks.plugins.install import Plugin, read_file
+from node.hooks.plugins.machines import inodes_of
 from node.hooks.plugins.verify import TRUST, UPGRADE, Problem, at, check_switches, check_trust
 from node.hooks.protocol import CODEX, PRE_TOOL_USE
 from node.hooks.report import parse_object_untrusted
@@ -66,6 +67,9 @@ def _target(plugin: Plugin) -> Target | None:
     match words:
         case [python, "-I", "-S", script, _, "--agent", _, "--home", home, "||", "exit", "0"]:
             return Target(python, script, home)
+        case ["/bin/sh", script, "hook", _, _, "||", "exit", "0"] if os.path.isfile(script):
+            if machine := plugin.own_machine():
+                return Target(*machine.target)
     return None
 
 
@@ -89,6 +93,9 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
         return False
     if target.runs() and _same(target.home, plugin.home.data_dir):
         plugin.approve_tools()
+        machine = plugin.own_machine()
+        if _same(target.script, SCRIPT) and (machine is None or machine.inodes != inodes_of(plugin.folder)):
+            plugin.register()
         return False
     if not _is_enabled(plugin):
         return False
@@ -139,6 +146,8 @@ def check_reach(plugin: Plugin) -> Problem | None:
 
 
 def _why_off(plugin: Plugin, target: Target | None) -> Problem | None:
+    if target is None and os.path.exists(plugin.dispatch_file) and plugin.own_machine() is None:
+        return Problem(f"this machine's file in {plugin.root} was deleted or changed", UPGRADE)
     if target is None:
         return Problem(f"{plugin.folder / _hooks_file(plugin)} was deleted or changed", UPGRADE)
     if not _is_enabled(plugin):

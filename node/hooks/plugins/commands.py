@@ -41,9 +41,13 @@ others wait for, unusual cost. For each, name the session and its machine, and t
 Of other projects you see only names and status. About the output: {data}"""  # noqa: E501
 
 
-def command_files(home: Home, agent: str) -> dict[str, str]:
-    """Build the files by their path in the plugin."""
-    program = shlex.join([*installed_command(), *(("--home", home.data_dir) if home.one_folder else ())])
+def own_command(home: Home) -> str:
+    """Return the shell words that start this installation's command for a home."""
+    return shlex.join([*installed_command(), *(("--home", home.data_dir) if home.one_folder else ())])
+
+
+def command_files(program: str, agent: str) -> dict[str, str]:
+    """Build the files by their path in the plugin; ``program`` are the shell words that start ``hivemesh``."""
     files = {}
     for name, (hint, about) in _COMMANDS.items():
         command = f"{program} slash {name}"

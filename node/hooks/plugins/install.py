@@ -18,10 +18,22 @@ from node import VERSION
 from node.base.home.paths import Home
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
+from node.hooks.mcp.command import server_argv
 from node.hooks.plugins.codex_config import FILE_BYTES_MAX, digest_of, with_plugin, without_plugin
 from node.hooks.plugins.content import OWNER_FILE, ROOTS, SERVERS_FILE, codex_servers, loaded_folder, plugin_files
+from node.hooks.plugins.machines import (
+    DISPATCH_FILE,
+    MACHINES_FOLDER,
+    MACHINES_MAX,
+    SESSIONS_FOLDER,
+    Machine,
+    host_name,
+    new_name,
+    read_machines,
+    this_machine,
+)
 from node.hooks.plugins.receipts import Receipt, encode_receipts, read_receipts, receipts_file
-from node.hooks.plugins.status_line import with_status_line
+from node.hooks.plugins.status_line import saved_input, with_status_line
 from node.hooks.protocol import CLAUDE, CODEX
 
 
@@ -57,22 +69,53 @@ class Plugin:
         self.root = self.folder / ROOTS[self.agent][0]
         self.config_file = self.folder / "config.toml"
         self.settings_file = self.folder / "settings.json"
+        self.dispatch_file = self.root / DISPATCH_FILE
+        # The receipt keeps the name when the host is renamed or the home is moved.
+        named = (Path(name).stem for name in receipt.files if Path(name).parent.name == MACHINES_FOLDER)
+        self.machine_name = next(named, "") or new_name(home)
+        self._own_file = self._machine_file(self.machine_name)
+
+    def _machine_file(self, name: str) -> str:
+        return f"{ROOTS[self.agent][0]}/{MACHINES_FOLDER}/{name}.sh"
+
+    def own_machine(self) -> Machine | None:
+        """Read this machine's file in the plugin; versions before 0.4.0 wrote none."""
+        return read_machines(self.root).get(self.machine_name)
+
+    def other_machines(self) -> dict[str, Machine]:
+        """Read the other machines that use the plugin, by name."""
+        others = {name: one for name, one in read_machines(self.root).items() if name != self.machine_name}
+        if self.receipt.since_ms or os.path.exists(self.dispatch_file):
+            return others
+        # A new home takes the place of a deleted one on the same host.
+        return {name: one for name, one in others.items() if one.host != host_name()}
+
+    def _files(self) -> dict[str, bytes]:
+        """Build the plugin's files. Once shared they stay so, because Codex stops trusting a hook that has changed."""
+        if not os.path.exists(self.dispatch_file):
+            targets = {one.target for one in self.other_machines().values()}
+            if not targets or targets == {this_machine(self.home, self.folder, 0).target}:
+                return plugin_files(self.home, self.agent)
+        return plugin_files(self.home, self.agent, str(self.dispatch_file))
 
     def _owner(self) -> str:
         return os.fsdecode(read_plain(self.root / OWNER_FILE, 4096) or b"")
 
     def other_home(self) -> str:
         """Return the other home whose plugin is in this folder, or an empty text."""
-        owner = self._owner()
-        # A hook whose home was moved makes the folder anew, with nothing but its own files.
-        exists = os.path.isabs(owner) and any(
-            os.path.exists(f"{owner}/{name}") for name in ("plugins.json", "identity")
-        )
-        return owner if exists and os.path.realpath(owner) != os.path.realpath(self.home.data_dir) else ""
+        for owner in (self._owner(), *(one.home for one in read_machines(self.root).values())):
+            # A hook whose home was moved makes the folder anew, with nothing but its own files.
+            exists = os.path.isabs(owner) and any(
+                os.path.exists(f"{owner}/{name}") for name in ("plugins.json", "identity")
+            )
+            if exists and os.path.realpath(owner) != os.path.realpath(self.home.data_dir):
+                return owner
+        return ""
 
     def is_installed(self) -> bool:
         """Tell whether ``init`` wrote the plugin here for this home, or for one that is gone."""
-        return bool(self.receipt.since_ms or self._owner()) and not self.other_home()
+        is_mine = self.receipt.since_ms or self.own_machine() or (self._owner() and not self.other_machines())
+        return bool(is_mine) and not self.other_home()
 
     def plan_install(self) -> list[Change]:
         """List the changes that make the plugin complete and current.
@@ -84,10 +127,15 @@ class Plugin:
         if other := self.other_home():
             hint = f"an agent reports to one node; remove that plugin first: hivemesh --home {other} init --remove"
             raise Refused(f"{self.root} is the plugin of another home", reason="other_home", hint=hint)
-        files = plugin_files(self.home, self.agent)
+        files, others = self._files(), self.other_machines()
+        if len(others) >= MACHINES_MAX:
+            hint = f"delete the files of those that are gone in {self.root / MACHINES_FOLDER}"
+            raise Refused(f"{len(others)} machines use this plugin, which is the limit", reason="limit", hint=hint)
         changes = self._plan(files)
-        if not self.is_installed() and (
-            any(change.old is not None for change in changes) or os.path.lexists(self.root / "SKILL.md")
+        if (
+            not self.is_installed()
+            and not others
+            and (any(change.old is not None for change in changes) or os.path.lexists(self.root / "SKILL.md"))
         ):
             raise Refused(
                 f"{self.root} has files that HiveMesh did not write", reason="exists", hint="rename that folder"
@@ -96,7 +144,13 @@ class Plugin:
             with _errors_of(self.config_file):
                 old = read_file(self.config_file)
                 changes.append(Change(self.config_file, old, with_plugin(old or b"", str(self.root))))
-        changes += self._plan(dict.fromkeys(name for name in self.receipt.files if name not in files))
+        gone = map(self._machine_file, read_machines(self.root).keys() - others.keys())
+        kept = {*files, self._own_file}
+        changes += self._plan(dict.fromkeys(name for name in (*self.receipt.files, *gone) if name not in kept))
+        if not self.is_installed() or os.path.exists(self.dispatch_file):
+            stored, wanted = self.own_machine(), this_machine(self.home, self.folder, self.receipt.since_ms)
+            if stored is None or stored.target != wanted.target:
+                changes += self._plan({self._own_file: wanted.encode()})
         return [change for change in changes if change.old != change.new]
 
     def plan_removal(self) -> list[Change]:
@@ -107,7 +161,10 @@ class Plugin:
         """
         if not self.is_installed():
             return []
-        changes = self._plan(dict.fromkeys([*plugin_files(self.home, self.agent), *self.receipt.files]))
+        if self.other_machines():
+            return self._plan_leaving()
+        machines = map(self._machine_file, read_machines(self.root))
+        changes = self._plan(dict.fromkeys([*self._files(), *self.receipt.files, *machines]))
         if self.agent == CODEX and (old := read_file(self.config_file)) is not None:
             with _errors_of(self.config_file):
                 new = without_plugin(old, self.receipt.config_digest)
@@ -118,6 +175,15 @@ class Plugin:
             )
         changes += self.plan_status_line(wanted=False)
         return [change for change in reversed(changes) if change.old != change.new]
+
+    def _plan_leaving(self) -> list[Change]:
+        """List the changes after which the plugin works on its other machines only."""
+        changes = self._plan({self._own_file: None})
+        if not os.path.exists(self.dispatch_file):
+            changes += self._plan(plugin_files(self.home, self.agent, str(self.dispatch_file)))
+        mine = os.fsencode(saved_input(self.home))
+        changes += [one for one in self.plan_status_line(wanted=False) if mine in (one.old or b"")]
+        return [change for change in changes if change.old != change.new]
 
     def plan_status_line(self, *, wanted: bool) -> list[Change]:
         """List the change that makes Claude Code's status line report the quota, or no longer.
@@ -157,7 +223,7 @@ class Plugin:
         digest = before.config_digest or next(
             (digest_of(one.old or b"") for one in changes if one.path == self.config_file), ""
         )
-        files = sorted({*before.files, *plugin_files(self.home, self.agent)})
+        files = sorted({*before.files, *self._files()})
         self.receipt = replace(
             before,
             since_ms=before.since_ms or now_ms,
@@ -166,14 +232,23 @@ class Plugin:
             created=created,
             config_digest=digest,
         )
+        self.register()
+        self._apply(change for change in changes if change.path != self.folder / self._own_file)
+
+    def register(self) -> None:
+        """Write the receipt, and this machine's file in the plugin."""
+        self.receipt = replace(self.receipt, files=sorted({*self.receipt.files, self._own_file}))
         self._store([self.receipt])
-        self._apply(changes)
+        with _errors_of(self.folder):
+            make_folders(self.folder)
+        _write(self.folder / self._own_file, this_machine(self.home, self.folder, self.receipt.since_ms).encode())
 
     def approve_tools(self) -> None:
         """Give Codex's plugin of version 0.2.0 the approval that its tools had by their hints; hooks and their trust
         stay.
         """
-        earlier, present = codex_servers(self.home, approved=False), codex_servers(self.home)
+        argv = server_argv(self.home)
+        earlier, present = codex_servers(argv, approved=False), codex_servers(argv)
         for folder in (
             (loaded_folder(CODEX, self.receipt.version or VERSION), f"{ROOTS[CODEX][0]}/plugin")
             if self.agent == CODEX
@@ -186,6 +261,8 @@ class Plugin:
         """Delete the plugin's files, and the folders that were made for them and are empty."""
         if self.is_installed():
             self._apply(self.plan_removal())
+            if not self.other_machines():
+                shutil.rmtree(self.folder / SESSIONS_FOLDER, ignore_errors=True)
             # Each agent makes a folder for the data of every plugin that it loads.
             _remove_empty([*self.folder.glob("plugins/data/hivemesh-*"), *sorted(self.receipt.created, reverse=True)])
         if self.receipt.since_ms:

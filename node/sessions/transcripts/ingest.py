@@ -93,6 +93,7 @@ class Transcripts:
     Attributes:
         progress: The number of transcripts that are read, and of all; None if the last pass left nothing to read.
         arrived_ms: For each session that came from another machine, when it did.
+        own_parts: Takes the part of other machines out of readings, given the time; called in a worker thread.
     """
 
     def __init__(
@@ -117,6 +118,7 @@ class Transcripts:
         self._old_files = 0
         self.progress: tuple[int, int] | None = (0, 0)
         self.arrived_ms: Mapping[Key, int] = {}
+        self.own_parts: Callable[[list[FileReading], int], list[FileReading]] = lambda readings, now_ms: readings
         self._ahead = ReadAhead()
         self._place_of = functools.lru_cache(PASS_FILES_MAX)(read_place)
 
@@ -269,7 +271,7 @@ class Transcripts:
             budget_bytes -= read.bytes_read
             reads.append(read)
             readings.append(reading)
-        return readings, reads, unreadable
+        return self.own_parts(readings, now.wall_ms), reads, unreadable
 
     def _first_reader(self, budget_bytes: int, old_ms: int, old_later: int = 0) -> Callable[..., ReadOutcome | None]:
         brief_before_ms = old_ms if self._old_files + old_later >= BRIEF_AFTER else 0

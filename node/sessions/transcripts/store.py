@@ -109,6 +109,7 @@ class FileReading:
         usages: One record for each reply.
         times: Time of each reply, by its id.
         more: The file was not read to its end.
+        counted_elsewhere: Ids of the replies of another machine that reads the same file.
     """
 
     position: ReadPosition
@@ -119,6 +120,7 @@ class FileReading:
     outcomes: Sequence[failures_and_corrections.CallOutcome] = ()
     times: Mapping[str, int] = field(default_factory=dict)
     more: bool = False
+    counted_elsewhere: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)

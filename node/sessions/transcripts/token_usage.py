@@ -101,8 +101,9 @@ def _charge_file(connection: Connection, reading: FileReading, arrived_ms: int, 
                 cursor.execute("REPLACE INTO charges VALUES(?,?,?,?,?,?,?)", (key, account, *highest))
                 cursor.execute("UPDATE accounts SET changes=changes+1 WHERE id=?", (account,))
         at_ms = reading.times.get(usage.message_id) or position.last_ms
-        copied |= account != own or at_ms < arrived_ms
-        if at_ms >= arrived_ms and counts != _NONE:
+        is_elsewhere = at_ms < arrived_ms or usage.message_id in reading.counted_elsewhere
+        copied |= account != own or is_elsewhere
+        if not is_elsewhere and counts != _NONE:
             # A line that is dated back, or ahead, does not leave the day in which it was written.
             slot = min(max(at_ms, before[1] if before else 0), now_ms) // SLOT_MS
             added.setdefault((account, slot, usage.model), []).append(counts)

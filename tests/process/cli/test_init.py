@@ -76,6 +76,20 @@ def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     assert tree(node.user) == before
 
 
+def test_further_logins_are_named_and_added_only_on_request(node: Node):
+    for name in (".claude-work/.claude.json", ".codex2/auth.json", ".claude.bak/.claude.json", ".claude-mem/a.json"):
+        (node.user / name).parent.mkdir()
+        (node.user / name).write_text("{}")
+    logins = [str(node.user / name) for name in (".claude-work", ".codex2")]
+    assert re.findall(r"another login in (\S+):", node.run("init", "--yes").err) == logins
+    assert re.findall(r"another login in (\S+):", node.run("doctor", "--json", code=None).out) == logins
+    assert not (node.user / ".claude-work/skills").exists()
+    node.run("init", "--yes", "--all-logins")
+    assert node.ask("config", "get", "sessions.claude_dir")["value"] == [str(node.user / ".claude"), logins[0]]
+    assert missing(node) == [("trust", "codex")] * 2
+    assert "another login" not in node.run("init", "--yes").err
+
+
 def test_remove_restores_the_folders_and_keeps_the_home(node: Node):
     before = tree(node.user)
     node.run("init", "--hooks", "--runs", "off")

@@ -99,6 +99,24 @@ def test_only_a_typed_answer_gives_the_rights_on_both_machines(tmp_path: Path, a
             assert (home / ".claude/skills/hivemesh").exists() != is_script
 
 
+def test_the_chosen_home_holds_for_later_commands_there(tmp_path: Path) -> None:
+    with (
+        open_network(tmp_path) as network,
+        closing(SshHost(laptop := network.node("laptop"), tmp_path / "ssh")) as mini,
+    ):
+        mini.without_sshd()
+        mini.command.parent.mkdir(parents=True)
+        mini.command.write_text(f'#!/bin/sh\nPYTHONPATH={ROOT} exec {sys.executable} -m node.cli.entry "$@"\n')
+        mini.command.chmod(0o755)
+        (local := tmp_path / "a disk").mkdir(mode=0o700)
+        find_home(None, mini.environ).config_file.rename(local / "config.toml")
+        laptop.up().run("invite", "--ssh-home", str(local), code=2)
+        assert "Not a directory" in laptop.run("invite", "--ssh", "mini", "--ssh-home", f"{mini.command}/a", code=1).err
+        added = laptop.ask("invite", "--ssh", "mini", "--ssh-home", str(local))
+        assert json.loads(mini.run("--json", "status").stdout)["node"]["id"] == added["node"]
+        assert ((local / "mesh.db").exists(), list(mini.home.rglob("mesh.db"))) == (True, [])
+
+
 def test_ctrl_c_leaves_no_invite_and_no_half_installation(laptop: Node, mini: SshHost) -> None:
     begun = mini.folder / "begun"
     mini.program(

@@ -153,3 +153,20 @@ def test_a_path_that_cannot_be_sent_is_refused_with_its_cause(fleet: Fleet):
         ran = fleet.laptop.run("run", "mini", "--with", *options.split(), "--", "echo", cwd=top, code=None)
         assert (ran.out, cause in ran.err) == ("", True), ran.err
     assert "home folder" in fleet.laptop.run("run", "mini", "--with", ".", "--", "echo", code=None).err
+
+
+def test_content_that_the_worker_has_needs_no_second_yes(fleet: Fleet):
+    top, sibling = fleet.project("twice", {"a": "1"}), fleet.project("twice-lib", {"b": "1"})
+    secrets = (top / ".envrc", sibling / "prod.tfvars")
+    for file in (*secrets, *(top / f"note{number}" for number in range(201))):
+        file.write_text("one")
+    script, options = "cat .envrc ../twice-lib/prod.tfvars", "--with ../twice-lib"
+    assert ".envrc" in fleet.sh(top, script, options, code=125).err
+    assert fleet.sh(top, script, f"{options} --yes").out == "oneone"
+    (top / "a").write_text("2")
+    assert fleet.sh(top, script, options).out == "oneone"
+    for file in secrets:
+        file.write_text("two")
+        refusal = fleet.sh(top, script, options, code=125).err
+        assert [one for one in secrets if one.name in refusal] == [file]
+        file.write_text("one")

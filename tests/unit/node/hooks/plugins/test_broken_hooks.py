@@ -2,9 +2,13 @@
 
 from __future__ import annotations
 
+import os
 import re
 import shutil
+import subprocess
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
@@ -16,7 +20,7 @@ from node.hooks.last_event import note_heard
 from node.hooks.plugins import broken_hooks
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
 from node.hooks.plugins.install import Plugin, find_plugins
-from node.hooks.plugins.verify import Problem
+from node.hooks.plugins.verify import Problem, check_files, probe_tools
 from node.machines.doctor import watch_protections
 
 TRUST = '\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
@@ -157,3 +161,34 @@ def test_codex_is_asked_again_after_the_plugin_was_removed(tmp_path: Path, monke
     assert check() is None
     install(tmp_path, "codex")
     assert check() is None
+
+
+@BOTH
+@pytest.mark.parametrize("hosts", [("a", "b"), ("a", "a")])
+def test_machines_that_share_the_folder_settle_on_one_plugin(tmp_path: Path, agent: str, hosts: tuple[str, str]):
+    @contextmanager
+    def on(number: int) -> Iterator[str]:
+        """Be one machine, on which only its own home exists."""
+        home, away = tmp_path / f"it's home {number}", tmp_path / f"away{number}"
+        away.mkdir(exist_ok=True)
+        away.rename(home)
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(os, "uname", lambda: os.uname_result(("Linux", hosts[number], "", "", "")))
+            yield home.name
+        home.rename(away)
+
+    for number in (0, 1):
+        with on(number) as home:
+            plugin(tmp_path, agent, home).install(1 + number)
+    with on(0) as home:
+        assert mend(plugin(tmp_path, agent, home), 3) == (hosts[0] == hosts[1]), "it looked like a deleted home"
+    for number in (1, 0):
+        with on(number) as home:
+            one = plugin(tmp_path, agent, home)
+            assert ("not trusted" in left_alone(tmp_path, agent, home)) == (agent == "codex")
+            assert (check_files(one), probe_tools(one, {}, has_node=False)) == (None, None)
+            if (agent, hosts) == ("claude", ("a", "b")):
+                said = subprocess.run(["sh", one.dispatch_file, "command", "config"], capture_output=True, check=True)
+                assert f"{home}/config.toml" in said.stderr.decode()
+            one.remove()
+    assert not any(files(tmp_path / agent).values())
