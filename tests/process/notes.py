@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -26,15 +27,17 @@ class Clone:
         """Write notes, named without ``.md``; the node never sees half of one."""
         self.folder.mkdir(parents=True, exist_ok=True)
         for name, text in texts.items():
+            (self.folder / name).parent.mkdir(parents=True, exist_ok=True)
             (self.folder / ".new").write_bytes(text.encode())
             (self.folder / ".new").replace(self.folder / f"{name}.md")
 
     def notes(self) -> dict[str, str]:
         """Read the folder."""
         found = {}
-        for path in self.folder.glob("*.md"):
-            with suppress(FileNotFoundError):
-                found[path.stem] = path.read_bytes().decode()
+        for parent, _, names in os.walk(self.folder):
+            for path in (Path(parent, name) for name in names if name.endswith(".md")):
+                with suppress(FileNotFoundError):
+                    found[str(path.relative_to(self.folder))[:-3]] = path.read_bytes().decode()
         return found
 
     def look(self) -> Any:

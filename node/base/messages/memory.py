@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 NOTE_BYTES_MAX = 64 << 10
 """Bytes of one note; a larger one stays on its machine."""
@@ -37,7 +37,7 @@ class Entry:
     Attributes:
         machine: Name of the machine where it was written, as the sender states it.
         salt: Sets it apart from a removed entry with the same text and time.
-        place: Sort key of a line.
+        place: Sort key of a line; for a note, the number of merges since its last edit.
         repeat: Sets equal lines of one index apart, such as empty ones.
     """
 
@@ -86,11 +86,13 @@ class AskNotes:
         own: Those of the asking machine; the other one asks back if one is new to it.
         seen: Those that the other machine had at the last request.
         task: A task of the other machine whose repository is wanted, or None.
+        merges_texts: The asking machine merges files that both have edited.
     """
 
     own: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     seen: Annotated[tuple[Id, ...], Count(REPOSITORIES_MAX)]
     task: Id | None
+    merges_texts: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -64,8 +64,12 @@ def _print_project(console: Console, found: Any) -> None:
         print_table(console, ("NOTE", "STATE", "FROM", "CHANGED"), rows, empty="")
     for problem in found["problems"]:
         _say(console, f"problem: {problem}")
+    no_room = [one["name"] for one in found["held"] if one.get("no_room")]
     for one in found["held"]:
-        _say(console, f"held back: {one['name']} {one['reason']}")
+        if len(no_room) == 1 or not one.get("no_room"):
+            _say(console, f"held back: {one['name']} {one['reason']}")
+    if len(no_room) > 1:
+        _say(console, f"held back: {no_room[0]} and {len(no_room) - 1:,} more do not fit; --json names them all")
     for one in found["notes"]:
         if one["conflict_with"]:
             _say(console, f"conflict: merge {one['name']} into {one['conflict_with']}, then delete it")

@@ -7,7 +7,7 @@ import os
 import re
 import struct
 import unicodedata
-from collections.abc import Iterable, Iterator
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import islice
@@ -20,7 +20,8 @@ from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MA
 from node.base.system.files import read_plain
 from node.base.system.processes import DARWIN
 from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
-from node.learning.memory.merge import INDEX, MARK, Layout, is_note_name, lines_of, plain, text_of
+from node.learning.memory.index import hash_of
+from node.learning.memory.merge import DEPTH_MAX, INDEX, MARK, Layout, is_note_path, lines_of, plain, text_of
 from node.learning.sync import files
 from node.terminals.checkouts.copied_from import source_identity
 from node.terminals.host.transcripts import folder_of_transcript
@@ -29,7 +30,11 @@ from query.indexing.secret_scan import has_key_block, states_secret
 MARKER = ".hivemesh"
 """File in each folder that was filled. A folder without it was lost as a whole, which deletes nothing elsewhere."""
 NO_ROOM = "does not fit: the project has too many notes"
+LISTED_MAX = 2 * ENTRIES_MAX
+"""Files and subfolders that are looked at in a memory folder; further ones stay on their machine."""
+_UNLISTED = "*"
 _NAME_CHARS = 200
+_BACKDATED_NS = 2_000_000_000
 
 
 def top_of(folder: str) -> str | None:
@@ -87,18 +92,34 @@ def is_redirected(claude_dirs: Iterable[Path], top: str) -> bool:
 
 def folders_with_notes(claude_dir: Path) -> Iterator[str]:
     """Yield the working folders of earlier sessions whose projects have notes."""
-    for project in {note.parent.parent for note in claude_dir.glob("projects/*/memory/*.md")}:
+    for project in (one.parent for one in claude_dir.glob("projects/*/memory") if listing(one)):
         yield from map(str, filter(None, map(folder_of_transcript, islice(project.glob("*.jsonl"), 3))))
 
 
 def listing(folder: Path) -> dict[str, tuple[int, int, int]]:
-    """List a folder with each name's times of writing and of change, and size; empty if it cannot be read."""
-    found = {}
-    with suppress(OSError), os.scandir(folder) as entries:
-        for entry in islice(entries, 2 * ENTRIES_MAX):
-            with suppress(OSError):
-                stat = entry.stat(follow_symlinks=False)
-                found[entry.name] = stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size
+    """List the files below a folder, each with its times of writing and of change, and its size.
+
+    A subfolder that cannot be entered is listed like a file, and ``*`` stands for all past the limit.
+    """
+    found, pending, room = {}, [""], LISTED_MAX
+    while pending:
+        parent = pending.pop(0)
+        try:
+            with os.scandir(folder / parent) as entries:
+                for entry in entries:
+                    if (room := room - 1) < 0:
+                        return found | {_UNLISTED: (0, 0, 0)}
+                    if entry.name.startswith(".") and entry.name != MARKER:
+                        continue
+                    if entry.is_dir(follow_symlinks=False) and parent.count("/") < DEPTH_MAX:
+                        pending.append(f"{parent}{entry.name}/")
+                        continue
+                    with suppress(FileNotFoundError):
+                        stat = entry.stat(follow_symlinks=False)
+                        found[parent + entry.name] = stat.st_mtime_ns, stat.st_ctime_ns, stat.st_size
+        except OSError:
+            if parent:
+                found[parent] = 0, 0, 0
     return found
 
 
@@ -115,29 +136,40 @@ class Reading:
         data: Their bytes.
         held: The reason for each other file, which is neither sent nor replaced.
         secret_lines: The lines that are left out of the index, by their number from 0.
+        backdated: The files that were put here with an earlier time of writing.
+        cleared: Hashes of the new notes in which no secret was found.
     """
 
     texts: dict[str, tuple[str | None, int]] = field(default_factory=dict)
     data: dict[str, bytes] = field(default_factory=dict)
     held: dict[str, str] = field(default_factory=dict)
     secret_lines: dict[int, str] = field(default_factory=dict)
+    backdated: set[str] = field(default_factory=set)
+    cleared: set[bytes] = field(default_factory=set)
 
 
-def read_folder(folder: Path, shown: Layout) -> Reading:
-    """Read a folder. Only texts that it did not show before are searched for secrets."""
+def read_folder(folder: Path, shown: Layout, cleared: Collection[bytes] = ()) -> Reading:
+    """Read a folder. Only texts that it did not show, and that no earlier reading cleared, are searched for secrets."""
     found, listed, room = Reading(), listing(folder), 4 * TEXT_BYTES_MAX
-    for name in (*shown, *sorted(name for name in listed.keys() - shown.keys() if not name.startswith("."))):
+    found.backdated = {name for name, (written, changed, _) in listed.items() if changed - written > _BACKDATED_NS}
+    if is_cut := listed.pop(_UNLISTED, None) is not None:
+        found.held[_UNLISTED] = f"(all past the first {LISTED_MAX:,} files) is not looked at"
+    for name in (*shown, *sorted(name for name in listed.keys() - shown.keys() if os.path.basename(name) != MARKER)):
         try:
-            if not is_note_name(name):
-                raise files.unusable(folder / name, "is no .md file with a usable name")
+            if not is_note_path(name):
+                is_folder = os.path.isdir(folder / name)
+                cause = (
+                    "is a linked, unreadable or too deep folder" if is_folder else "is no .md file with a usable name"
+                )
+                raise files.unusable(folder / name, cause)
             if room < 0:
                 raise files.unusable(folder / name, NO_ROOM)
             data = files.read(folder / name)
-            if data is None or (listed and name not in listed and name not in os.listdir(folder)):
+            if data is None or (listed and not is_cut and name not in listed and not _is_spelled(folder, name)):
                 found.texts[name] = None, 0  # On macOS, the old spelling of a renamed file can still be opened.
                 continue
             room -= len(data)
-            text = _checked_text(folder / name, data, text_of(shown, name), found)
+            text = _checked_text(folder, name, data, text_of(shown, name), found, cleared)
             found.texts[name], found.data[name] = (text, listed.get(name, (0,))[0] // 1_000_000), data
         except UnicodeError:
             found.held[name] = "is not UTF-8"
@@ -145,7 +177,19 @@ def read_folder(folder: Path, shown: Layout) -> Reading:
             found.held[name] = f"cannot be read: {error.strerror}"
         except Refused as error:
             found.held[name] = error.message.removeprefix(f"{folder / name} ")
+    # Nobody meant to delete a note that was moved to where it cannot travel.
+    stuck = {os.path.basename(name): name for name in found.held if name not in shown}
+    for name, (content, _) in list(found.texts.items()):
+        if content is None and (target := stuck.get(os.path.basename(name))):
+            del found.texts[name]
+            found.held[name] = f"was moved to {target}, which does not travel; other machines keep it"
     return found
+
+
+def _is_spelled(folder: Path, name: str) -> bool:
+    """Tell whether a file that can be opened has exactly this path."""
+    parts = name.split("/")
+    return all(part in os.listdir(folder.joinpath(*parts[:at])) for at, part in enumerate(parts))
 
 
 def _has_secret(text: str) -> bool:
@@ -157,24 +201,29 @@ def _has_secret(text: str) -> bool:
     return contains_secret(text) or states_secret(text)
 
 
-def _checked_text(path: Path, data: bytes, before: str | None, found: Reading) -> str | None:
+def _checked_text(
+    folder: Path, name: str, data: bytes, before: str | None, found: Reading, cleared: Collection[bytes]
+) -> str | None:
+    path = folder / name
     text = plain(files.text_of(data, path))
     if text == before:
         return text
     lines, known = lines_of(text), set(lines_of(before))
     if len(text.encode()) > NOTE_BYTES_MAX:
         raise files.unusable(path, f"is larger than {NOTE_BYTES_MAX >> 10} KiB")
-    if path.name == INDEX and len(lines) > ENTRIES_MAX:
+    if name == INDEX and len(lines) > ENTRIES_MAX:
         raise files.unusable(path, NO_ROOM)
     # The lines of a key do not look like secrets one by one.
-    if path.name == INDEX and not re.search(r"-----BEGIN .{0,40}PRIVATE KEY", text):
+    if name == INDEX and not re.search(r"-----BEGIN .{0,40}PRIVATE KEY", text):
         found.secret_lines = {at: line for at, line in enumerate(lines) if line not in known and _has_secret(line)}
         return "".join(f"{line}\n" for at, line in enumerate(lines) if at not in found.secret_lines) or None
-    if _has_secret(text) or _has_secret(path.name):
+    mark = hash_of(f"{name}\0{text}".encode())
+    if mark not in cleared and any(map(_has_secret, (text, *name.split("/")))):
         where = next((f" in line {at}" for at, line in enumerate(lines, 1) if _has_secret(line)), "")
         if where and not has_key_block(text):
             where += f"; if it has none, end that line with {NO_SECRET}"
         raise files.unusable(path, f"seems to have a secret{where}")
+    found.cleared.add(mark)
     return text
 
 
@@ -199,7 +248,15 @@ def write_folder(folder: Path, found: Reading, shown: Layout, wanted: Layout) ->
                 end = files.line_end((before or b"").decode())
                 after = None if text is None else text.replace("\n", end).encode()
                 files.write(folder / name, after, checked=files.Change(folder / name, before, after))
+                if after is None:
+                    _remove_empty_parents(folder, name)
             shown[name] = wanted.get(name, ())
         except MeshError as error:
             failed[name] = error.message.removeprefix(f"{folder / name} ")
     return {name: entries for name, entries in shown.items() if entries}, failed
+
+
+def _remove_empty_parents(folder: Path, name: str) -> None:
+    with suppress(OSError):  # The first one that has other files ends it.
+        for parent in Path(name).parents[:-1]:
+            (folder / parent).rmdir()

@@ -1,7 +1,8 @@
 """The merge of notes, as a set of entries that never change and of their removals. No I/O.
 
 An edit removes the entries that its file showed, and adds new ones. So it cannot remove a text that its author has not
-seen, and the union of two machines' sets is their merge, in any order (an observed-remove set).
+seen, and the union of two machines' sets is their merge, in any order (an observed-remove set). Where both
+have edited one file, :func:`combine` adds the merge of its texts as one more edit, which version 0.3.0 takes too.
 """
 
 from __future__ import annotations
@@ -9,21 +10,20 @@ from __future__ import annotations
 import re
 import unicodedata
 from collections import defaultdict
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, field, replace
-from difflib import SequenceMatcher
+from functools import cache, partial
 from itertools import count
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from mesh.base.crypto import digest
 from mesh.base.printable import truncate
 from node.base.messages.memory import (
     ENCODED_BYTES_MAX,
     ENTRIES_MAX,
     ID_BYTES,
     LAST_MS,
-    LAST_PLACE,
     NAME_BYTES_MAX,
+    NOTE_BYTES_MAX,
     REMOVAL_BYTES,
     REMOVALS_MAX,
     TEXT_BYTES_MAX,
@@ -31,10 +31,20 @@ from node.base.messages.memory import (
     Notebook,
     NotedRepository,
 )
+from node.learning.memory import index
+from node.learning.memory.index import hash_of, id_of
+from node.learning.memory.outline import contexts_of
+from node.learning.memory.text_merge import merge_texts
 
 INDEX = "MEMORY.md"
 MARK = re.compile(r"[or][0-9a-f]{12}")
-_GAP = 1 << 16
+DEPTH_MAX = 8
+"""Levels of subfolders; deeper notes stay on their machine."""
+MERGES_MAX = 8
+"""Merges of a note without an edit between them; then it gets a conflict copy, so that the machines come to rest."""
+_SLASH = "\N{DIVISION SLASH}"
+"""Stands for ``/`` in an entry's name. Version 0.3.0 refuses a path, but keeps and passes on such a file."""
+_INDEX_COPY = re.compile(r"MEMORY\.conflict-[0-9a-f]{6}\.md")
 
 Layout = dict[str, tuple[Entry, ...]]
 """The entries that each file shows."""
@@ -50,6 +60,10 @@ class Notes:
     def __bool__(self) -> bool:
         return bool(self.entries or self.removed)
 
+    def has_seen(self, id_: bytes) -> bool:
+        """Tell whether an entry is or was among these notes."""
+        return id_ in self.entries or id_ in self.removed
+
 
 @dataclass(frozen=True, slots=True)
 class Author:
@@ -60,18 +74,14 @@ class Author:
     salt: bytes
 
 
-def _hash(*parts: bytes) -> bytes:
-    return digest(*parts, size=ID_BYTES, person=b"hivemesh-note")
-
-
 def by_id(entries: Iterable[Entry]) -> dict[bytes, Entry]:
     """Map entries by their ids."""
-    return {_hash(encode(entry)): entry for entry in entries}
+    return {id_of(entry): entry for entry in entries}
 
 
 def digest_of(key: str, notes: Notes) -> bytes:
     """Hash a repository's notes, so that two machines see whether they differ."""
-    return _hash(key.encode(), b"".join(sorted(notes.entries)), b"".join(sorted(notes.removed)))
+    return hash_of(key.encode(), b"".join(sorted(notes.entries)), b"".join(sorted(notes.removed)))
 
 
 def folded(name: str) -> str:
@@ -83,6 +93,27 @@ def is_note_name(name: str) -> bool:
     """Tell whether a file name may travel."""
     is_plain = name.isprintable() and re.fullmatch(r"[^./\\][^/\\]*\.[mM][dD]", name) is not None
     return is_plain and len(name.encode()) <= NAME_BYTES_MAX and (name == INDEX or folded(name) != folded(INDEX))
+
+
+def is_note_path(path: str) -> bool:
+    """Tell whether a path in a memory folder may travel. No folder is named like a note, so the two never collide."""
+    *parents, name = path.split("/")
+    if len(parents) > DEPTH_MAX or any(folded(one).endswith(".md") for one in parents):
+        return False
+    return all(one and one[0] != "." for one in (*parents, name)) and is_note_name(path.replace("/", _SLASH))
+
+
+def path_of(name: str) -> str:
+    """Return the path in a memory folder for the name of an entry."""
+    path = name.replace(_SLASH, "/")
+    return path if path == name or is_note_path(path) else name
+
+
+def conflict_with(path: str, entry: Entry) -> str | None:
+    """Return the note of which a file is a conflict copy; None for any other file."""
+    if _INDEX_COPY.fullmatch(path):
+        return INDEX
+    return None if path == path_of(entry.name) else path_of(entry.name)
 
 
 def plain(text: str) -> str:
@@ -97,11 +128,15 @@ def lines_of(text: str | None) -> list[str]:
 
 def fits(entries: Collection[Entry]) -> bool:
     """Tell whether entries are within the limits of a repository."""
-    return len(entries) <= ENTRIES_MAX and sum(len(one.text.encode()) + 1 for one in entries) <= TEXT_BYTES_MAX
+    return len(entries) <= ENTRIES_MAX and _size(entries) <= TEXT_BYTES_MAX
+
+
+def _size(entries: Iterable[Entry]) -> int:
+    return sum(len(one.text.encode()) + 1 for one in entries)
 
 
 def join(ours: Notes, theirs: Notes) -> Notes:
-    """Merge two sets of notes, or apply a change."""
+    """Unite two sets of notes, or apply a change."""
     removed = {**ours.removed, **{id_: max(at, ours.removed.get(id_, 0)) for id_, at in theirs.removed.items()}}
     entries = {id_: one for id_, one in {**ours.entries, **theirs.entries}.items() if id_ not in removed}
     if len(removed) > REMOVALS_MAX:
@@ -109,21 +144,111 @@ def join(ours: Notes, theirs: Notes) -> Notes:
     return Notes(entries, removed)
 
 
-def difference(ours: Notes, theirs: Notes, declined: Collection[bytes], now_ms: int) -> Notes:
-    """Return the part of other notes that would change ours, without what a person has declined."""
-    removed = {id_: now_ms for id_ in ours.entries if id_ in theirs.removed and b"-" + id_ not in declined}
-    kept = {(one.name, one.text, one.repeat) for id_, one in ours.entries.items() if id_ not in removed}
-    entries = {
-        id_: one
-        for id_, one in theirs.entries.items()
-        if id_ not in ours.removed and b"+" + id_ not in declined and (one.name, one.text, one.repeat) not in kept
-    }
-    return Notes(entries, removed)
+def combine(ours: Notes, theirs: Notes, history: Callable[[], Iterable[Entry]], now_ms: int) -> Notes:
+    """Unite two sets of notes, and merge the files that both have edited.
+
+    The new entries depend on neither the machine nor the time, so two machines that merge at once agree.
+
+    Args:
+        ours: This machine's notes.
+        theirs: Other notes, with all entries of each file that they have.
+        history: Reads removed entries, among which the common base of a note is searched.
+        now_ms: The time for removals.
+    """
+    united = join(ours, theirs)
+    here, there = _by_file(ours.entries), _by_file(theirs.entries)
+    past = cache(lambda: _by_file({**by_id(history()), **ours.entries, **theirs.entries}))
+    added: dict[bytes, Entry] = {}
+    gone: set[bytes] = set()
+    for side in (here, there):
+        side.setdefault(folded(INDEX), {})  # New lines need their headings also if the other side deleted the file.
+    for key in here.keys() & there.keys():
+        living = {id_: one for id_, one in (here[key] | there[key]).items() if id_ in united.entries}
+        is_of_one_side = living.keys() in (here[key].keys(), there[key].keys())
+        if key == folded(INDEX):
+            sides = Notes(here[key], ours.removed), Notes(there[key], theirs.removed)
+            deleted = (index.deleted_origins(one.entries.values(), one.removed) for one in sides)
+            if is_of_one_side and all(one.isdisjoint(map(index.origin_of, living.values())) for one in deleted):
+                continue
+            after = _merge_index(*sides)
+        # Beside a conflict copy, an earlier version may be the base of only that copy.
+        elif len(_texts(here[key])) == len(_texts(there[key])) == 1 and len(_texts(living)) > 1:
+            common = [one for id_, one in past()[key].items() if ours.has_seen(id_) and theirs.has_seen(id_)]
+            after = _merge_note(living, common)
+        else:
+            continue
+        added |= after
+        gone |= living.keys() - after.keys()
+    return join(united, Notes(added, dict.fromkeys(gone, now_ms)))
 
 
-def parts_of(change: Notes) -> list[bytes]:
-    """List the parts of a change, in the form in which :func:`difference` takes the declined ones."""
-    return [*(b"+" + id_ for id_ in change.entries), *(b"-" + id_ for id_ in change.removed)]
+def _by_file(entries: Mapping[bytes, Entry]) -> dict[str, dict[bytes, Entry]]:
+    found: dict[str, dict[bytes, Entry]] = {}
+    for id_, one in entries.items():
+        found.setdefault(folded(one.name), {})[id_] = one
+    return found
+
+
+def _texts(entries: Mapping[bytes, Entry]) -> list[str]:
+    """List the different texts of a note's versions, the latest last."""
+    return list(dict.fromkeys(one.text for one in sorted(entries.values(), key=_age)))
+
+
+def _age(entry: Entry) -> tuple[int, bytes]:
+    return entry.at_ms, id_of(entry)
+
+
+def _merge_note(versions: dict[bytes, Entry], common: list[Entry]) -> dict[bytes, Entry]:
+    """Replace a note's two versions by their merge; without a base, or in a conflict, both stay."""
+    merges = 1 + max(one.place for one in versions.values())
+    if not common or merges > MERGES_MAX:
+        return versions
+    lines = merge_texts(lines_of(max(common, key=_age).text), *map(lines_of, sorted(_texts(versions))))
+    if lines is None or len((text := "".join(f"{line}\n" for line in lines)).encode()) > NOTE_BYTES_MAX:
+        return versions
+    latest = replace(max(versions.values(), key=_age), place=merges)
+    return by_id([replace(latest, text=text, at_ms=min(LAST_MS, latest.at_ms + 1), salt=hash_of(*sorted(versions)))])
+
+
+def _merge_index(ours: Notes, theirs: Notes) -> dict[bytes, Entry]:
+    entries = {**ours.entries, **theirs.entries}
+    new = replace(max(entries.values(), key=_age), salt=hash_of(*sorted(entries))[:8], place=0, repeat=0)
+    lines, left_over = index.merge([(one.entries.values(), one.removed) for one in (ours, theirs)], new)
+    while left_over:  # Earlier merges can have made it larger than one note may be.
+        text = left_over.encode()[:NOTE_BYTES_MAX].decode(errors="ignore")
+        lines += (replace(new, name=f"MEMORY.conflict-{hash_of(text.encode()).hex()[:6]}.md", text=text),)
+        left_over = left_over[len(text) :]
+    return by_id(lines)
+
+
+def without_declined(ours: Notes, theirs: Notes, declined: Collection[bytes]) -> Notes:
+    """Return other notes as they would be without the changes that a person has declined."""
+    unwanted = {id_ for id_ in theirs.entries if b"+" + id_ in declined and id_ not in ours.entries}
+    if unwanted:
+        # A declined heading is proposed again with a new line below it, which would else stand under another.
+        lines = index.ordered(one for one in theirs.entries.values() if one.name == INDEX)
+        placed = list(zip(map(by_id, lines), contexts_of([same[0].text for same in lines]), strict=True))
+        new = [context for ids, context in placed if not any(id_ in unwanted or ours.has_seen(id_) for id_ in ids)]
+        needed = {context[: depth + 1] for context in new for depth in range(len(context))}
+        unwanted -= {id_ for ids, context in placed if context in needed for id_ in ids}
+    spared = {id_: one for id_, one in ours.entries.items() if id_ in theirs.removed and b"-" + id_ in declined}
+    return Notes(
+        {id_: one for id_, one in theirs.entries.items() if id_ not in unwanted} | spared,
+        {id_: at_ms for id_, at_ms in theirs.removed.items() if id_ not in spared},
+    )
+
+
+def parts_of(ours: Notes, theirs: Notes) -> list[bytes]:
+    """List the changes in other notes, in the form in which :func:`without_declined` takes them."""
+    added = (b"+" + id_ for id_ in theirs.entries if not ours.has_seen(id_))
+    return [*added, *(b"-" + id_ for id_ in ours.entries if id_ in theirs.removed)]
+
+
+def changed_files(before: Notes, after: Notes) -> dict[str, tuple[str | None, str | None]]:
+    """Return the old and the new text of each file that differs."""
+    old, new = layout_of(before), layout_of(after)
+    texts = {name: (text_of(old, name), text_of(new, name)) for name in sorted({*old, *new})}
+    return {name: pair for name, pair in texts.items() if pair[0] != pair[1]}
 
 
 def layout_of(notes: Notes) -> Layout:
@@ -141,25 +266,17 @@ def layout_of(notes: Notes) -> Layout:
         layout[latest[0].name] = tuple(latest)
         for same in earlier:
             stem = truncate(same[0].name[:-3], NAME_BYTES_MAX - 20)
-            tags = (_hash(key.encode(), same[0].text.encode(), b"%d" % number).hex()[:6] for number in count())
+            tags = (hash_of(key.encode(), same[0].text.encode(), b"%d" % number).hex()[:6] for number in count())
             names = (f"{stem}.conflict-{tag}.md" for tag in tags)
             layout[next(one for one in names if folded(one) not in versions and one not in layout)] = tuple(same)
-    return layout
+    return {path_of(name): entries for name, entries in layout.items()}
 
 
 def text_of(layout: Layout, name: str) -> str | None:
     """Return the content of a file; None if there is no such file."""
     if not (entries := layout.get(name)):
         return None
-    return "".join(f"{same[0].text}\n" for same in _lines(entries)) if name == INDEX else entries[0].text
-
-
-def _lines(entries: Iterable[Entry]) -> list[list[Entry]]:
-    """Order the index; a line that several machines have added stands once."""
-    lines: dict[tuple[str, int], list[Entry]] = {}
-    for entry in sorted(entries, key=lambda one: (one.place, one.text, one.repeat)):
-        lines.setdefault((entry.text, entry.repeat), []).append(entry)
-    return list(lines.values())
+    return "".join(f"{same[0].text}\n" for same in index.ordered(entries)) if name == INDEX else entries[0].text
 
 
 def record_edits(
@@ -177,46 +294,43 @@ def record_edits(
         The new notes, what the folder shows now, and the files for which there is no room.
     """
     wanted, shown, left_out = layout_of(notes), dict(shown), []
-    for name, (text, at_ms) in sorted(files.items(), key=lambda pair: (pair[1][0] is not None, pair[0])):
-        before = shown.get(name, ())
+    entries, removed = dict(notes.entries), dict(notes.removed)
+    size = _size(entries.values())
+    # Deletions make room, and files that travel already have the first right to it.
+    for name in sorted(files, key=lambda name: (files[name][0] is not None, name not in shown, name)):
+        (text, at_ms), before = files[name], shown.get(name, ())
         if text == text_of(wanted, name):  # Also a file that was written just before a crash.
             shown[name] = wanted.get(name, ())
-        elif text != text_of(shown, name):
-            # An edit is later than what it replaces, whatever the clocks say.
-            edited_ms = min(LAST_MS, max([0, min(at_ms, author.now_ms), *(one.at_ms + 1 for one in before)]))
-            new = Entry(name, text or "", edited_ms, author.machine, author.salt)
-            after = _edit_index(before, lines_of(text), new) if name == INDEX else () if text is None else (new,)
-            gone = dict.fromkeys(by_id(set(before) - set(after)), author.now_ms)
-            edited = join(notes, Notes(by_id(set(after) - set(before)), gone))
-            if fits(edited.entries.values()) and fits(after):
-                notes, shown[name] = edited, after
-            else:
-                left_out.append(name)
-    return notes, {name: entries for name, entries in shown.items() if entries}, left_out
+            continue
+        if text == text_of(shown, name):
+            continue
+        after = _edited(name, before, text, at_ms, author)
+        added, gone = by_id(set(after) - set(before)), dict.fromkeys(by_id(set(before) - set(after)), author.now_ms)
+        if set(before) != set(wanted.get(name, ())):  # Another clone or machine has changed it too.
+            merged = combine(Notes(entries, removed), Notes(by_id(after), gone), partial(tuple, before), author.now_ms)
+            added, gone = dict(merged.entries), dict(merged.removed)
+        added = {id_: one for id_, one in added.items() if id_ not in entries}
+        lost = {id_: entries[id_] for id_ in gone if id_ in entries}
+        growth = _size(added.values()) - _size(lost.values())
+        if len(entries) + len(added) - len(lost) > ENTRIES_MAX or size + growth > TEXT_BYTES_MAX or not fits(after):
+            left_out.append(name)
+            continue
+        for id_ in lost:
+            del entries[id_]
+        entries |= added
+        removed |= gone
+        size, shown[name] = size + growth, after
+    return join(Notes(entries, removed), Notes()), {name: one for name, one in shown.items() if one}, left_out
 
 
-def _edit_index(before: Iterable[Entry], texts: list[str], new: Entry) -> tuple[Entry, ...]:
-    """Keep the entries of unchanged lines, and place the other lines between them."""
-    old = _lines(before)
-    blocks = SequenceMatcher(None, [same[0].text for same in old], texts).get_matching_blocks()
-    kept = {at + step: old[was + step] for was, at, size in blocks for step in range(size)}
-    taken = {(same[0].text, same[0].repeat) for same in kept.values()}
-    after: list[Entry] = []
-    last = 0, "", -1
-    for at, text in enumerate(texts):
-        same = kept.pop(at, [])
-        if not same or (same[0].place, text, same[0].repeat) < last:
-            if (following := next(iter(kept), None)) is None:
-                # By the time, so that the lines which two machines append do not interleave.
-                place = max(last[0] + _GAP, new.at_ms << 20)
-            else:
-                place = last[0] + max(1, (kept[following][0].place - last[0]) // (following - at + 1))
-            repeat = same[0].repeat if same else next(number for number in count() if (text, number) not in taken)
-            taken.add((text, repeat))
-            same = [replace(new, text=text, place=min(place, LAST_PLACE), repeat=repeat)]
-        after += same
-        last = same[0].place, text, same[0].repeat
-    return tuple(after)
+def _edited(path: str, before: tuple[Entry, ...], text: str | None, at_ms: int, author: Author) -> tuple[Entry, ...]:
+    """Return the entries of a file after an edit."""
+    if text is None:
+        return ()
+    # An edit is later than what it replaces, whatever the clocks say.
+    edited_ms = min(LAST_MS, max([0, min(at_ms, author.now_ms), *(one.at_ms + 1 for one in before)]))
+    new = Entry(path.replace("/", _SLASH), text, edited_ms, author.machine, author.salt)
+    return index.edit(before, lines_of(text), new) if path == INDEX else (new,)
 
 
 def pack(repository: NotedRepository, notes: Notes) -> bytes:

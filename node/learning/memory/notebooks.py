@@ -9,6 +9,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import TypeVar, TypeVarTuple
 
@@ -16,8 +17,8 @@ import trio
 
 from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError, Refused, Usage
-from node.base.messages.memory import REPOSITORIES_MAX, NotedRepository
-from node.learning.memory import folders, merge, store
+from node.base.messages.memory import REPOSITORIES_MAX, Entry, NotedRepository
+from node.learning.memory import doubts, folders, index, merge, store
 from node.learning.memory.merge import INDEX, Author, Layout, Notes
 from node.learning.sync import files
 
@@ -42,6 +43,8 @@ class Folder:
         held: Reasons why files do not travel, by name.
         problem: The reason why none does.
         is_new: It got its first index from here, and no session has started since.
+        doubted: Its changes that wait for a confirmation.
+        cleared: See :class:`folders.Reading`; notes that do not fit are not searched at every look.
     """
 
     tops: list[str] = field(default_factory=list)
@@ -51,16 +54,31 @@ class Folder:
     problem: str = ""
     has_conflict: bool = False
     is_new: bool = False
+    doubted: Waiting | None = None
+    cleared: set[bytes] = field(default_factory=set)
 
 
 @dataclass(frozen=True, slots=True)
 class Waiting:
-    """A change that waits for a yes; ``label`` names its source for people."""
+    """A change that waits for a yes.
+
+    Attributes:
+        label: Its source, for people.
+        after: The repository's notes with it.
+        texts: The old and the new text of each file that it changes.
+        parts: The parts to remember after a no.
+        folder: The memory folder here that it comes from, if any.
+        files: The entries for its files in that folder.
+    """
 
     repository: NotedRepository
     source: str
     label: str
-    change: Notes
+    after: Notes
+    texts: dict[str, tuple[str | None, str | None]]
+    parts: Sequence[bytes] = ()
+    folder: Path | None = None
+    files: Layout = field(default_factory=dict)
 
 
 class Notebooks:
@@ -160,23 +178,35 @@ class Notebooks:
     def _refresh(self, path: Path, folder: Folder) -> None:
         found = {one.key: one for one in map(folders.repository_at, folder.tops) if one}
         repository = next(iter(found.values()), None)
-        self.revision += repository != folder.repository
-        folder.repository = repository
+        self.revision += repository != folder.repository or folder.doubted is not None
+        folder.repository, folder.doubted = repository, None
         if repository is None:
             return
         if len(found) > 1:
             raise files.unusable(" and ".join(folder.tops), "have one memory folder in Claude Code; rename one")
         key = repository.key
         before, stored = self.read(store.notes, key), self.read(store.shown, path, key)
-        if files.read(path / folders.MARKER) is None:
-            if not before and not folders.listing(path):
-                return
+        marker = files.read(path / folders.MARKER)
+        if marker is None and not before and not folders.listing(path):
+            return
+        # A repository that gets its first origin is still the same.
+        is_other = self.read(store.shown_key, path) not in (None, key, repository.roots)
+        if is_other:
+            marker = doubts.OTHER_REPOSITORY.marker
+            files.write(path / folders.MARKER, marker)
+        if is_other or marker is None:
             stored = {}
             self._write(store.put_shown, path, key, stored)
-            files.write(path / folders.MARKER, b"")
-        reading = folders.read_folder(path, stored)
-        if files.read(path / folders.MARKER) is None:
-            return  # The folder is being deleted.
+        if marker is None:
+            marker = doubts.marker_of(stored)
+            files.write(path / folders.MARKER, marker)
+        reading = folders.read_folder(path, stored, folder.cleared)
+        folder.cleared = reading.cleared
+        if files.read(path / folders.MARKER) != marker:
+            return  # The folder is being deleted or replaced.
+        doubt, names = doubts.doubted_files(marker, reading, stored, merge.layout_of(before), partial(self._past, key))
+        doubted = {name: reading.texts.pop(name) for name in names}
+        reading.held |= dict.fromkeys(doubted, f"waits for your answer: it is in {doubt.label}")
         notes, shown, left_out = merge.record_edits(before, stored, reading.texts, self.author())
         reading.held |= dict.fromkeys(left_out, folders.NO_ROOM)
         if (notes, shown) != (before, stored):
@@ -185,12 +215,27 @@ class Notebooks:
         if written != shown:
             folder.is_new |= INDEX not in stored and written.get(INDEX) != shown.get(INDEX)
             self._write(store.put_shown, path, key, written)
+        if doubted:
+            after, layout, _ = merge.record_edits(notes, written, doubted, self.author())
+            texts, own = merge.changed_files(notes, after), {name: layout.get(name, ()) for name in doubted}
+            source = f"folder {index.hash_of(bytes(path)).hex()}"
+            folder.doubted = Waiting(repository, source, doubt.label, after, texts, folder=path, files=own)
+            self.revision += 1
+        if (mark := doubt.marker if doubted else doubts.marker_of(written)) != marker:
+            # Checked, since a marker in a folder that was deleted meanwhile would turn the loss into deletions.
+            files.write(path / folders.MARKER, mark, checked=files.Change(path / folders.MARKER, marker, mark))
         if lines := ", ".join(str(at + 1) for at in reading.secret_lines):
             folder.held[INDEX] = f"seems to have a secret in line {lines}; its other lines travel"
         folder.held |= reading.held | failed
-        folder.has_conflict = any(name != entries[0].name for name, entries in written.items())
+        folder.has_conflict = any(merge.conflict_with(name, entries[0]) for name, entries in written.items())
         if failed:
             folder.stamp = None
+
+    def _past(self, key: str) -> list[Entry]:
+        return [entry for _, entry in self.read(store.history, key)]
+
+    def _combine(self, key: str, ours: Notes, theirs: Notes) -> Notes:
+        return merge.combine(ours, theirs, partial(self._past, key), self.author().now_ms)
 
     def _commit(
         self, repository: NotedRepository, before: Notes, after: Notes, also: Callable[[Connection], None] | None = None
@@ -202,11 +247,11 @@ class Notebooks:
         known = self.repositories().get(repository.key, repository)
 
         def put(connection: Connection) -> None:
+            if also is not None:
+                also(connection)
             if after != before:
                 named = replace(known, roots=known.roots or repository.roots)
                 store.put_notes(connection, named, before, after, self.author().now_ms)
-            if also is not None:
-                also(connection)
 
         self._write(put)
         self.digests = self.read(store.digests)
@@ -215,45 +260,82 @@ class Notebooks:
         """Merge notes that need no yes, or have got it; raises ``Refused`` if there is no room."""
         self.refresh()
         before = self.read(store.notes, repository.key)
-        if (after := merge.join(before, theirs)) != before:
-            self._commit(repository, before, after)
+        if (after := self._combine(repository.key, before, theirs)) != before:
+            self._commit(repository, before, after, partial(self._keep_merged, repository.key, before, theirs, after))
             self.refresh()
 
-    def _difference(self, key: str, theirs: Notes) -> Notes:
-        declined = self.read(store.declined, key)
-        return merge.difference(self.read(store.notes, key), theirs, declined, self.author().now_ms)
+    def _keep_merged(self, key: str, ours: Notes, theirs: Notes, after: Notes, connection: Connection) -> None:
+        """Keep the versions that were merged on arrival, since their author's next edit has them as its base."""
+        new = {id_: one for id_, one in theirs.entries.items() if one.name != INDEX and not ours.has_seen(id_)}
+        store.put_history(connection, key, Notes(new), after, self.author().now_ms)
+
+    def _proposal(self, repository: NotedRepository, theirs: Notes, source: str, label: str) -> Waiting | None:
+        """Work out what other notes would change here; None if nothing."""
+        ours = self.read(store.notes, repository.key)
+        theirs = merge.without_declined(ours, theirs, self.read(store.declined, repository.key))
+        if not (parts := merge.parts_of(ours, theirs)):
+            return None
+        merged = self._combine(repository.key, ours, theirs)
+        # A yes does not cover the removal of entries that are yet to come.
+        gone = (ours.entries.keys() | theirs.entries.keys()) - merged.entries.keys() - ours.removed.keys()
+        after = merge.join(ours, Notes(merged.entries, dict.fromkeys(gone, self.author().now_ms)))
+        texts = merge.changed_files(ours, after)
+        return Waiting(repository, source, label, after, texts, parts) if texts else None
 
     def offer(self, repository: NotedRepository, theirs: Notes, source: str, label: str) -> None:
         """Keep what is new in some notes until a person decides; raises ``Refused`` if there is no room."""
-        change = self._difference(repository.key, theirs)
+        change = self._proposal(repository, theirs, source, label)
         alike = {
             one[:2] for one in self.read(store.waiting) if one[1].startswith(OF_TASK) == source.startswith(OF_TASK)
         }
         if change and len(alike - {(repository.key, source)}) >= WAITING_MAX:
             raise Refused("too many notes wait for an answer in the inbox", reason="full")
-        self._write(store.put_waiting, repository, source, label, change)
+        self._write(store.put_waiting, repository, source, label, theirs if change else Notes())
 
     def waiting(self) -> list[Waiting]:
-        """List the changes that wait: the stored ones, and for each clone here those of clones with another origin."""
-        found, known = [], self.repositories()
+        """List the changes that wait: of folders here, the stored ones, and those of clones with another origin."""
+        found, known = [one.doubted for one in self.folders.values() if one.doubted], self.repositories()
         for key, source, label in self.read(store.waiting):
             repository, theirs = self.read(store.waiting_change, key, source)
-            if change := self._difference(key, theirs):
-                found.append(Waiting(known.get(key, repository), source, label, change))
+            if change := self._proposal(known.get(key, repository), theirs, source, label):
+                found.append(change)
             else:
-                self._write(store.put_waiting, repository, source, label, change)
+                self._write(store.put_waiting, repository, source, label, Notes())
         for key in sorted({one.repository.key for one in self.folders.values() if one.repository}):
             for other in self.digests.values():
-                is_related = other.key != key and other.roots and other.roots == known[key].roots
-                if is_related and (change := self._difference(key, self.read(store.notes, other.key))):
-                    found.append(
-                        Waiting(known[key], other.key, f"a clone with another origin ({other.project})", change)
-                    )
+                if other.key != key and other.roots and other.roots == known[key].roots:
+                    label = f"a clone with another origin ({other.project})"
+                    if change := self._proposal(known[key], self.read(store.notes, other.key), other.key, label):
+                        found.append(change)
         return found
 
-    def decline(self, waiting: Waiting) -> None:
-        """Refuse a change, so that nobody is asked about it again."""
-        self._write(store.decline, waiting.repository.key, merge.parts_of(waiting.change))
+    def settle(self, waiting: Waiting, is_accepted: bool) -> None:
+        """Apply a change, or refuse it so that nobody is asked again; raises ``Refused`` if there is no room."""
+        if waiting.folder is not None:
+            self._settle_folder(waiting.folder, waiting, is_accepted)
+        elif is_accepted:
+            self.take(waiting.repository, waiting.after)
+        else:
+            self._write(store.decline, waiting.repository.key, waiting.parts)
+
+    def _settle_folder(self, path: Path, asked: Waiting, is_accepted: bool) -> None:
+        """Record that a folder shows its doubted files. After a no they are thus behind, and get replaced."""
+        self.refresh()
+        folder, key = self.folders.get(path, Folder()), asked.repository.key
+        waiting = folder.doubted
+        if waiting is None or (waiting.repository.key, waiting.texts) != (key, asked.texts):
+            raise Refused("these notes have changed since they were shown", reason="changed", hint="hivemesh inbox")
+        before, shown = self.read(store.notes, key), self.read(store.shown, path, key) | waiting.files
+        after = waiting.after if is_accepted else before
+        own = Notes(merge.by_id(one for entries in waiting.files.values() for one in entries))
+
+        def put(connection: Connection) -> None:
+            store.put_history(connection, key, own, after, self.author().now_ms)
+            store.put_shown(connection, path, key, shown)
+
+        self._commit(waiting.repository, before, after, put)
+        folder.stamp = None
+        self.refresh()
 
     def restore(self, repository: NotedRepository, name: str) -> str:
         """Bring back the last removed version of a note with its line in the index, or the index's last removed lines.
@@ -268,17 +350,21 @@ class Notebooks:
         present = {(one.name, one.text, one.repeat) for one in notes.entries.values()}
         history = self.read(store.history, repository.key)
         gone = [(at_ms, one) for at_ms, one in history if (one.name, one.text, one.repeat) not in present]
-        versions = [pair for pair in gone if merge.folded(pair[1].name) in map(merge.folded, (name, f"{name}.md"))]
+        moved = {index.origin_of(one) for one in notes.entries.values()}
+        gone = [(at_ms, one) for at_ms, one in gone if index.origin_of(one) not in moved]
+        spellings = merge.folded(name), merge.folded(f"{name}.md")
+        versions = [pair for pair in gone if merge.folded(merge.path_of(pair[1].name)) in spellings]
         if not versions:
             raise Usage(f"{repository.project} has no earlier version of {name}", hint="hivemesh lesson memory")
         last_ms, last = versions[-1]
-        layout, link = merge.layout_of(notes), f"({last.name})"
+        path = merge.path_of(last.name)
+        layout, link = merge.layout_of(notes), f"({path})"
         if last.name == INDEX:
             back, replaced = [one for at_ms, one in versions if at_ms == last_ms], {}
         else:
-            back, replaced = [last], merge.by_id(layout.get(last.name, ()))
+            back, replaced = [last], merge.by_id(layout.get(path, ()))
             if link not in (merge.text_of(layout, INDEX) or ""):
                 back += [one for _, one in gone if one.name == INDEX and link in one.text][-1:]
         entries = merge.by_id(replace(one, at_ms=author.now_ms, salt=author.salt) for one in back)
-        self.take(repository, Notes(entries, dict.fromkeys(replaced, author.now_ms)))
-        return last.name
+        self.take(repository, merge.join(notes, Notes(entries, dict.fromkeys(replaced, author.now_ms))))
+        return path

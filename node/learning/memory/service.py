@@ -149,29 +149,26 @@ class Memory:
     def _list_waiting(self) -> list[tuple[Waiting, list[str], Question]]:
         found = {}
         for one in self._books.waiting():
-            notes, project = self._books.read(store.notes, one.repository.key), one.repository.project
+            project, text = one.repository.project, view.question_text(one)
             # Several machines may pass on the same change.
-            if (text := view.change_text(notes, one.change)) and (one.repository.key, text) not in found:
+            if (one.repository.key, text) not in found:
                 question = Question(
                     f"memory {one.repository.key} {one.source}",
                     "proposal",
                     f"notes on {project} from {one.label}",
-                    f"If you accept, your agents in {project} read this:\n\n{text}",
+                    text,
                     partial(self._settle, one),
                     ("accept", "reject"),
                     project,
                     passes_words=True,
                 )
-                found[one.repository.key, text] = one, view.changed_names(notes, one.change), question
+                found[one.repository.key, text] = one, list(one.texts), question
         return list(found.values())
 
     async def _settle(self, waiting: Waiting, option: str, _words: str) -> str:
-        if option == "accept":
-            await self._books.run(self._books.take, waiting.repository, waiting.change)
-        elif option == "reject":
-            await self._books.run(self._books.decline, waiting)
-        else:
+        if option not in ("accept", "reject"):
             raise Refused("answer with accept or reject", reason="answers")
+        await self._books.run(self._books.settle, waiting, option == "accept")
         self._look.set()
         return f"the notes are {option}ed"
 

@@ -9,7 +9,7 @@ from pathlib import Path
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Connection
 from node.base.messages.memory import ENCODED_BYTES_MAX, REMOVALS_MAX, Entry, NotedRepository
-from node.learning.memory.merge import Layout, Notes, digest_of, pack, unpack_untrusted
+from node.learning.memory.merge import Layout, Notes, digest_of, join, pack, unpack_untrusted
 
 HISTORY_BYTES_MAX = 8 << 20
 """Bytes of a repository's deleted and replaced notes; beyond them the oldest go, replaced ones first."""
@@ -31,6 +31,8 @@ SCHEMA = (
     ) STRICT;
     CREATE TABLE declined (id INTEGER PRIMARY KEY, key TEXT NOT NULL, part BLOB NOT NULL) STRICT;
     """,
+    # Version 0.3.0 kept only the difference of waiting notes, which is not enough to merge their texts.
+    "ALTER TABLE waiting ADD COLUMN is_whole INTEGER NOT NULL DEFAULT 0;",
 )
 
 
@@ -56,11 +58,17 @@ def notes(connection: Connection, key: str) -> Notes:
 
 def put_notes(connection: Connection, repository: NotedRepository, before: Notes, after: Notes, now_ms: int) -> None:
     """Store a repository's notes, and keep the entries that they lose."""
-    key, names = repository.key, {one.name for one in after.entries.values()}
+    key = repository.key
     connection.execute(
         "INSERT OR REPLACE INTO notebooks VALUES (?, ?, ?, ?, ?)",
         (key, repository.roots, repository.project, digest_of(key, after), pack(repository, after)),
     )
+    put_history(connection, key, before, after, now_ms)
+
+
+def put_history(connection: Connection, key: str, before: Notes, after: Notes, now_ms: int) -> None:
+    """Keep the entries that only the first of two sets of notes has."""
+    names = {one.name for one in after.entries.values()}
     lost = sorted((one for id_, one in before.entries.items() if id_ not in after.entries), key=lambda one: one.at_ms)
     connection.executemany(
         "INSERT INTO history VALUES (NULL, ?, ?, ?, ?)",
@@ -100,6 +108,12 @@ def shown(connection: Connection, folder: Path, key: str) -> Layout:
     return layout
 
 
+def shown_key(connection: Connection, folder: Path) -> str | None:
+    """Return the key of the repository whose notes a folder last showed."""
+    key: str | None = connection.execute("SELECT key FROM shown WHERE folder = ? LIMIT 1", (bytes(folder),)).get
+    return key
+
+
 def put_shown(connection: Connection, folder: Path, key: str, layout: Layout) -> None:
     """Store what a folder shows."""
     connection.execute("DELETE FROM shown WHERE folder = ?", (bytes(folder),))
@@ -113,17 +127,19 @@ def waiting(connection: Connection) -> list[tuple[str, str, str]]:
 
 
 def waiting_change(connection: Connection, key: str, source: str) -> tuple[NotedRepository, Notes]:
-    """Return a change that :func:`waiting` lists."""
-    ((data,),) = connection.execute("SELECT data FROM waiting WHERE key = ? AND source = ?", (key, source))
-    return unpack_untrusted(data)
+    """Return the notes of a source that :func:`waiting` lists."""
+    query = "SELECT data, is_whole FROM waiting WHERE key = ? AND source = ?"
+    ((data, is_whole),) = connection.execute(query, (key, source))
+    repository, theirs = unpack_untrusted(data)
+    return repository, theirs if is_whole else join(notes(connection, key), theirs)
 
 
 def put_waiting(connection: Connection, repository: NotedRepository, source: str, label: str, change: Notes) -> None:
-    """Replace the waiting change of a source; an empty one is not kept."""
+    """Replace the waiting notes of a source; empty ones are not kept."""
     connection.execute("DELETE FROM waiting WHERE key = ? AND source = ?", (repository.key, source))
     if change:
         row = repository.key, source, label, pack(repository, change)
-        connection.execute("INSERT INTO waiting VALUES (?, ?, ?, ?)", row)
+        connection.execute("INSERT INTO waiting VALUES (?, ?, ?, ?, 1)", row)
 
 
 def declined(connection: Connection, key: str) -> set[bytes]:

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from difflib import unified_diff
 from pathlib import Path
 from typing import Any
@@ -11,9 +11,9 @@ from mesh.base.clock import rfc3339
 from mesh.base.printable import truncate
 from node.base.messages.memory import NotedRepository
 from node.learning.memory import store
-from node.learning.memory.folders import is_redirected
-from node.learning.memory.merge import INDEX, Layout, Notes, folded, join, layout_of, lines_of, text_of
-from node.learning.memory.notebooks import Notebooks
+from node.learning.memory.folders import NO_ROOM, is_redirected
+from node.learning.memory.merge import INDEX, Layout, conflict_with, folded, layout_of, lines_of, path_of, text_of
+from node.learning.memory.notebooks import Notebooks, Waiting
 
 PROMPT_BYTES_MAX = 6_000
 """Bytes of the index in a prompt; the agent is told where the rest is."""
@@ -31,20 +31,25 @@ def index_prompt(layout: Layout, folder: Path) -> str:
     )
 
 
-def changed_names(notes: Notes, change: Notes) -> list[str]:
-    """List the notes that a change touches."""
-    return sorted({one.name for one in (*change.entries.values(), *map(notes.entries.get, change.removed)) if one})
-
-
-def change_text(notes: Notes, change: Notes) -> str:
+def change_text(texts: Mapping[str, tuple[str | None, str | None]]) -> str:
     """Show a change as the differences of its files."""
-    layouts, lines = (layout_of(notes), layout_of(join(notes, change))), []
-    for name in sorted({*layouts[0], *layouts[1]}):
-        old, new = (text_of(one, name) for one in layouts)
-        if old != new:
-            lines.append(f"{name} ({'new' if old is None else 'deleted' if new is None else 'changed'})")
-            lines += [*list(unified_diff(lines_of(old), lines_of(new), lineterm=""))[3:], ""]
+    lines = []
+    for name, (old, new) in texts.items():
+        lines.append(f"{name} ({'new' if old is None else 'deleted' if new is None else 'changed'})")
+        lines += [*list(unified_diff(lines_of(old), lines_of(new), lineterm=""))[3:], ""]
     return "\n".join(lines).strip()
+
+
+def question_text(waiting: Waiting) -> str:
+    """Say what the answers to a waiting change do."""
+    text = f"If you accept, your agents in {waiting.repository.project} read this:\n\n{change_text(waiting.texts)}"
+    if waiting.folder is None:
+        return text
+    return (
+        f"The folder is {_printable(str(waiting.folder))}\n"
+        "If you reject, it gets the shared notes instead, and hivemesh lesson memory --restore NOTE brings back one "
+        f"of its own.\n{text}"
+    )
 
 
 def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
@@ -57,7 +62,12 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
         "folders": [_printable(str(path)) for path in mine],
         "notes": sorted(_rows(books, repository.key), key=lambda row: (row["state"] == "deleted", row["name"])),
         "held": [
-            {"name": _printable(name), "folder": _printable(str(path)), "reason": _printable(reason)}
+            {
+                "name": _printable(name),
+                "folder": _printable(str(path)),
+                "reason": _printable(reason),
+                "no_room": reason == NO_ROOM,
+            }
             for path, one in mine.items()
             for name, reason in sorted(one.held.items())
         ],
@@ -83,8 +93,9 @@ def _rows(books: Notebooks, key: str) -> Iterator[dict[str, Any]]:
     layout = layout_of(books.read(store.notes, key))
     names = {folded(name): name for name in layout}
     for name, (one, *_) in layout.items():
-        other = None if name == one.name else names[folded(one.name)]
+        if other := conflict_with(name, one):
+            other = names.get(folded(other), other)
         yield row(name, "conflict" if other else "shared", one.machine, one.at_ms, other)
-    for name, (at_ms, one) in {folded(pair[1].name): pair for pair in books.read(store.history, key)}.items():
+    for name, (at_ms, one) in {folded(path_of(pair[1].name)): pair for pair in books.read(store.history, key)}.items():
         if name not in names:
-            yield row(one.name, "deleted", None, at_ms)  # A removal does not name its machine.
+            yield row(path_of(one.name), "deleted", None, at_ms)  # A removal does not name its machine.

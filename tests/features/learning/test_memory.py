@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shutil
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -75,6 +76,60 @@ def test_after_an_absence_the_later_edit_keeps_the_name_though_it_was_seen_first
     assert "in conflict" in str(here.node.ask("status")["warnings"])
     (here.folder / copy).unlink()
     there.wait_for(**merged)
+
+
+def test_subfolders_travel_and_edits_of_one_note_are_merged(clones: Clones) -> None:
+    here, there = clones
+    (here.folder / "topics").mkdir()
+    (here.folder / "cents.md").rename(here.folder / "topics/cents.md")
+    there.wait_for(**{"topics/cents": "whole cents\n", "MEMORY": LINE})
+    share_notes(here.node)
+    share_notes(there.node)
+    for clone, heading in ((here, "Prod"), (there, "Stage")):
+        clone.write(**{name: f"{text}## {heading}\n- ask\n" for name, text in clone.notes().items()})
+        clone.look()
+    here.node.run("allow", here.wait_item("topics/cents.md"), "--yes")
+    share_notes(there.node, here.node)
+    both = "## Prod\n- ask\n## Stage\n- ask\n"
+    there.wait_for(**{"topics/cents": f"whole cents\n{both}", "MEMORY": LINE + both})
+    assert here.notes() == there.notes()
+
+
+def test_a_folder_that_falls_back_changes_nothing_elsewhere_without_a_yes(clones: Clones, tmp_path: Path) -> None:
+    here, there = clones
+    here.look()
+    old, backup = here.notes(), shutil.copytree(here.folder, tmp_path / "backup")
+    new = old | {"tax": "19\n", "MEMORY": f"{LINE}- tax\n"}
+    there.write(**new)
+    here.wait_for(**new)
+    for answer, wanted in ((["deny"], new), (["allow", "--yes"], old)):
+        here.node.end()
+        shutil.rmtree(here.folder)
+        shutil.copytree(backup, here.folder, copy_function=shutil.copy)
+        here.node.up(listen=here.node.facts["listen"][0])
+        item = here.wait_item("tax.md")
+        assert "older state" in here.node.run("show", item).out
+        there.look()
+        assert (here.notes(), there.notes()) == (old, new)
+        here.node.run(*answer, item)
+        here.wait_for(**wanted)
+        there.wait_for(**wanted)
+    there.write(cents="newer\n")
+    here.wait_for(cents="newer\n", MEMORY=LINE)
+    here.write(cents=old["cents"])  # One file comes back, without the marker.
+    here.wait_item("cents.md")
+
+
+def test_another_repository_at_the_same_path_gets_the_old_notes_only_after_a_yes(clones: Clones) -> None:
+    here, there = clones
+    origin = "git@example.com:ann/other.git"
+    other = Clone(there.node, there.top, "other", origin, "--depth=1")
+    shutil.rmtree(here.top)
+    here = Clone(here.node, there.top, "shop", origin, "--depth=1")
+    item = here.wait_item("cents.md")
+    assert (other.look(), other.notes()) == ({}, {})
+    here.node.run("allow", item, "--yes")
+    other.wait_for(**there.notes())
 
 
 def test_secrets_links_and_other_files_stay_and_say_why(clones: Clones) -> None:
