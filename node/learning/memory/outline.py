@@ -17,7 +17,7 @@ _LABEL_LEVEL, _BODY_LEVEL = 7, 8
 _HEADING = re.compile(r" ?(#{1,6})(?:\s|$)")
 _UNDERLINE = re.compile(r"(={2,}|-{2,})\s*")
 _LABEL = re.compile(r"\S.*[:\uff1a][*_]{0,2}|\*\*[^*]+\*\*")
-_ITEM = re.compile(r"\s*(?:[-*+]|\d{1,9}[.)])(?:\s|$)")
+_ITEM = re.compile(r"\s*(?:[-*+]|\d{1,9}[.)])(?:\s|$)|\[")  # An index may list links without bullets.
 _FENCE = re.compile(r"\s*((?>`{3,})(?!.*`)|~{3,})")
 
 Kind = Literal["heading", "item", "text", "verbatim"]

@@ -166,15 +166,20 @@ def _unite(first: list[_Kept], second: list[_Kept], deleted: set[bytes]) -> list
             pending.append(one)
             continue
         before[twin], pending = pending, []
-        twin.lines = [
-            Line(ours.text, ours.ids | theirs.ids) for ours, theirs in zip(twin.lines, one.lines, strict=True)
-        ]
+        twin.lines = _with_both_ids(twin.lines, one.lines)
         twin.children = _unite(twin.children, one.children, deleted)
-        twin.gap = min(twin.gap, one.gap, key=lambda gap: (any(line.ids <= deleted for line in gap), -len(gap)))
+        if [line.text for line in twin.gap] == [line.text for line in one.gap]:
+            twin.gap = _with_both_ids(twin.gap, one.gap)
+        else:
+            twin.gap = min(twin.gap, one.gap, key=lambda gap: (any(line.ids <= deleted for line in gap), -len(gap)))
     united = [one for twin in first for one in (*before.get(twin, ()), twin)] + pending
     # Front matter stays first, and a heading would take over the lesser blocks behind it.
     united.sort(key=lambda one: (not one.block.context[0].startswith("---\n"), -one.block.level))
     return united
+
+
+def _with_both_ids(first: list[Line], second: list[Line]) -> list[Line]:
+    return [Line(one.text, one.ids | other.ids) for one, other in zip(first, second, strict=True)]
 
 
 def _pair(first: list[_Kept], second: list[_Kept]) -> dict[_Kept, _Kept]:
