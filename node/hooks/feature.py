@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager
 from functools import partial
 
 import trio
@@ -12,6 +13,7 @@ from node.base.features import Feature, Node
 from node.base.supervisor import Supervisor
 from node.hooks.rules_file import RulesFile
 from node.hooks.server import Hooks, open_hooks
+from node.hooks.undo.snapshots.background import BackgroundSnapshots
 
 
 def _open_rules_file(node: Node, nursery: Supervisor) -> RulesFile:
@@ -21,8 +23,13 @@ def _open_rules_file(node: Node, nursery: Supervisor) -> RulesFile:
     return rules_file
 
 
-def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[Hooks]:
-    return open_hooks(node.home, node.journal, read_clock, node.ready)
+@asynccontextmanager
+async def _open(node: Node, nursery: Supervisor) -> AsyncIterator[Hooks]:
+    async with open_hooks(node.home, node.journal, read_clock, node.ready) as hooks:
+        snapshots = BackgroundSnapshots(node.home.undo_dir, nursery)
+        hooks.observe(snapshots.observe)
+        node.warnings.append(snapshots.warnings)
+        yield hooks
 
 
 RULES_FILE: Feature[RulesFile] = Feature("the rules of the hooks", _open_rules_file)

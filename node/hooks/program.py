@@ -25,6 +25,7 @@ from node.hooks.protocol import (
     CONSULT,
     EVENTS,
     IDLE,
+    OPEN_CALLS,
     PERMISSION_REQUEST,
     PRE_TOOL_USE,
     PROBE_SESSION,
@@ -65,6 +66,7 @@ RECONNECT_S = 2.0
 _FOREVER = float("inf")
 _STOPS = {SESSION_START: "stop", USER_PROMPT: "stop", PRE_TOOL_USE: "deny"}
 """Act that keeps a session from going on, by event."""
+_TURN_ENDS = (USER_PROMPT, STOP, SESSION_END, "StopFailure", "SubagentStop", "Interrupt")
 _IN_INBOX = (
     "A person must allow this call first: it waits in `hivemesh inbox`. "
     "Tell your user, and repeat exactly this call after their yes."
@@ -198,6 +200,10 @@ class Hook:
             refusal, self._notice = read_moved(self._home.gate_dir, self._agent, self._report["session"])
             if refusal:
                 self._refuse(refusal)
+        if self._event in _TURN_ENDS and self._has_open_calls():
+            from node.hooks.undo.snapshots.markers import drop_markers
+
+            drop_markers(self._home.undo_dir, self._report, with_subagents=self._event == SESSION_END)
         handlers = {
             SESSION_START: self._teach,
             USER_PROMPT: self._teach,
@@ -372,9 +378,28 @@ class Hook:
             reply = self._node.ask(question, taken_s=LESSONS_S, wait_s=GATE_S) or {}
             self._context, self._node.reached = f"{self._context}\n\n{text_of(reply, 'context')}".strip(), False
 
+    def _has_open_calls(self) -> bool:
+        try:
+            return not self._dry and bool(os.listdir(f"{self._home.undo_dir}/{OPEN_CALLS}"))
+        except OSError:
+            return False
+
+    def _record_changes(self) -> str:
+        """Take the snapshot after a call that had one before it; returns a text for the model."""
+        from node.hooks.undo.snapshots.markers import find_marker
+
+        if not (marker := find_marker(self._home.undo_dir, self._report)):
+            return ""
+        self._watchdog.stop()
+        from node.hooks.save_before_call import after_call
+
+        return after_call(self._home, self._report, marker, self._fields.get("duration_ms"))
+
     def _after_call(self) -> None:
+        told = self._record_changes() if self._has_open_calls() else ""
         if self._is_marked():
             self._consult()
+        self._context = f"{self._context}\n\n{told}".strip()
         self._add_lessons()
         self._tell()
         self._reply("none")
@@ -414,19 +439,16 @@ class Hook:
         return self._call if self._call and not self._dry and self._call.may_discard() else None
 
     def _save(self, reply: tuple[str, str, object], *, can_ask: bool = False) -> str:
-        """Set aside what the call discards; with ``can_ask``, returns why a person must decide."""
+        """Save what the call may destroy; with ``can_ask``, returns why a person must decide."""
         self._settled, unsaved = reply, ""
-        if call := self._discarding_call():
+        if self._call and not self._dry and self._call.may_change_files():
             self._watchdog.stop()  # Saving has a time limit of its own.
-            from node.hooks.save_before_call import save_discarded
+            from node.hooks.save_before_call import BeforeCall
 
-            told, unsaved = save_discarded(self._home, call, self._report, can_ask=can_ask)
+            settings, is_allowed = self._setting("undo", {}), self._event == PERMISSION_REQUEST
+            saving = BeforeCall(self._home, self._call, self._report, settings, is_allowed=is_allowed)
+            told, unsaved = saving.save(can_ask=can_ask)
             self._context = f"{self._context}\n\n{told}".strip()
-        if self._call and not (self._dry or self._is_task or unsaved) and self._call.has_unknown_effect():
-            self._watchdog.stop()
-            from node.hooks.undo.routine import save_routinely
-
-            save_routinely(self._home.undo_dir, self._call, f"{self._agent} {self._report['session'][:8]}")
         return unsaved
 
     def _ask_about(self, unsaved: str) -> tuple[str, str]:

@@ -28,6 +28,8 @@ TRIGGERED = "Triggered"
 """Name of the report by which a hook asks for the lessons that ``text`` lists, at the event that ``reason`` names."""
 TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told."""
+OPEN_CALLS = "open"
+"""Folder in the store of ``undo`` with a file for each call whose end is awaited."""
 _OF_BOTH = (
     SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
     "PreCompact", "PostCompact", STOP, SESSION_END,

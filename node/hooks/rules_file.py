@@ -41,11 +41,19 @@ class GateSettings(Protocol):
     def sessions_codex_wait_s(self) -> float:
         """Time that Codex's dialog is held back for them."""
 
+    @property
+    def undo_space(self) -> dict[str, int]:
+        """The settings of ``undo``, by their last names."""
+
 
 def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
     codex_wait_s = settings.sessions_codex_wait_s if settings.sessions_answer_from else 0
     protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir, *_INSTALLED)))
-    hook = {"codex_wait_s": codex_wait_s, **({"tools_off": True} if settings.tools == "off" else {})}
+    hook = {
+        "codex_wait_s": codex_wait_s,
+        "undo": settings.undo_space,
+        **({"tools_off": True} if settings.tools == "off" else {}),
+    }
     return {"danger": settings.danger, "protected": protected, "hook": hook}
 
 

@@ -1,19 +1,37 @@
-"""Sets aside what an agent's call is about to discard. The hook loads this module only for calls that may discard
-something.
+"""Saves a project before an agent's call, and notes afterwards what the call changed. Reads do not load this module.
+
+Every other call gets a snapshot. One that names a deletion also gets a copy of that, which has larger bounds, has refs
+and files outside the project, and makes the call ask if it is not complete.
 """
 
 from __future__ import annotations
 
 import _thread
+import os
 import sys
 
-from node.hooks.undo.calls import Discards, discards_of
-from node.hooks.undo.loss import Limits, NotSaved
+from node.base.storage.checksummed import read_object, write_object
+from node.hooks.gate.work_tree import is_within
+from node.hooks.undo.loss import (
+    IGNORED,
+    NO_SPACE,
+    OUTPUT,
+    REASONS,
+    TOO_MANY,
+    TOO_SLOW,
+    Deadline,
+    Limits,
+    NotSaved,
+    new_id,
+)
+from node.hooks.undo.snapshots.changes import PLACE, SAVED
+from node.hooks.undo.snapshots.markers import call_name, drop_marker, find_marker, new_marker
+from node.hooks.undo.snapshots.recorder import Recorder, note_protection
 from node.hooks.unsaved import ASKED, UNSAVED, write_note
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Mapping
+    from collections.abc import Callable, Iterable, Mapping
     from typing import Any
 
     from node.base.home.paths import Home
@@ -21,96 +39,244 @@ if TYPE_CHECKING:
 
 SAVE_BYTES_MAX = 200_000_000
 SAVE_S = 2.0
-"""Size of a copy, and the time for it; past either a person is asked, or the call goes on and the inbox says so."""
+"""Size of the copy of a named deletion, and the time for it or for a snapshot. Past either, a person is asked about the
+deletion, or the call goes on and the inbox says so.
+"""
 HUNG_S = 10.0
 """Seconds after which a saving that hangs in the file system counts as failed; agents end a hook after 30."""
+TREES_MAX = 64
+"""Work trees of one call that get a snapshot; further ones are left out."""
 NAMES_SHOWN = 5
 """Files that a message names; the others are counted."""
 
 
-def save_discarded(home: Home, call: Call, report: Mapping[str, Any], *, can_ask: bool) -> tuple[str, str]:
-    """Save what a call discards, and leave a note if that fails.
+def _guarded(work: Callable[[], None]) -> NotSaved | str | None:
+    """Work in a thread, so that neither a fault nor a hanging file system keeps the hook from replying.
 
     Returns:
-        A line for the model, and the reason to ask a person; either may be empty, and the second is without
-        ``can_ask``.
+        The reason why the store refused, the name of an unforeseen exception, or None.
     """
-    saving = _Saving(home.undo_dir, call, f"{report['agent']} {report['session'][:8]}")
-    saving.run()
-    if saving.error is None:
-        return saving.told, ""
-    discards = saving.discards
-    if can_ask and isinstance(saving.error, NotSaved):
-        reason = (
-            f"it discards {_listed(saving.error.names, call)}, and no copy can be kept: {_plain(saving.error.why)}."
-        )
-        write_note(home.gate_dir, ASKED, report, reason)
-        return "", reason
-    error = saving.error if isinstance(saving.error, NotSaved) else NotSaved(f"saving failed with {saving.error}")
-    names = _listed(error.names or [path for loss in discards.losses for path in loss.paths], call)
-    note = (
-        f"{saving.by} ran `{discards.what or call.tool}` in {_plain(call.cwd)}\n  not saved: {names}\n"
-        f"  cause: {_plain(error.why)}"
-    )
-    write_note(home.gate_dir, UNSAVED, report, note)
-    return "HiveMesh could not save all that this call discards.", ""
+    errors: list[NotSaved | str | None] = []
 
+    def end(error: NotSaved | str | None) -> None:
+        errors.append(error)
+        running.release()
 
-class _Saving:
-    """One saving, in a thread, so that neither a fault nor a hanging file system keeps the hook from replying.
-
-    Attributes:
-        error: The name of an unforeseen exception, or why the store refused.
-    """
-
-    def __init__(self, store: str, call: Call, by: str) -> None:
-        self._store, self._call, self.by = store, call, _plain(by)
-        self._running = _thread.allocate_lock()
-        self.discards = Discards()
-        self.told = ""
-        self.error: NotSaved | str | None = None
-
-    def run(self) -> None:
-        self._running.acquire()
-        sys.unraisablehook = lambda fault: self._end(fault.exc_type.__name__)
-        _thread.start_new_thread(self._save, ())
-        if not self._running.acquire(timeout=HUNG_S):
-            self.error = NotSaved(f"saving takes more than {SAVE_S:g} s")
-
-    def _end(self, error: NotSaved | str | None) -> None:
-        self.error = error
-        self._running.release()
-
-    def _save(self) -> None:
-        self.discards = discards_of(self._call)
+    def run() -> None:
         try:
-            if self.discards.losses:
-                self._set_aside()
+            work()
         except NotSaved as error:
-            return self._end(error)
-        return self._end(None)
+            return end(error)
+        return end(None)
 
-    def _set_aside(self) -> None:
+    running, before = _thread.allocate_lock(), sys.unraisablehook
+    running.acquire()
+    sys.unraisablehook = lambda fault: end(fault.exc_type.__name__)
+    _thread.start_new_thread(run, ())
+    running.acquire(timeout=HUNG_S)
+    sys.unraisablehook = before
+    return errors[0] if errors else Deadline(SAVE_S).missed()
+
+
+class BeforeCall:
+    """The saving before one call.
+
+    Args:
+        settings: Those for the hook, from the file of the rules.
+        is_allowed: The call was saved before, and its prompt is now answered with a yes.
+    """
+
+    def __init__(
+        self,
+        home: Home,
+        call: Call,
+        report: Mapping[str, Any],
+        settings: Mapping[str, Any],
+        *,
+        is_allowed: bool = False,
+    ) -> None:
+        self._home, self._call, self._report, self._settings = home, call, report, settings
+        self._by, self._what = _plain(f"{report['agent']} {report['session'][:8]}"), call.tool
+        self._marker = find_marker(home.undo_dir, report) if is_allowed else ""
+        self._marker = self._marker or new_marker(home.undo_dir, report, f"{report['at_ms']}-{new_id()}")
+        self._fields: dict[str, Any] = {"tops": [], "copy": "", "named": [], "has_started": is_allowed}
+        self._left_out: dict[str, str] = {}
+        self._stored: dict[tuple[str, int], str] = {}
+        self._discards = call.may_discard()
+
+    def save(self, *, can_ask: bool) -> tuple[str, str]:
+        """Save, and leave a note if a named deletion has no complete copy.
+
+        Returns:
+            A text for the model, and the reason to ask a person; either may be empty, and the second is without
+            ``can_ask``.
+        """
+        told, cwd = [], self._call.cwd
+        if failure := _guarded(self._take_snapshots):
+            told.append(f"HiveMesh has no snapshot for undo before this call: {_why(failure)}.")
+        error = _guarded(self._copy_named) if self._discards else None
+        if self._fields["copy"]:
+            part = "only a part of " if error else ""
+            told.append(f"HiveMesh saved {part}what this call discards. {_hint(self._marker)}")
+        elif error:
+            told.append("HiveMesh could not save what this call discards.")
+        if self._left_out:
+            told.append(f"Left out of HiveMesh's copies, so undo cannot restore: {_with_reasons(self._left_out, cwd)}.")
+        if error is None:
+            return " ".join(told), ""
+        paths = (error.names if isinstance(error, NotSaved) else []) or self._fields["named"]
+        names = _listed(_relative(path, cwd) for path in paths)
+        if can_ask and isinstance(error, NotSaved):
+            reason = f"it discards {names}, and no copy can be kept: {_why(error)}."
+            write_note(self._home.gate_dir, ASKED, self._report, reason)
+            return " ".join(told), reason
+        note = f"{self._by} ran `{self._what}` in {_plain(cwd)}\n  not saved: {names}\n  cause: {_why(error)}"
+        write_note(self._home.gate_dir, UNSAVED, self._report, note)
+        return " ".join(told), ""
+
+    def _write_marker(self) -> None:
+        try:
+            write_object(self._marker, self._fields, durable=False)
+        except OSError as error:
+            raise NotSaved(f"the copy cannot be made: {error.strerror}") from error
+
+    def _take_snapshots(self) -> None:
+        from node.hooks.undo.snapshots.projects import described, projects_of  # The hook after a call needs no parser.
+
+        scopes, store, deadline = projects_of(self._call), self._home.undo_dir, Deadline(2 * SAVE_S)
+        tops, what = list(scopes), _plain(described(self._call))
+        if not tops:
+            return
+        self._fields.update(tops=tops, what=what.removeprefix("before "))
+        self._write_marker()
+        for number, top in enumerate(tops):
+            if number >= TREES_MAX:
+                self._left_out[top] = TOO_MANY
+                continue
+            try:
+                seconds = min(SAVE_S, deadline.left_s())
+                with Recorder(store, top, seconds, self._settings.get("snapshots_bytes_max")) as recorder:
+                    recorder.begin(call_name(self._marker), self._marker, scopes.get(top), what=what, by=self._by)
+                    self._left_out |= {
+                        f"{top}/{name}": why for name, why in recorder.untold(self._report["session"]).items()
+                    }
+                    if self._discards:
+                        self._stored |= recorder.stored()
+                    if scopes.get(top) is None:
+                        tops += [inner for inner in recorder.nested if inner not in tops]
+            except (NotSaved, OSError) as error:
+                self._left_out[top] = TOO_SLOW if isinstance(error, NotSaved) else NO_SPACE
+                note_protection(store, top, self._left_out[top])
+        if len(tops) > len(scopes):
+            self._fields["tops"] = tops[:TREES_MAX]
+            self._write_marker()
+
+    def _copy_named(self) -> None:
+        from node.hooks.undo.calls import discards_of
+
+        discards = discards_of(self._call)
+        if not discards.losses:
+            return
+        self._what, self._fields["named"] = discards.what, [path for loss in discards.losses for path in loss.paths]
         # These are slow to import.
-        from node.hooks.undo.revisions import completed
-        from node.hooks.undo.save import set_aside
+        from node.hooks.undo.ref_patterns import with_matching_refs
+        from node.hooks.undo.save import save_only_copies
 
-        losses = completed(self.discards, SAVE_S)
-        if copy := set_aside(
-            self._store, losses, what=self.discards.what, by=self.by, limits=Limits(SAVE_BYTES_MAX, SAVE_S)
-        ):
-            self.told = (
-                "HiveMesh saved what this call discards. If that was a mistake, your user can run `hivemesh undo "
-                f"{copy.id}`."
+        limits = Limits(SAVE_BYTES_MAX, SAVE_S, self._settings.get("copies_bytes_max"))
+        saved = save_only_copies(
+            self._home.undo_dir,
+            with_matching_refs(discards.losses, SAVE_S),
+            what=discards.what,
+            by=self._by,
+            limits=limits,
+            copy_id=_copy_id(self._marker),
+            stored=self._stored,
+        )
+        if saved.copy:
+            self._fields["copy"] = saved.copy.folder
+            for name in saved.copy.files:
+                self._left_out.pop(os.path.join(saved.copy.path, name), None)
+        for path, reason in saved.left_out.items():
+            # The snapshot has a project's build output, or has named it.
+            if reason != OUTPUT or not any(is_within(path, top) for top in self._fields["tops"]):
+                self._left_out[path] = reason
+        # All kinds of files at these paths were judged here, so the hook after the call says nothing about them.
+        self._fields["judged"] = [path for loss in discards.losses if IGNORED in loss.kinds for path in loss.paths]
+        self._fields["judged"] += saved.left_out
+        self._write_marker()
+        saved.check(limits)
+
+
+def after_call(home: Home, report: Mapping[str, Any], marker: str, duration_ms: object = None) -> str:
+    """Record what the call of a marker has changed; returns a text for the model if it destroyed work."""
+    fields = read_object(marker) or {}
+    started_ms = report["at_ms"] - duration_ms if isinstance(duration_ms, int) else None
+    places: dict[str, str] = {}
+
+    def record() -> None:
+        copied: Iterable[str] = ()
+        if fields["copy"]:
+            from node.hooks.undo.outcome import note_outcome
+
+            copied = note_outcome(fields["copy"])
+        for top in fields["tops"]:
+            try:
+                with Recorder(home.undo_dir, top, SAVE_S) as recorder:
+                    destroyed = recorder.finish(call_name(marker), started_ms)
+            except (NotSaved, OSError):
+                continue  # The call stays listed as one whose changes are not known.
+            places.update(
+                {path: old[PLACE] for name, old in destroyed.items() if (path := f"{top}/{name}") not in copied}
             )
 
+    if fields and report["tool_input"].get("run_in_background") is not True:
+        _guarded(record)
+    drop_marker(marker)
+    told, cwd = [], os.path.realpath(report["cwd"] or "/")
+    saved = [_relative(path, cwd) for path, place in places.items() if place == SAVED]
+    if saved and not fields["copy"]:
+        told.append(
+            f"HiveMesh has a copy of uncommitted work that this call removed: {_listed(saved)}. {_hint(marker)}"
+        )
+    lost = {
+        path: place
+        for path, place in places.items()
+        if place not in (SAVED, OUTPUT) and not any(is_within(path, one) for one in fields.get("judged", ()))
+    }
+    if lost:
+        names, by = _with_reasons(lost, cwd), _plain(f"{report['agent']} {report['session'][:8]}")
+        told.append(f"This call removed files of which HiveMesh has no copy: {names}.")
+        write_note(
+            home.gate_dir, UNSAVED, report, f"{by} ran `{fields['what']}` in {_plain(cwd)}\n  not saved: {names}"
+        )
+    return " ".join(told)
 
-def _listed(names: list[str], call: Call) -> str:
-    shown = [
-        "the work here" if name == call.cwd else _plain(name.removeprefix(call.cwd + "/"))
-        for name in dict.fromkeys(names)
-    ]
-    more = f" and {len(shown) - NAMES_SHOWN} more" * (len(shown) > NAMES_SHOWN)
+
+def _copy_id(marker: str) -> str:
+    return call_name(marker).partition("-")[2]
+
+
+def _hint(marker: str) -> str:
+    return f"If that was a mistake, your user can run `hivemesh undo {_copy_id(marker)} --changed`."
+
+
+def _why(error: NotSaved | str) -> str:
+    return _plain(error.why) if isinstance(error, NotSaved) else f"saving failed with {error}"
+
+
+def _relative(path: str, cwd: str) -> str:
+    path = path.removesuffix("/./")
+    return "the work here" if path == cwd else _plain(path.removeprefix(cwd + "/"))
+
+
+def _with_reasons(reasons: Mapping[str, str], cwd: str) -> str:
+    paths = sorted(reasons, key=lambda path: (reasons[path] == OUTPUT, path))
+    return _listed(f"{_relative(path, cwd)} ({REASONS[reasons[path]]})" for path in paths)
+
+
+def _listed(names: Iterable[str]) -> str:
+    shown = list(dict.fromkeys(names))
+    more = f" and {len(shown) - NAMES_SHOWN} more" if len(shown) > NAMES_SHOWN else ""
     return ", ".join(shown[:NAMES_SHOWN]) + more or "uncommitted work"
 
 

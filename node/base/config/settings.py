@@ -279,6 +279,23 @@ SETTINGS: tuple[Setting, ...] = (
         details="`carry/` is beside `config.toml`. Results do not contain these files. Example: "
         "`.env.test,conf/local.yml`.",
     ),
+    Setting(
+        "undo.snapshots_bytes_max",
+        "number",
+        2_000_000_000,
+        "Bytes of one work tree's snapshots; the oldest are deleted, first those of calls that destroyed nothing.",
+        1_000_000,
+        16 << 40,
+    ),
+    Setting(
+        "undo.copies_bytes_max",
+        "number",
+        5_000_000_000,
+        "Bytes of one project's copies from before commands such as rm; the oldest are deleted, but none of the last "
+        "day.",
+        1_000_000,
+        16 << 40,
+    ),
     Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
     Setting(
         "sessions.claude_dir",
@@ -761,6 +778,8 @@ class Settings:
     tasks_kept_bytes_max: int
     tasks_keep: tuple[str, ...]
     tasks_carry: tuple[str, ...]
+    undo_snapshots_bytes_max: int
+    undo_copies_bytes_max: int
     notify: bool
     sessions_claude_dir: tuple[Path, ...]
     sessions_codex_dir: tuple[Path, ...]
@@ -835,6 +854,11 @@ class Settings:
     warnings: tuple[str, ...] = ()
     stated: frozenset[str] = frozenset()
     shared_rules: tuple[str, ...] = ()
+
+    @property
+    def undo_space(self) -> dict[str, int]:
+        """The settings of ``undo``, as the hook gets them."""
+        return {"snapshots_bytes_max": self.undo_snapshots_bytes_max, "copies_bytes_max": self.undo_copies_bytes_max}
 
     @property
     def rules_in_force(self) -> tuple[str, ...]:

@@ -4,7 +4,10 @@ from __future__ import annotations
 
 import argparse
 import os
+import shlex
+import tempfile
 import time
+from collections.abc import Mapping, Sequence
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import NOT_FOUND, OurFault, Usage
@@ -13,9 +16,14 @@ from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_
 from node.base.operations.operation import Operation
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table
-from node.hooks.gate.work_tree import is_within, resolved
+from node.hooks.gate.work_tree import is_within, resolved, working_folder
+from node.hooks.undo.history import Entry, list_entries
+from node.hooks.undo.loss import OUTPUT, REASONS
 from node.hooks.undo.repository import tree_around
-from node.hooks.undo.store import Copy, list_copies, make_room
+from node.hooks.undo.restore import preview, restore
+from node.hooks.undo.revert import DAMAGED, WHY_LEFT, Reversal
+from node.hooks.undo.snapshots.prune import expire
+from node.hooks.undo.store import NAMES_MAX, make_room
 
 HEADS = (
     Column("ID"),
@@ -28,6 +36,8 @@ HEADS = (
 )
 NAMES_SHOWN = 5
 """Names of one copy in the table, unless ``-v`` is given."""
+LINES_SHOWN = 20
+"""Names in one list of a result, unless ``-v`` is given."""
 ID_CHARS_MIN = 4
 
 
@@ -36,8 +46,15 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is set aside first"
     )
+    parser.add_argument("paths", nargs="*", metavar="PATH", help="restore only these files or folders")
     parser.add_argument(
-        "--all", action="store_true", help="also list the routine copies, made before scripts and unknown programs"
+        "--changed", action="store_true", help="restore only what the call changed, and keep later work"
+    )
+    parser.add_argument(
+        "--overwrite", action="store_true", help="with --changed or PATH: also replace files that have changed since"
+    )
+    parser.add_argument(
+        "--all", action="store_true", help="also list the calls that are not known to have destroyed work"
     )
     parser.add_argument("--diff", action="store_true", help="only show how the copy would change your files")
     parser.set_defaults(act=_undo)
@@ -45,87 +62,188 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _undo(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.id is None:
-        if arguments.diff:
-            raise Usage("--diff needs the id of a copy", hint="hivemesh undo --all lists them")
+        for option in ("diff", "changed", "overwrite"):
+            if getattr(arguments, option):
+                raise Usage(f"--{option} needs the id of a copy", hint="hivemesh undo --all lists them")
         return _list(console, with_routine=arguments.all)
-    copy = _find(arguments.id, console)
-    return _preview(copy, console) if arguments.diff else _put_back(copy, console)
+    entry = _find(arguments.id, console)
+    is_whole = not (arguments.changed or arguments.paths)
+    if arguments.overwrite and is_whole:
+        raise Usage(
+            "--overwrite needs --changed or a path", hint=f"hivemesh undo {entry.about.id} --changed --overwrite"
+        )
+    with tempfile.TemporaryDirectory(prefix="hivemesh-undo-") as scratch:
+        reversal, later = Reversal(console.home.undo_dir, entry, scratch), []
+        paths = [_path_of(typed, entry, reversal) for typed in arguments.paths]
+        try:
+            if is_whole:
+                reversal.plan_whole()
+                later = [entry.name_of(path) for path in reversal.later_work()]
+                if later and not arguments.diff and _prefers_changed(entry, later, console):
+                    reversal, later, is_whole = Reversal(console.home.undo_dir, entry, scratch), [], False
+            if not is_whole:
+                reversal.plan_changed(paths, overwrites=arguments.overwrite)
+        except OSError as error:
+            raise OurFault(f"nothing was restored: {error.filename}: {error.strerror}") from None
+        if arguments.diff:
+            return _preview(entry, reversal, console)
+        lost = {} if paths else entry.lost
+        for name, reason in entry.left_out.items():
+            if any(is_within(os.path.join(entry.about.path, name), path) for path in paths):
+                lost[name] = reason
+        return _put_back(entry, reversal, console, later, lost, is_whole=is_whole)
 
 
-def _as_json(copy: Copy) -> dict[str, object]:
+def _path_of(typed: str, entry: Entry, reversal: Reversal) -> str:
+    """Find a path of an entry, which is given from the present folder or as the list shows it."""
+    about, saved, paths = entry.about, reversal.saved_paths(), []
+    for start in filter(None, (working_folder(), about.path) if typed else ()):
+        folder, last = os.path.split(os.path.normpath(os.path.join(start, typed)))
+        paths.append(path := os.path.join(resolved(folder), last))
+        if any(is_within(one, path) for one in saved):
+            return path
+    for name, reason in entry.left_out.items():
+        if any(is_within(path, os.path.normpath(os.path.join(about.path, name))) for path in paths):
+            raise OurFault(f"{shown(typed)} was left out of {about.id}: {REASONS[reason]}")
+    raise Usage(f"{about.id} has no file {typed!r}", reason=NOT_FOUND, hint="hivemesh undo --all -v lists the files")
+
+
+def _prefers_changed(entry: Entry, later: Sequence[str], console: Console) -> bool:
+    """Name the later work that a whole copy replaces, and offer ``--changed`` to a person."""
+    console.warn(f"the whole copy {'replaces' if entry.changed is not None else 'may replace'} later work in:")
+    for line in _lines(later, console):
+        console.warn(line)
+    if console.as_json or console.yes or not (console.may_ask() and console.is_typed()):
+        return False
+    return console.ask("Restore only what the call changed, as --changed does?", default=True)
+
+
+def _lines(names: Sequence[str], console: Console, unnamed: int = 0) -> list[str]:
+    lines = [f"  {shown(name)}" for name in (names if console.verbose else names[:LINES_SHOWN])]
+    if more := len(names) + unnamed - len(lines):
+        lines.append(f"  and {more} more")
+    return lines
+
+
+def _reasons_json(reasons: Mapping[str, str]) -> list[dict[str, str]]:
+    return [{"path": name, "reason": reason} for name, reason in sorted(reasons.items())]
+
+
+def _count(entry: Entry) -> int:
+    return max(len(entry.files), entry.about.files_count)
+
+
+def _as_json(entry: Entry) -> dict[str, object]:
+    copy = entry.about
     return {
         "id": copy.id,
         "what": copy.what,
         "project": copy.project,
         "path": copy.path,
-        "files": list(copy.files),
+        "files": entry.files[:NAMES_MAX],
         "by": copy.by,
         "at": rfc3339(copy.at_ms),
         "expires_at": rfc3339(copy.expires_at_ms),
-        "files_count": copy.files_count,
+        "files_count": _count(entry),
         "routine": copy.is_routine,
+        "changed": entry.changed,
+        "left_out": _reasons_json(entry.left_out),
     }
 
 
-def _visible(console: Console) -> list[Copy]:
+def _visible(console: Console) -> list[Entry]:
     """List all copies for a person, and for an agent those of the repository in which its own process runs."""
-    copies = list_copies(console.home.undo_dir, with_routine=True)
+    entries = list_entries(console.home.undo_dir)
     agent = CallerGuard(read_makers(console.home)).admit(
         Operation("undo", "", agents="allowed"), {}, os.getpid(), lambda: ()
     )
     if agent is None:
-        return copies
+        return entries
     # Codex's server runs the commands of all its sessions, so there only the command's folder tells the project.
     folder = os.getcwd() if agent.server else agent.folder
     if not folder:
         return []
     tree = tree_around(resolved(folder))
-    return [
-        copy
-        for copy in copies
-        if (copy.repository == tree.common_dir if copy.repository else is_within(copy.path, tree.top))
-    ]
+
+    def is_own(repository: str, path: str) -> bool:
+        return repository == tree.common_dir if repository else is_within(path, tree.top)
+
+    for entry in entries:
+        entry.records = [record for record in entry.records if is_own(record.fields["repository"], record.top)]
+    return [entry for entry in entries if is_own(entry.about.repository, entry.about.path)]
 
 
 def _list(console: Console, *, with_routine: bool) -> int:
     now_ms = time.time_ns() // 1_000_000
     make_room(console.home.undo_dir, now_ms)
-    visible = _visible(console)
-    copies = [copy for copy in visible if with_routine or not copy.is_routine]
+    expire(console.home.undo_dir, now_ms)
+    visible = [entry for entry in _visible(console) if entry.copy or entry.changed or entry.files or entry.left_out]
     if console.as_json:
-        console.json([_as_json(copy) for copy in copies])
+        console.json([_as_json(entry) for entry in visible if with_routine or not entry.about.is_routine])
         return 0
+    newest = {entry.about.path: entry for entry in reversed(visible)}
+    if with_routine:
+        entries = [
+            one for one in visible if one.changed != [] or one.copy or newest[one.about.path] is one or console.verbose
+        ]
+    else:
+        entries = [entry for entry in visible if entry.has_destroyed]
     rows = [
-        (copy.id, age((now_ms - copy.at_ms) / 1000), copy.project, copy.what, _names(copy, console), copy.by, copy.path)
-        for copy in copies
+        (
+            copy.id,
+            age((now_ms - copy.at_ms) / 1000),
+            copy.project,
+            copy.what,
+            _names(entry, console),
+            copy.by,
+            copy.path,
+        )
+        for entry in entries
+        for copy in [entry.about]
     ]
-    below = [[os.path.join(copy.path, name) for name in copy.files] for copy in copies] if console.verbose else ()
+    below = [_details(entry, console, is_newest=newest[entry.about.path] is entry) for entry in entries]
     empty = "no call is known to have discarded work" if visible else "nothing was set aside on this machine"
-    print_table(console, HEADS, rows, empty=empty, below=below)
+    print_table(console, HEADS, rows, empty=empty, below=below if any(below) else ())
     console.flush()
-    if any(copy.is_routine for copy in copies):
-        console.note('a copy "before" a call also stands for later calls that found the same files')
-        console.note("to look at one: hivemesh undo ID --diff; to put it back: hivemesh undo ID")
-    elif copies:
-        console.note(f"to put one back: hivemesh undo {copies[0].id}")
-    if len(visible) > len(copies):
-        console.note("for what a script or another program destroyed: hivemesh undo --all")
+    if any(entry.changed is None and entry.records for entry in entries):
+        console.note('"?" marks a call whose end was not seen; its row names the saved files')
+    if entries:
+        first = next((entry for entry in entries if entry.changed != []), entries[0])
+        # A copy of HiveMesh's own commands has only the files that these replaced.
+        option = "" if first.about.by in ("hivemesh", "you") else " --changed"
+        console.note(f"to put one back: hivemesh undo {first.about.id}{option}")
+    if len(visible) > len(entries) and not with_routine:
+        console.note("for the changes of all other calls: hivemesh undo --all")
     return 0
 
 
-def _names(copy: Copy, console: Console) -> str:
-    """Name a copy's first files, as far as a column has room, and count the others."""
-    count = 1 if console.columns else NAMES_SHOWN
-    names = [name if len(name) <= 22 or not console.columns else f"…{name[-21:]}" for name in copy.files[:count]]
-    return ", ".join(names) + (f" +{copy.files_count - count}" if copy.files_count > count else "")
+def _names(entry: Entry, console: Console) -> str:
+    """Name the first files that a call changed, as far as a column has room, and count the others."""
+    if entry.changed == []:
+        return "none changed"
+    files, total = (entry.changed, len(entry.changed)) if entry.changed else (entry.files, _count(entry))
+    count, doubt = 1 if console.columns else NAMES_SHOWN, "? " if entry.changed is None and entry.records else ""
+    names = [name if len(name) <= 22 or not console.columns else f"…{name[-21:]}" for name in files[:count]]
+    return doubt + ", ".join(names) + (f" +{total - count}" if total > count else "")
 
 
-def _find(typed: str, console: Console) -> Copy:
+def _details(entry: Entry, console: Console, *, is_newest: bool) -> list[str]:
+    """Return the lines below a row. What every snapshot of a project leaves out is named only below the newest."""
+    reasons = entry.left_out if console.verbose or is_newest else entry.lost
+    lines = [f"left out: {name} ({REASONS[reason]})" for name, reason in sorted(reasons.items())]
+    if console.verbose:
+        return [os.path.join(entry.about.path, name) for name in entry.changed or entry.files] + lines
+    if len(lines) > NAMES_SHOWN:
+        lines[NAMES_SHOWN:] = [f"left out: {len(lines) - NAMES_SHOWN} more, which -v lists"]
+    return lines
+
+
+def _find(typed: str, console: Console) -> Entry:
     refuse_agents_here("undo ID", console.home, creates=False)
     start = typed.strip().lower()
     if len(start) < ID_CHARS_MIN:
         raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="hivemesh undo lists them")
-    found = find_by_id("copies", start, list_copies(console.home.undo_dir, with_routine=True), lambda copy: copy.id)
+    found = find_by_id("copies", start, list_entries(console.home.undo_dir, start), lambda entry: entry.about.id)
     if not found:
         raise Usage(
             f"no copy on this machine begins with {typed[:40]!r}", reason=NOT_FOUND, hint="hivemesh undo lists them"
@@ -133,24 +251,38 @@ def _find(typed: str, console: Console) -> Copy:
     return found[0]
 
 
-def _preview(copy: Copy, console: Console) -> int:
-    from node.hooks.undo.restore import preview
-
-    lines = list(preview(copy))
+def _preview(entry: Entry, reversal: Reversal, console: Console) -> int:
+    lines = list(preview(reversal.plan, entry.about.path))
     if console.as_json:
-        console.json(_as_json(copy) | {"diff": "".join(f"{line}\n" for line in lines)})
+        console.json(_as_json(entry) | {"diff": "".join(f"{line}\n" for line in lines)})
         return 0
     for line in lines:
         console.line("\t".join(map(shown, line.split("\t"))))
     console.flush()
-    console.note(f"to take single files, copy them from {copy.folder}/files" if lines else "it would change no file")
+    console.note(
+        f"to take single files: hivemesh undo {entry.about.id} PATH..." if lines else "it would change no file"
+    )
+    _warn_left(entry, reversal, console)
     return 0
 
 
-def _put_back(copy: Copy, console: Console) -> int:
-    from node.hooks.undo.restore import restore
+def _warn_left(entry: Entry, reversal: Reversal, console: Console) -> None:
+    for reason, words in WHY_LEFT.items():
+        if names := sorted(entry.name_of(path) for path, why in reversal.left.items() if why == reason):
+            for line in (f"left as it is, because {words}:", *_lines(names, console)):
+                console.warn(line)
+    if paths := sorted(path for path, why in reversal.left.items() if why != DAMAGED):
+        name = entry.name_of(paths[0])
+        word = shown(shlex.quote(f"./{name}" if name.startswith("-") else name))
+        console.note(f"to take the saved version: hivemesh undo {entry.about.id} {word} --overwrite")
 
-    done = restore(console.home.undo_dir, copy)
+
+def _put_back(
+    entry: Entry, reversal: Reversal, console: Console, later: list[str], lost: Mapping[str, str], *, is_whole: bool
+) -> int:
+    copy = entry.about
+    done = restore(console.home.undo_dir, copy, reversal.plan)
+    reversal.remember()
     for note in done.notes:
         console.warn(shown(note))
     if done.replaced:
@@ -160,16 +292,32 @@ def _put_back(copy: Copy, console: Console) -> int:
         )
     if done.problems:
         raise OurFault(
-            f"{copy.id} is back only in part: {'; '.join(done.problems)}",
-            hint=f"mend that, then repeat hivemesh undo {copy.id}",
+            f"{copy.id} is back only in part: {'; '.join(done.problems)}", hint="fix that, then repeat this command"
         )
+    written = sorted({entry.name_of("".join(path.partition("/.git/")[:2])) for path in done.written})
+    merged = sorted(entry.name_of(path) for path in reversal.merged if path in reversal.plan.files)
+    code = 1 if reversal.left or (not is_whole and set(lost.values()) - {OUTPUT}) else 0
     if console.as_json:
-        console.json(_as_json(copy) | {"replaced": done.replaced and done.replaced.id})
-        return 0
-    console.text(f"put back in {shown(copy.path)}:")
-    shown_names = copy.files if console.verbose else copy.files[:20]
-    for name in shown_names:
-        console.line(f"  {shown(name)}")
-    if copy.files_count > len(shown_names):
-        console.line(f"  and {copy.files_count - len(shown_names)} more")
-    return 0
+        left = _reasons_json({entry.name_of(path): reason for path, reason in reversal.left.items()} | dict(lost))
+        result = {"restored": written, "merged": merged, "not_restored": left, "later_work": later}
+        console.json(_as_json(entry) | {"replaced": done.replaced and done.replaced.id} | result)
+        return code
+    if is_whole:
+        names = [name for name in entry.files if os.path.join(copy.path, name) not in reversal.left]
+    else:
+        names = [f"{name} (merged with later changes)" if name in merged else name for name in written]
+    if names:
+        console.text(f"put back in {shown(copy.path)}:")
+        for line in _lines(names, console, _count(entry) - len(entry.files) if is_whole else 0):
+            console.line(line)
+    elif not code:
+        console.text(
+            "nothing to restore: " + ("the call changed no file" if entry.changed == [] else "it is all there")
+        )
+    console.flush()
+    if lost:
+        console.warn("not restored, because it was left out of the copy:")
+        for line in _lines([f"{name} ({REASONS[reason]})" for name, reason in sorted(lost.items())], console):
+            console.warn(line)
+    _warn_left(entry, reversal, console)
+    return code

@@ -12,7 +12,6 @@ from hive.shell.file_arguments import (
     WRITES,
     changes_nothing,
     file_uses,
-    has_unknown_effect,
     is_known_program,
     patched_files,
 )
@@ -176,6 +175,7 @@ class Call:
         self.unread: list[str] | None = []
         self.literal = True
         self.changes = self.is_saved = False
+        self.removes_work_tree = False
         self.certain = self
         self._environment = {"HOME": self.home, "HIVEMESH_HOME": own_home}
         self._environment |= {"CLAUDE_CONFIG_DIR": f"{self.home}/.claude", "CODEX_HOME": f"{self.home}/.codex"}
@@ -205,7 +205,9 @@ class Call:
         """Tell without loading or starting anything whether ``node.hooks.undo.calls`` may find a loss; False for nearly
         all calls.
         """
-        if any(command.program == "git" and _git_may_discard(command) for command in self.commands):
+        if self.removes_work_tree or any(
+            command.program == "git" and _git_may_discard(command) for command in self.commands
+        ):
             return True
         if any("*** Delete File:" in patch or "*** Move to:" in patch for _, patch in self.patches):
             return True
@@ -220,17 +222,17 @@ class Call:
             if access.use >= WRITES and access.use != MOVES
         )
 
-    def has_unknown_effect(self) -> bool:
-        """Tell whether it may change files in ways that cannot be read from it, as a script or another tool can."""
-        is_foreign = self.tool == "PowerShell" or (self.tool.startswith("mcp__") and "hivemesh__" not in self.tool)
-        return is_foreign or bool(self.problem) or any(map(has_unknown_effect, self.commands))
+    def may_change_files(self) -> bool:
+        """Tell whether it is not known to leave this machine's files as they are."""
+        is_own = self.tool.startswith("mcp__") and "hivemesh__" in self.tool
+        return not is_own and (self.changes or bool(self.problem))
 
     def _may_lose(self, access: Access, writes_whole: bool) -> bool:
         if (command := access.command) is None:
-            return writes_whole and (self.may_be_ignored(access.real) or self.loses_lines(access.real))
+            return writes_whole and (self.needs_own_copy(access.real) or self.loses_lines(access.real))
         is_open = access.is_unknown or NAME in access.path or is_glob(access.path)
         if not command.overwrites and command.program not in DISCARDERS:
-            return command.program in EDITORS and (self.may_be_ignored(access.real) or self.is_loose(access.real))
+            return command.program in EDITORS and (self.needs_own_copy(access.real) or self.is_loose(access.real))
         return (
             is_open
             or os.path.islink(access.path)
@@ -244,20 +246,14 @@ class Call:
             None,
         )
 
-    def may_be_ignored(self, path: str) -> bool:
-        """Check for a file with settings, or one that git may ignore."""
-        if not os.path.isfile(path):
-            return False
-        from node.hooks.gate.ignored import may_be_ignored
-
-        tree = self.repository_of(os.path.dirname(path))
-        return is_settings(path) or (tree is not None and may_be_ignored(tree, path))
+    def needs_own_copy(self, path: str) -> bool:
+        """Check for a file with settings, or one that may be too large for a snapshot."""
+        return os.path.isfile(path) and (is_settings(path) or os.path.getsize(path) > COMPARED_BYTES_MAX)
 
     def is_loose(self, path: str) -> bool:
-        """Check for a file that lies in no repository and is no scratch file."""
-        return (
-            os.path.isfile(path) and not self._is_scratch_file(path) and not self.repository_of(os.path.dirname(path))
-        )
+        """Check for a file that is no scratch file, and lies in no repository but one of dotfiles."""
+        tree = self.repository_of(os.path.dirname(path))
+        return os.path.isfile(path) and not self._is_scratch_file(path) and (tree is None or tree.top == self.home)
 
     def loses_lines(self, path: str) -> bool:
         """Check that writing a whole file drops over a quarter of its lines, and so is no ordinary edit."""
@@ -291,6 +287,8 @@ class Call:
             self.problem, self.literal = problem, False
             return keys
         self.changes |= name not in _HARMLESS
+        if name == "ExitWorktree":
+            self.removes_work_tree = fields.get("action") == "remove" and bool(self.tree.linked)
         if name in _FILE_TOOLS:
             return self._read_files(tool, fields, folder)
         if path := _text(fields, "file_path", "path"):

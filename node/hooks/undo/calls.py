@@ -1,6 +1,8 @@
 """Reads from an agent's tool call what it would delete or overwrite. It looks at the file system, and starts and
 changes nothing.
 
+Snapshots cover a project whatever a call does. This is for what they lack: refs, paths outside the project, and
+deletions, which get larger bounds and a question.
 Where a line does not tell exactly, the answer has too much rather than too little.
 """
 
@@ -13,7 +15,7 @@ from hive.shell.invocation import Invocation, joined
 from hive.shell.placeholders import RESERVED, is_glob, is_unknown
 from hive.shell.wrappers import found_paths
 from node.base.system.disk import read_start
-from node.hooks.gate.call import DISCARDERS, EDITORS, Call, is_settings
+from node.hooks.gate.call import DISCARDERS, EDITORS, Call
 from node.hooks.gate.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
 from node.hooks.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
 from node.hooks.undo.globs import SOME_OF, Globs
@@ -38,13 +40,11 @@ class Discards:
     Attributes:
         whats: The commands that do it, without secrets.
         losses: Their refs may have ``*`` for unknown parts.
-        revisions: Revisions whose files replace untracked ones at the paths of a loss.
     """
 
     def __init__(self) -> None:
         self.whats: list[str] = []
         self.losses: list[Loss] = []
-        self.revisions: list[tuple[str, Loss]] = []
 
     def add(self, what: str, loss: Loss) -> None:
         """Add a command's loss."""
@@ -68,6 +68,8 @@ def discards_of(call: Call) -> Discards:
         reader.patch(folder, patch)
     if call.tool == "Write":
         reader.rewrite("Write", [access.real for access in call.accesses])
+    if call.removes_work_tree:
+        reader.found.add(call.tool, Loss([call.tree.top]))
     for command in call.commands:
         reader.command(command)
     return reader.found
@@ -110,8 +112,7 @@ class _Reader:
             self.patch(command.folder, "\n".join([command.stdin or "", *given.operands]))
         elif name in EDITORS:
             paths = [resolved(one) for path in _written(command) for one in self._globs.expand(path)]
-            self.edit(what, paths)
-            self._add(what, list(filter(self._call.is_loose, paths)))
+            self._add(what, [path for path in paths if self._call.needs_own_copy(path) or self._call.is_loose(path)])
         elif name in DISCARDERS and not (name in ("tee", "sponge") and given.has("-a", "--append")):
             for path in _written(command):
                 self._overwrite(what, path)
@@ -130,15 +131,8 @@ class _Reader:
     def rewrite(self, what: str, paths: list[str]) -> None:
         """Note that files are written whole, which is an edit as long as most of their lines stay."""
         for path in paths:
-            if self._call.loses_lines(path):
+            if self._call.needs_own_copy(path) or self._call.loses_lines(path):
                 self._add(f"{what} {os.path.basename(path)}", [path])
-            else:
-                self.edit(what, [path])
-
-    def edit(self, what: str, paths: list[str]) -> None:
-        """Note a change that is ordinary work on a source file, and a loss only of an ignored file or of settings."""
-        for path in filter(self._call.may_be_ignored, paths):
-            self._add(f"{what} {os.path.basename(path)}", [path], DELETED if is_settings(path) else {IGNORED})
 
     def _delete(self, what: str, patterns: list[str], *, with_folders: bool = True) -> None:
         for pattern in patterns:
@@ -165,12 +159,6 @@ class _Reader:
     def _overwrite(self, what: str, pattern: str) -> None:
         paths = self._globs.expand(pattern)
         self._add(what, [resolved(path) for path in paths if os.path.isfile(path)] + self._moved_to(pattern))
-        # Most unknown targets are new files, and a tree's untracked ones may be large.
-        self._add(
-            what,
-            [resolved(path) for path in paths if path.endswith(SOME_OF) and self._call.repository_of(resolved(path))],
-            {EDITED},
-        )
 
     def _moved_to(self, path: str) -> list[str]:
         return [source for source, target in self._moved if is_within(target, _entry(path))]
@@ -248,11 +236,7 @@ class _Reader:
             path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)
         ]
         if paths or refs or (effect.staged and not effect.pathspecs):
-            self.found.add(
-                what, loss := Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs)
-            )
-            if paths and effect.revision not in ("", "HEAD") and is_known(effect.revision):
-                self.found.revisions.append((effect.revision, loss))
+            self.found.add(what, Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs))
 
     def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
         """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""
@@ -272,7 +256,9 @@ class _Reader:
         if folders := [resolved(path) for path in paths if path.endswith(SOME_OF)]:
             # All kinds in one loss would mean that the folder itself goes, with its repository.
             self.found.add(what, Loss(folders, {EDITED, UNTRACKED}))
-            self.found.add(what, Loss(folders, {IGNORED}))
+            # A snapshot has the project's ignored files, and a data set among them must not make every guess ask.
+            if outside := [folder for folder in folders if folder != self._top]:
+                self.found.add(what, Loss(outside, {IGNORED}))
 
 
 def _submodules(tree: WorkTree) -> list[WorkTree]:

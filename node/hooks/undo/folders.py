@@ -3,9 +3,15 @@
 from __future__ import annotations
 
 import os
-from contextlib import suppress
 
 _STEP = getattr(os, "O_PATH", os.O_RDONLY) | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+def is_work_tree(folder: str) -> bool:
+    """Return whether a folder is the top of a work tree. Codex's sandbox leaves an empty ``.git`` in folders that are
+    none.
+    """
+    return os.path.isfile(f"{folder}/.git") or os.path.lexists(f"{folder}/.git/HEAD")
 
 
 class Parents:
@@ -26,8 +32,7 @@ class Parents:
             self._handle = os.open("/", _STEP)
             for part in filter(None, folder.split("/")):
                 if make:
-                    with suppress(FileExistsError):
-                        os.mkdir(part, dir_fd=self._handle)
+                    _make_folder(self._handle, part)
                 above, self._handle = self._handle, os.open(part, _STEP, dir_fd=self._handle)
                 os.close(above)
             self._folder = folder
@@ -38,3 +43,10 @@ class Parents:
         if self._handle >= 0:
             os.close(self._handle)
         self._folder, self._handle = "", -1
+
+
+def _make_folder(at: int, name: str) -> None:
+    try:
+        os.mkdir(name, dir_fd=at)
+    except FileExistsError:
+        return

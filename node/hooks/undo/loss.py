@@ -4,9 +4,11 @@
 
 from __future__ import annotations
 
+import os
+import time
+
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    import os
     from collections.abc import Iterable, Sequence
 
 EDITED, UNTRACKED, IGNORED, BUILD_OUTPUT = "edited", "untracked", "ignored", "build output"
@@ -107,6 +109,41 @@ class NotSaved(Exception):
     def __init__(self, why: str, names: Sequence[str] = ()) -> None:
         super().__init__(why)
         self.why, self.names = why, list(names)
+
+
+class GitError(Exception):
+    """Git is missing, or cannot read the repository."""
+
+
+class Deadline:
+    """The end of the time for one saving."""
+
+    def __init__(self, seconds: float) -> None:
+        self._seconds, self._end = seconds, time.monotonic() + seconds
+
+    @property
+    def has_passed(self) -> bool:
+        """True if no time is left."""
+        return time.monotonic() >= self._end
+
+    def left_s(self) -> float:
+        """Return the seconds that are left.
+
+        Raises:
+            NotSaved: There are none.
+        """
+        if (left := self._end - time.monotonic()) <= 0:
+            raise self.missed()
+        return left
+
+    def missed(self) -> NotSaved:
+        """Return the error for a saving that took too long."""
+        return NotSaved(f"saving takes more than {self._seconds:g} s")
+
+
+def new_id() -> str:
+    """Make the id of a copy."""
+    return "u" + "".join("abcdefghijklmnopqrstuvwxyz234567"[byte % 32] for byte in os.urandom(7))
 
 
 def mark_of(status: os.stat_result) -> int:

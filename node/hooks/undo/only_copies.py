@@ -16,6 +16,7 @@ from itertools import islice
 
 from node.hooks.gate.work_tree import WorkTree, is_within, resolved
 from node.hooks.undo.build_output import is_output_file, is_output_folder, is_tool_folder
+from node.hooks.undo.folders import is_work_tree
 from node.hooks.undo.loss import (
     BUILD_OUTPUT,
     DELETED,
@@ -30,22 +31,13 @@ from node.hooks.undo.loss import (
     TOO_MANY,
     UNREADABLE,
     UNTRACKED,
+    Deadline,
+    GitError,
     Limits,
     Loss,
     NotSaved,
 )
-from node.hooks.undo.repository import (
-    SUBMODULE,
-    Deadline,
-    Entry,
-    GitError,
-    Ref,
-    Repository,
-    git_name,
-    is_work_tree,
-    matches,
-    tree_around,
-)
+from node.hooks.undo.repository import SUBMODULE, Entry, Ref, Repository, git_name, matches, tree_around
 
 SECONDS_MAX = 600.0
 """Time for a loss without limits."""
@@ -162,9 +154,9 @@ def _listed_as(path: str) -> str:
 
 
 def find_only_copies(
-    loss: Loss | Sequence[Loss], limits: Limits | None = None, deadline: Deadline | None = None, *, nested: bool = True
+    loss: Loss | Sequence[Loss], limits: Limits | None = None, deadline: Deadline | None = None
 ) -> OnlyCopies:
-    """Find what would be gone for good after one or several losses; without ``nested``, in no whole work tree.
+    """Find what would be gone for good after one or several losses.
 
     Raises:
         NotSaved: The time is over, or git cannot read the refs.
@@ -174,7 +166,7 @@ def find_only_copies(
     lost_refs = {ref for one in losses for ref in one.refs}
     for one in losses:
         try:
-            search = _Search(one, lost_refs, deadline, is_hook=limits is not None, nested=nested)
+            search = _Search(one, lost_refs, deadline, is_hook=limits is not None)
             found.add(search.run())
             found.left_out |= search.left_out
         except OSError as error:
@@ -210,10 +202,7 @@ def _is_scratch(path: str) -> bool:
 class _Search:
     """Goes through the places of one loss; ``lost_refs`` go with it or with another loss of the same call."""
 
-    def __init__(
-        self, loss: Loss, lost_refs: Container[str], deadline: Deadline, *, is_hook: bool, nested: bool
-    ) -> None:
-        self.nested = nested
+    def __init__(self, loss: Loss, lost_refs: Container[str], deadline: Deadline, *, is_hook: bool) -> None:
         self.loss, self.lost_refs, self.deadline, self.is_hook = loss, lost_refs, deadline, is_hook
         self.paths = {_without_links(path) for path in loss.paths}
         self.left_out: dict[str, str] = {}
@@ -368,8 +357,6 @@ class _Search:
     def work_tree(self, tree: WorkTree, names: Sequence[str], kinds: frozenset[str], *, staged: bool) -> OnlyCopies:
         """Find the only copies at and below some names of a work tree; the empty name is its top."""
         is_removed = kinds >= DELETED and "" in names
-        if is_removed and not self.nested:
-            return OnlyCopies()
         try:
             files = _WorkTreeFiles(self, Repository(tree, self.deadline), names, kinds, staged=staged or is_removed)
             found = files.find()

@@ -10,14 +10,14 @@ import re
 import stat
 import subprocess
 import sys
-import time
 import unicodedata
 from collections.abc import Iterable, Sequence
 from typing import IO, NamedTuple
 
 from node.hooks.gate.committed_files import ENVIRONMENT, git_command
 from node.hooks.gate.work_tree import TreeFinder, WorkTree
-from node.hooks.undo.loss import NotSaved
+from node.hooks.undo.folders import is_work_tree
+from node.hooks.undo.loss import Deadline, GitError
 
 PATHSPECS_MAX = 100
 """Paths that are passed to git; with more, it lists the whole tree."""
@@ -30,36 +30,6 @@ _INTENT_TO_ADD, _SKIP_WORKTREE = 1 << 29, 1 << 30
 _STASH = "refs/stash"
 
 
-class GitError(Exception):
-    """Git is missing, or cannot read the repository."""
-
-
-class Deadline:
-    """The end of the time for one saving."""
-
-    def __init__(self, seconds: float) -> None:
-        self._seconds, self._end = seconds, time.monotonic() + seconds
-
-    @property
-    def has_passed(self) -> bool:
-        """True if no time is left."""
-        return time.monotonic() >= self._end
-
-    def left_s(self) -> float:
-        """Return the seconds that are left.
-
-        Raises:
-            NotSaved: There are none.
-        """
-        if (left := self._end - time.monotonic()) <= 0:
-            raise self.missed()
-        return left
-
-    def missed(self) -> NotSaved:
-        """Return the error for a saving that took too long."""
-        return NotSaved(f"saving takes more than {self._seconds:g} s")
-
-
 class Entry(NamedTuple):
     """An entry of the index; the times and the size are those of the file when git last read it, as git prints them."""
 
@@ -69,6 +39,12 @@ class Entry(NamedTuple):
     times: str
     size: str
     flags: str
+
+    def describes(self, found: os.stat_result, index_written_ns: int) -> bool:
+        """Return whether a file is unchanged since git read it."""
+        times = _TIMES % (*divmod(found.st_ctime_ns, 10**9), *divmod(found.st_mtime_ns, 10**9))
+        is_older = max(found.st_mtime_ns, found.st_ctime_ns) < index_written_ns
+        return self.times == times and self.size == str(found.st_size & 0xFFFFFFFF) and is_older
 
     @property
     def is_intended(self) -> bool:
@@ -87,13 +63,6 @@ class Ref(NamedTuple):
     name: str
     object_id: str
     message: str = ""
-
-
-def is_work_tree(folder: str) -> bool:
-    """Return whether a folder is the top of a work tree. Codex's sandbox leaves an empty ``.git`` in folders that are
-    none.
-    """
-    return os.path.isfile(f"{folder}/.git") or os.path.lexists(f"{folder}/.git/HEAD")
 
 
 def tree_around(folder: str) -> WorkTree:
@@ -234,14 +203,10 @@ def matches(path: str, found: os.stat_result, entry: Entry, index_written_ns: in
     is_link = stat.S_ISLNK(found.st_mode)
     if entry.stage or entry.is_intended or not (is_link or stat.S_ISREG(found.st_mode)):
         return False
-    size, times = (
-        str(found.st_size & 0xFFFFFFFF),
-        _TIMES % (*divmod(found.st_ctime_ns, 10**9), *divmod(found.st_mtime_ns, 10**9)),
-    )
-    if entry.size == size and entry.times == times and found.st_mtime_ns < index_written_ns:
+    if entry.describes(found, index_written_ns):
         return True
     mode = "120000" if is_link else "100755" if found.st_mode & 0o100 else "100644"
-    if mode != entry.mode or entry.size not in ("0", size):
+    if mode != entry.mode or entry.size not in ("0", str(found.st_size & 0xFFFFFFFF)):
         return False
     blob = hashlib.new(
         "sha1" if len(entry.object_id) == 40 else "sha256", b"blob %d\0" % found.st_size, usedforsecurity=False

@@ -14,20 +14,41 @@ import subprocess
 import tempfile
 from collections.abc import Iterator, Mapping
 from contextlib import closing, suppress
+from dataclasses import dataclass, field
+from functools import partial
 from typing import Any, NamedTuple
 
 from mesh.base.errors import OurFault, Refused
 from node.base.system.files import read_plain
 from node.hooks.gate.work_tree import WorkTree, is_within, resolved
 from node.hooks.undo.folders import Parents
-from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss, NotSaved
+from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Deadline, GitError, Loss, NotSaved
 from node.hooks.undo.only_copies import SECONDS_MAX
-from node.hooks.undo.repository import Deadline, GitError, Repository
+from node.hooks.undo.repository import Repository
 from node.hooks.undo.save import set_aside
 from node.hooks.undo.store import Copy
 
 DIFF_BYTES_MAX = 200_000
 """Bytes of a file up to which a preview compares it."""
+Source = tuple[str, int]
+"""A file or link with the content to restore, and the mode that it gets."""
+_REFS = ("HEAD", "packed-refs", "refs", "reftable", "worktrees")
+
+
+@dataclass
+class Plan:
+    """The things to restore, by absolute paths.
+
+    Attributes:
+        folders: Their permissions.
+        absent: Files to delete.
+        repositories: The parts that git puts back, as a manifest has them, each with the path of its ``pack``.
+    """
+
+    files: dict[str, Source] = field(default_factory=dict)
+    folders: dict[str, int] = field(default_factory=dict)
+    absent: list[str] = field(default_factory=list)
+    repositories: list[dict[str, Any]] = field(default_factory=list)
 
 
 class Restored(NamedTuple):
@@ -37,45 +58,52 @@ class Restored(NamedTuple):
         replaced: Copy of what was overwritten; None if nothing was, or all of it exists elsewhere.
         notes: What came back under another name.
         problems: What did not come back, and why.
+        written: Paths of the files and index entries that changed, and names of refs.
     """
 
     replaced: Copy | None
     notes: list[str]
     problems: list[str]
+    written: list[str]
 
 
-def restore(store: str, copy: Copy) -> Restored:
+def restore(store: str, copy: Copy, plan: Plan | None = None) -> Restored:
     """Put a copy back, after setting aside what it overwrites. The copy stays, so a second call completes an
-    interrupted one.
+    interrupted one. With a plan, only that is carried out.
 
     Raises:
         Refused: The place has become a link, or what is there cannot be set aside. Nothing was changed.
         OurFault: The copy is damaged, or a file cannot be written.
     """
-    by_hand = f"its files are in {copy.folder}/files"
-    manifest = _read_manifest(copy, by_hand)
+    by_hand = f"its files are in {copy.folder}/files" if os.path.isdir(copy.folder) else "fix that, then try again"
+    plan = plan or plan_of(copy)
     if resolved(copy.path) != copy.path:
         raise Refused(f"{copy.path} now leads elsewhere through a link", reason="link", hint=by_hand)
     try:
+        files = {path: saved for path, saved in plan.files.items() if not is_back(path, *saved)}
+        in_use = _git_folders_in_use(files)
         files = {
-            os.path.join(copy.path, name): (f"{copy.folder}/files/{name}", mode)
-            for name, mode in manifest["files"].items()
+            path: saved
+            for path, saved in files.items()
+            if not any(is_within(path, one) and not is_within(path, f"{one}/objects") for one in in_use)
         }
-        files = {path: saved for path, saved in files.items() if not _is_back(path, *saved)}
         folders = [
             path
-            for path in sorted(manifest["folders"])
-            if _first_obstacle(path) != path or not stat.S_ISDIR(os.lstat(path).st_mode)
+            for path in sorted(plan.folders)
+            if first_obstacle(path) != path or not stat.S_ISDIR(os.lstat(path).st_mode)
         ]
-        in_the_way = {_first_obstacle(path) for path in (*files, *folders)} - {""}
+        in_the_way = {first_obstacle(path) for path in (*files, *folders)} - {""}
         in_the_way |= {
-            path
-            for path in manifest["absent"]
-            if _first_obstacle(path) == path and not stat.S_ISDIR(os.lstat(path).st_mode)
+            path for path in plan.absent if first_obstacle(path) == path and not stat.S_ISDIR(os.lstat(path).st_mode)
         }
         losses = [Loss(in_the_way, DELETED | {BUILD_OUTPUT})]
-        losses += [Loss(_staged_otherwise(part), (), staged=True) for part in manifest["repositories"]]
-        done = Restored(set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id), [], [])
+        losses += [Loss(_staged_otherwise(part), (), staged=True) for part in plan.repositories]
+        replaced = set_aside(store, losses, what=f"hivemesh undo {copy.id}", by="you", spared=copy.id)
+        done = Restored(replaced, [], [], [*files, *in_the_way.intersection(plan.absent)])
+        done.notes.extend(
+            f"{folder} stays as it is, because the saved one would move its branches; to get that, move it away first"
+            for folder in in_use
+        )
         if (
             copy.repository
             and not os.path.lexists(copy.path)
@@ -85,13 +113,10 @@ def restore(store: str, copy: Copy) -> Restored:
             done.notes.append(
                 f"the repository that was in {copy.path} is gone; if you have moved it, move these files there"
             )
-        parts = [
-            _GitRestore(part, f"{copy.folder}/{number}.pack", copy.id, done)
-            for number, part in enumerate(manifest["repositories"])
-        ]
+        parts = [_GitRestore(part, part["pack"], copy.id, done) for part in plan.repositories]
         # Git makes a linked work tree only in an empty folder, and only once its repository, which may be among the
         # files, is back.
-        tops = [part["top"] for part in manifest["repositories"] if part["is_unlinked"]]
+        tops = [part["top"] for part in plan.repositories if part["is_unlinked"]]
         paths = {*files, *in_the_way, *folders}
         linked = {path for path in paths if any(is_within(path, top) for top in tops)}
         _write_files(files, in_the_way, folders, paths - linked)
@@ -101,7 +126,7 @@ def restore(store: str, copy: Copy) -> Restored:
         for part in parts:
             part.finish()
         for path in reversed(folders):
-            os.chmod(path, manifest["folders"][path])
+            os.chmod(path, plan.folders[path])
     except NotSaved as error:
         raise Refused(
             f"what {copy.id} would overwrite cannot be set aside: {error.why}", reason="not_saved", hint=by_hand
@@ -111,15 +136,24 @@ def restore(store: str, copy: Copy) -> Restored:
     return done
 
 
-def preview(copy: Copy) -> Iterator[str]:
-    """Yield the lines of a unified diff from the present files to those of a copy; refs and the index are left out.
+def _git_folders_in_use(files: Mapping[str, Source]) -> list[str]:
+    """Find the existing repositories in which writing some files would move a branch or HEAD."""
+    found = set()
+    for path in files:
+        names = path.split("/")
+        for folder in ("/".join(names[:at]) for at, name in enumerate(names) if name in _REFS):
+            if all(os.path.exists(f"{folder}/{name}") for name in ("HEAD", "objects", "refs")):
+                packed = os.fsdecode(read_plain(f"{folder}/packed-refs", 1 << 28) or b"")
+                if (os.path.isfile(path) and os.path.getsize(path)) or f" {path[len(folder) + 1 :]}\n" in packed:
+                    found.add(folder)
+    return sorted(found)
 
-    Raises:
-        OurFault: The copy is damaged.
-    """
-    for name in sorted(_read_manifest(copy, f"its files are in {copy.folder}/files")["files"]):
-        path = os.path.join(copy.path, name)
-        saved, now = (read_plain(one, DIFF_BYTES_MAX + 1) for one in (f"{copy.folder}/files/{name}", path))
+
+def preview(plan: Plan, top: str) -> Iterator[str]:
+    """Yield the lines of a unified diff from the present files to those of a plan; refs and the index are left out."""
+    for path, (source, _) in sorted(plan.files.items()):
+        name = path.removeprefix(top.rstrip("/") + "/")
+        saved, now = (read_plain(one, DIFF_BYTES_MAX + 1) for one in (source, path))
         if saved is None or any(len(data) > DIFF_BYTES_MAX or b"\0" in data for data in (saved, now or b"")):
             yield f"{name}: not compared, because it is a link, binary or large"
         elif saved != now:
@@ -128,20 +162,35 @@ def preview(copy: Copy) -> Iterator[str]:
             yield from list(difflib.unified_diff(old, new, lineterm=""))[2:]
 
 
-def _read_manifest(copy: Copy, hint: str) -> dict[str, Any]:
+def plan_of(copy: Copy) -> Plan:
+    """Read the plan that restores a whole copy.
+
+    Raises:
+        OurFault: The copy is damaged.
+    """
     try:
         with open(f"{copy.folder}/manifest.json", "rb") as file:
             manifest = json.load(file)
     except (OSError, ValueError):
         manifest = None
     if not copy.path or not isinstance(manifest, dict):
-        raise OurFault(f"the description of {copy.id} is damaged", hint=hint)
-    return manifest
+        raise OurFault(f"the description of {copy.id} is damaged", hint=f"its files are in {copy.folder}/files")
+    return Plan(
+        {
+            os.path.join(copy.path, name): (f"{copy.folder}/files/{name}", mode)
+            for name, mode in manifest["files"].items()
+        },
+        manifest["folders"],
+        manifest["absent"],
+        [part | {"pack": f"{copy.folder}/{number}.pack"} for number, part in enumerate(manifest["repositories"])],
+    )
 
 
-def _is_back(path: str, saved: str, mode: int) -> bool:
+def is_back(path: str, saved: str, mode: int) -> bool:
+    """Return whether a path has the content of a saved file, and a mode."""
+    filecmp.clear_cache()  # It trusts size and time.
     os.lstat(saved)  # Nothing is changed if a part of the copy is missing.
-    if _first_obstacle(path) != path or os.lstat(path).st_mode != mode:
+    if first_obstacle(path) != path or os.lstat(path).st_mode != mode:
         return False
     return os.readlink(path) == os.readlink(saved) if stat.S_ISLNK(mode) else filecmp.cmp(path, saved, shallow=False)
 
@@ -161,7 +210,7 @@ def _staged_otherwise(part: Mapping[str, Any]) -> list[str]:
     ]
 
 
-def _first_obstacle(path: str) -> str:
+def first_obstacle(path: str) -> str:
     """Return the link or file that stands where a folder of a path belongs, or else the path if it exists, or else
     nothing.
     """
@@ -203,40 +252,43 @@ def _write_files(
                 os.fchmod(target.fileno(), mode & 0o777)
 
 
+def run_git(top: str, *args: str, feed: str = "", index: str = "", git_dir: str = "", stdin: Any = None) -> str:
+    """Run git in a folder with the person's settings, and return its output; raises GitError."""
+    env = {
+        name: value
+        for name, value in os.environ.items()
+        if not name.startswith("GIT_") or name.startswith("GIT_CONFIG")
+    }
+    env |= {
+        "GIT_LITERAL_PATHSPECS": "1",
+        "GIT_CEILING_DIRECTORIES": os.path.dirname(top),
+        **({"GIT_INDEX_FILE": index} if index else {}),
+    }
+    place = [f"--git-dir={git_dir}"] if git_dir else ["-C", top]
+    try:
+        done = subprocess.run(
+            ["git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=", *place, *args],
+            env=env,
+            capture_output=True,
+            timeout=SECONDS_MAX,
+            check=False,
+            stdin=stdin,
+            input=None if stdin else os.fsencode(feed),
+        )
+    except (OSError, subprocess.TimeoutExpired) as error:
+        raise GitError(f"git cannot be run: {error}") from None
+    if done.returncode:
+        lines = os.fsdecode(done.stderr).splitlines()
+        raise GitError(next((line for line in lines if line.startswith(("fatal:", "error:"))), "git failed")[:200])
+    return os.fsdecode(done.stdout)
+
+
 class _GitRestore:
     """Puts back what git holds of one work tree; a failure is added to the outcome's problems."""
 
     def __init__(self, part: Mapping[str, Any], pack: str, copy_id: str, done: Restored) -> None:
         self._part, self._top, self._pack, self._copy_id, self._done = part, str(part["top"]), pack, copy_id, done
-
-    def _git(self, *args: str, feed: str = "", index: str = "", git_dir: str = "", stdin: Any = None) -> str:
-        env = {
-            name: value
-            for name, value in os.environ.items()
-            if not name.startswith("GIT_") or name.startswith("GIT_CONFIG")
-        }
-        env |= {
-            "GIT_LITERAL_PATHSPECS": "1",
-            "GIT_CEILING_DIRECTORIES": os.path.dirname(self._top),
-            **({"GIT_INDEX_FILE": index} if index else {}),
-        }
-        place = [f"--git-dir={git_dir}"] if git_dir else ["-C", self._top]
-        try:
-            done = subprocess.run(
-                ["git", "-c", "core.hooksPath=/dev/null", "-c", "core.fsmonitor=", *place, *args],
-                env=env,
-                capture_output=True,
-                timeout=SECONDS_MAX,
-                check=False,
-                stdin=stdin,
-                input=None if stdin else os.fsencode(feed),
-            )
-        except (OSError, subprocess.TimeoutExpired) as error:
-            raise GitError(f"git cannot be run: {error}") from None
-        if done.returncode:
-            lines = os.fsdecode(done.stderr).splitlines()
-            raise GitError(next((line for line in lines if line.startswith(("fatal:", "error:"))), "git failed")[:200])
-        return os.fsdecode(done.stdout)
+        self._git = partial(run_git, self._top)
 
     def prepare(self) -> None:
         """Add the saved objects to the repository, and make a linked work tree again."""
@@ -245,6 +297,8 @@ class _GitRestore:
             if os.path.exists(self._pack):
                 with open(self._pack, "rb") as pack:
                     self._git("unpack-objects", "-q", git_dir=common_dir, stdin=pack)
+            if part.get("contents") and part["staged"]:
+                self._git("hash-object", "-w", "--no-filters", "--stdin-paths", feed="\n".join(part["contents"]))
             if part["is_unlinked"] and part["head"] and not WorkTree(self._top).git_dir:
                 self._git("worktree", "add", "--force", "--no-checkout", *self._checkout(), git_dir=common_dir)
                 self._git("read-tree", part["head"])
@@ -279,7 +333,7 @@ class _GitRestore:
                 self._done.problems.append(f"the {name} of {self._top} are not back: {error}")
 
     def _committed(self) -> None:
-        missing = [entry for entry in self._part["committed"] if not _first_obstacle(f"{self._top}/{entry[0]}")]
+        missing = [entry for entry in self._part["committed"] if not first_obstacle(f"{self._top}/{entry[0]}")]
         if not missing:
             return
         with tempfile.TemporaryDirectory() as folder:
@@ -292,6 +346,7 @@ class _GitRestore:
             )
             self._git("checkout-index", "--all", index=f"{folder}/index")
         for name, mode, _, permissions in missing:
+            self._done.written.append(f"{self._top}/{name}")
             if mode != "120000":
                 with suppress(OSError):
                     os.chmod(f"{self._top}/{name}", permissions & 0o777)
@@ -311,6 +366,7 @@ class _GitRestore:
             for mode, object_id, stage in entries
         ]
         self._git("update-index", "-z", "--replace", "--index-info", feed="".join(lines))
+        self._done.written.extend(f"{self._top}/{name}" for name in staged)
         if intended := [name for name in self._part["intended"] if os.path.lexists(f"{self._top}/{name}")]:
             self._git(
                 "add",
@@ -333,6 +389,7 @@ class _GitRestore:
         for name, object_id, message in reversed(self._part["refs"]):
             if name.startswith("stash@"):
                 if object_id not in stashed:
+                    self._done.written.append(name)
                     self._git(
                         "update-ref",
                         "--create-reflog",
@@ -347,6 +404,7 @@ class _GitRestore:
             if free != name:
                 self._done.notes.append(f"{name} exists again, so the saved one is {free}")
             if free not in refs:
+                self._done.written.append(free)
                 self._git("update-ref", free, object_id, "", git_dir=git_dir)
         if added := {
             name: object_id

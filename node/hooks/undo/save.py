@@ -14,13 +14,26 @@ from mesh.base.disk import sync_to_disk
 from node.base.storage.checksummed import digest, write_object
 from node.base.system.fast_json import dumps
 from node.base.system.open_at import open_file
-from node.hooks.undo.folders import Parents
-from node.hooks.undo.loss import OUTPUT, REASONS, TOO_LARGE, TOO_SLOW, UNREADABLE, Limits, Loss, NotSaved
+from node.hooks.undo.folders import Parents, is_work_tree
+from node.hooks.undo.loss import (
+    OUTPUT,
+    REASONS,
+    TOO_LARGE,
+    TOO_SLOW,
+    UNREADABLE,
+    Deadline,
+    GitError,
+    Limits,
+    Loss,
+    NotSaved,
+    mark_of,
+    new_id,
+)
 from node.hooks.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_only_copies
-from node.hooks.undo.repository import SUBMODULE, Deadline, GitError, is_work_tree, tree_around
-from node.hooks.undo.store import MOVED, NAMES_MAX, ROUTINE, STORE_BYTES_MAX, Copy, list_copies, make_room
+from node.hooks.undo.repository import SUBMODULE, tree_around
+from node.hooks.undo.store import MOVED, NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
 
-__all__ = ["Limits", "NotSaved", "Saved", "adopt", "save_only_copies", "set_aside", "store_routine_copy"]
+__all__ = ["Limits", "NotSaved", "Saved", "adopt", "save_only_copies", "set_aside"]
 
 WHAT_CHARS_MAX = 200
 _PIECE_BYTES = 1 << 20
@@ -89,7 +102,7 @@ def save_only_copies(
     spared: str = "",
     bytes_max: int | None = None,
     copy_id: str = "",
-    stored: Mapping[str, str] | None = None,
+    stored: Mapping[tuple[str, int], str] | None = None,
 ) -> Saved:
     """Save what one or several losses would destroy for good as one copy, the smallest files first.
 
@@ -103,7 +116,7 @@ def save_only_copies(
         spared: Id of a copy that must not make room for this one.
         bytes_max: Size of the files, for a caller without ``limits``.
         copy_id: The id for the copy; by default a new one.
-        stored: Files of the store that already have the content of a path, and are linked.
+        stored: Files of the store that already have the content of a path with a mark, and are linked.
 
     Raises:
         NotSaved: The search took too long, or the copy cannot be written; no part of it stays.
@@ -128,21 +141,10 @@ def save_only_copies(
         limits=limits,
         kind=kind,
         spared=spared,
-        earlier=stored,
+        stored=stored,
         copy_id=copy_id,
     )
     return Saved(copy, found.left_out)
-
-
-def store_routine_copy(
-    store: str, found: OnlyCopies, deadline: Deadline, *, what: str, by: str, earlier: Mapping[str, str]
-) -> Copy:
-    """Save files as a routine copy, which shares the unchanged ones with their ``earlier`` copies, given by path.
-
-    Raises:
-        NotSaved: The time is over, or something cannot be read or written.
-    """
-    return _store(store, found, deadline, what=what, by=by, kind=ROUTINE, earlier=earlier)
 
 
 def adopt(
@@ -161,7 +163,7 @@ def adopt(
     Raises:
         OSError: The disk failed; the folder stays.
     """
-    at_ms, id_, size = time.time_ns() // 1_000_000, _new_id(), sum(one.st_size for one in files.values())
+    at_ms, id_, size = time.time_ns() // 1_000_000, new_id(), sum(one.st_size for one in files.values())
     modes = {name: one.st_mode for name, one in files.items()}
     with open(f"{folder}/manifest.json", "w", opener=_private) as file:
         file.write(dumps({"files": modes, "folders": {}, "absent": [], "repositories": []}))
@@ -182,10 +184,6 @@ def adopt(
     return id_
 
 
-def _new_id() -> str:
-    return "u" + "".join("abcdefghijklmnopqrstuvwxyz234567"[byte % 32] for byte in os.urandom(7))
-
-
 def _store(
     store: str,
     found: OnlyCopies,
@@ -196,10 +194,10 @@ def _store(
     kind: str,
     limits: Limits | None = None,
     spared: str = "",
-    earlier: Mapping[str, str] | None = None,
+    stored: Mapping[tuple[str, int], str] | None = None,
     copy_id: str = "",
 ) -> Copy | None:
-    at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), copy_id or _new_id()
+    at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), copy_id or new_id()
     tree, parts, folder = (
         tree_around(found.top),
         [_described(part) for part in found.parts],
@@ -226,12 +224,20 @@ def _store(
         is_repeated = newest and newest[0].fingerprint == about["fingerprint"] and at_ms - newest[0].at_ms < 3_600_000
         if is_repeated and copy_id in ("", newest[0].id) and newest[0].left_out_count == len(found.left_out):
             return newest[0]  # The same call again, as after a person's yes.
-        if not make_room(store, at_ms, found.size, kind=kind, spared=spared) and limits:
-            raise NotSaved(f"the copies of the last day fill the {STORE_BYTES_MAX // 10**9} GB that are kept")
+        if is_repeated:
+            start = tree.top.rstrip("/") + "/"
+            stored = {
+                (path, mark_of(status)): f"{newest[0].folder}/files/{path.removeprefix(start)}"
+                for path, status in found.files.items()
+            }
+        space_bytes, new = (limits and limits.space_bytes) or STORE_BYTES_MAX, Copy(id_, "", at_ms, **about)
+        fits = make_room(store, at_ms, found.size, kind=kind, spared=spared, like=new, space_bytes=space_bytes)
+        if limits and not fits:
+            raise NotSaved("this project's copies of the last day fill undo.copies_bytes_max")
         os.makedirs(store, 0o700, exist_ok=True)
         os.mkdir(folder, 0o700)
         size = sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
-        files = _copy_files(found, tree.top, f"{folder}/files", deadline, earlier or {}, link=kind == MOVED)
+        files = _copy_files(found, tree.top, f"{folder}/files", deadline, stored or {}, link=kind == MOVED)
         if not found:
             shutil.rmtree(folder)
             return None
@@ -245,13 +251,12 @@ def _store(
         if limits and size > limits.bytes_max:
             raise NotSaved(_too_large(limits))
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
-            file.write(dumps({"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}))
+            manifest = {"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}
+            file.write(dumps(manifest | {"marks": {path: mark_of(status) for path, status in found.files.items()}}))
         write_object(f"{folder}/about.json", about, durable=False)
-        if kind != ROUTINE:  # Ordinary calls do not wait for the disk.
-            _sync(folder, deadline)
+        _sync(folder, deadline)
         os.rename(folder, final := f"{store}/{at_ms}-{size}-{id_}{kind}")
-        if kind != ROUTINE:
-            _sync_one(store, sync_to_disk)
+        _sync_one(store, sync_to_disk)
     except (OSError, GitError, NotSaved) as error:
         shutil.rmtree(folder, ignore_errors=True)
         raise NotSaved(
@@ -304,7 +309,7 @@ def _pack(part: GitPart, path: str) -> int:
 
 
 def _copy_files(
-    found: OnlyCopies, top: str, target: str, deadline: Deadline, earlier: Mapping[str, str], *, link: bool
+    found: OnlyCopies, top: str, target: str, deadline: Deadline, stored: Mapping[tuple[str, int], str], *, link: bool
 ) -> dict[str, int]:
     """Copy the files below a folder of the store, and leave out those that cannot be read or find no time; returns the
     mode of each that was copied, by its name.
@@ -324,7 +329,7 @@ def _copy_files(
                     os.symlink(os.readlink(last, dir_fd=at), copy)
                 elif not (
                     (link and status.st_nlink == 1 and _link(at, last, copy))
-                    or (path in earlier and _link(None, earlier[path], copy))
+                    or ((same := stored.get((path, mark_of(status)))) and _link(None, same, copy))
                 ):
                     _copy_file(at, last, copy, 0o600 | status.st_mode & 0o100, deadline)
                 modes[path] = status.st_mode

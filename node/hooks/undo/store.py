@@ -2,7 +2,8 @@
 
 Each copy is a folder ``TIME-BYTES-ID``, so that the bounds need only the names. In it ``files`` has the files as a
 plain tree, ``N.pack`` the git objects, ``about.json`` what lists show and ``manifest.json`` the rest. It gets its name
-when it is complete. A file ``seen-HASH`` is the record of the last look at a work tree for its routine copy.
+when it is complete. Snapshots have folders of their own (``node.hooks.undo.snapshots.tree_store``). Files ``seen-HASH``
+and routine copies are from version 0.3.0, and only expire.
 """
 
 from __future__ import annotations
@@ -19,14 +20,11 @@ from node.base.storage.checksummed import read_object
 KEPT_MS = 14 * 86_400_000
 STORE_BYTES_MAX = 5_000_000_000
 COPIES_MAX = 2_000
-"""Size of the copies and their number; above either, the oldest make room."""
+"""Default size of one project's copies, and their number; above either, the oldest make room."""
 MOVED_BYTES_MAX = 20_000_000_000
 """The same size for trees that HiveMesh has moved here. They count apart, so that a task cannot push out a person's
 work.
 """
-ROUTINE_BYTES_MAX = 2_000_000_000
-ROUTINE_COPIES_MAX = 500
-"""Size and number of routine copies. They count apart too, and the oldest make room at any age."""
 MOVED, ROUTINE = "-moved", "-routine"
 """Ends of the names of the two kinds that count apart."""
 YOUNG_MS = 86_400_000
@@ -36,6 +34,9 @@ NAMES_MAX = 1_000
 """Names that the list shows of one copy."""
 NAME_PATTERN = r"(\d{13})-(\d+)-(u[a-z2-7]{7})(-moved|-routine)?"
 PART_PATTERN = r"(\d{13})-u[a-z2-7]{7}\.part"
+RESTORED = "restored"
+"""Folder with the paths that ``undo`` has restored, in a file for each id."""
+SNAPSHOTS_PATTERN = r"tree-[0-9a-f]{32}|open|unprotected|restored"
 SEEN_PATTERN = r"seen-[0-9a-f]{32}.*"
 
 
@@ -101,22 +102,37 @@ def _stored(store: str) -> list[_Stored]:
 
 def list_copies(store: str, count_max: int | None = None, *, with_routine: bool = False) -> list[Copy]:
     """List the copies, newest first."""
-    copies = []
-    for stored in [one for one in _stored(store) if with_routine or one.kind != ROUTINE][::-1][:count_max]:
-        about = {
-            name: value
-            for name, value in (read_object(f"{stored.folder}/about.json") or {}).items()
-            if name in Copy._fields
-        }
-        copies.append(Copy(stored.id, stored.folder, stored.at_ms, **about | {"files": tuple(about.get("files", ()))}))
-    return copies
+    return [
+        _read(one) for one in [one for one in _stored(store) if with_routine or one.kind != ROUTINE][::-1][:count_max]
+    ]
 
 
-def make_room(store: str, now_ms: int, size: int = 0, *, kind: str = "", spared: str = "") -> bool:
+def _read(stored: _Stored) -> Copy:
+    fields = read_object(f"{stored.folder}/about.json") or {}
+    about = {name: value for name, value in fields.items() if name in Copy._fields}
+    return Copy(stored.id, stored.folder, stored.at_ms, **about | {"files": tuple(about.get("files", ()))})
+
+
+def _account(copy: Copy) -> tuple[str, bool]:
+    """Return what copies have in common that share their space: the repository, and that an agent caused them."""
+    return copy.repository or copy.path, copy.by not in ("hivemesh", "you")
+
+
+def make_room(
+    store: str,
+    now_ms: int,
+    size: int = 0,
+    *,
+    kind: str = "",
+    spared: str = "",
+    like: Copy | None = None,
+    space_bytes: int = STORE_BYTES_MAX,
+) -> bool:
     """Delete expired copies and what a killed saving left, and old copies of its kind until one more fits; return
     whether it does.
 
-    The copy with the id ``spared`` stays.
+    The copy with the id ``spared`` stays. With ``like``, the new copy, only those of its project count and make room;
+    moved trees all count together. With neither that nor a size, copies only expire.
     """
     for match in _matching(store, PART_PATTERN):
         if now_ms - int(match[1]) > YOUNG_MS:
@@ -125,16 +141,24 @@ def make_room(store: str, now_ms: int, size: int = 0, *, kind: str = "", spared:
         with suppress(OSError):
             if now_ms - 1000 * os.lstat(f"{store}/{match[0]}").st_mtime > KEPT_MS:
                 os.unlink(f"{store}/{match[0]}")
-    bytes_max = {MOVED: MOVED_BYTES_MAX, ROUTINE: ROUTINE_BYTES_MAX}.get(kind, STORE_BYTES_MAX)
-    stored, count_max = _stored(store), ROUTINE_COPIES_MAX if kind == ROUTINE else COPIES_MAX
-    alike = [one for one in stored if one.kind == kind]
-    total, count = size + sum(one.size for one in alike), len(alike)
-    young = [one.size for one in alike if now_ms - one.at_ms < YOUNG_MS and kind != ROUTINE]
-    fits = size + sum(young) <= bytes_max and len(young) < count_max
-    for one in stored:
-        is_in_the_way = fits and one.kind == kind and (total > bytes_max or count >= count_max)
-        if one.id != spared and (now_ms - one.at_ms >= KEPT_MS or is_in_the_way):
+    bytes_max, alike = MOVED_BYTES_MAX if kind == MOVED else space_bytes, []
+    for one in _stored(store):
+        if one.id != spared and now_ms - one.at_ms >= KEPT_MS:
             shutil.rmtree(one.folder, ignore_errors=True)
-            if one.kind == kind:
-                total, count = total - one.size, count - 1
-    return fits
+        elif one.kind == kind and (like or size):
+            alike.append(one)
+
+    def fits(copies: list[_Stored]) -> bool:
+        return size + sum(one.size for one in copies) <= bytes_max and len(copies) < COPIES_MAX
+
+    if like and kind != MOVED and not fits(alike):
+        alike = [one for one in alike if _account(_read(one)) == _account(like)]
+    if not fits([one for one in alike if now_ms - one.at_ms < YOUNG_MS]):
+        return False
+    for one in list(alike):
+        if fits(alike):
+            break
+        if one.id != spared:
+            shutil.rmtree(one.folder, ignore_errors=True)
+            alike.remove(one)
+    return True

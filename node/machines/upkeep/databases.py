@@ -18,6 +18,7 @@ from node.base.home.files import DATABASES, FILES
 from node.base.home.paths import Home
 from node.base.home.preflight import repair
 from node.base.storage.replaced_files import delete_old_replaced
+from node.hooks.undo.snapshots.prune import expire
 from node.hooks.undo.store import make_room
 
 FIRST_S = 10.0
@@ -95,6 +96,7 @@ def delete_old_copies(home: Home, now_s: float) -> None:
     delete_old_damaged(Path(home.data_dir), now_s)
     with suppress(OSError):
         make_room(home.undo_dir, round(1000 * now_s))
+        expire(home.undo_dir, round(1000 * now_s))
     for path in (Path(home.data_dir, name) for name in DATABASES):
         with suppress(OSError):
             for copy in (

@@ -48,7 +48,9 @@ _FOLDERS_OF_INIT = {
         r"heard-\w+|decisions\.jsonl|idle\.lock"
         r"|(last-settings|lost-settings-\w+)\.toml(\.\d+\.part)?|repositories|sessions|marks|moves|unsaved(-asked)?"
     ),
-    "undo": f"{undo_store.NAME_PATTERN}|{undo_store.PART_PATTERN}|{undo_store.SEEN_PATTERN}",
+    "undo": "|".join(
+        (undo_store.NAME_PATTERN, undo_store.PART_PATTERN, undo_store.SEEN_PATTERN, undo_store.SNAPSHOTS_PATTERN)
+    ),
     "run": (
         r"(lock|makers|jobs\.anchor|restart(\.token)?|inherited|service\.asked|control\.(sock|at)|(hooks|pane)\.sock|"
         r"tmux\.(sock|at|conf)|terminfo|copies|api\.(json|token|chosen)|dashboard\.html)(\.\d+)?"

@@ -17,6 +17,7 @@ from pathlib import Path
 from mesh.base.errors import OurFault
 from node.base.home.paths import Home
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
+from node.hooks.undo.history import list_entries
 from node.hooks.undo.store import list_copies
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
@@ -117,6 +118,11 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
         OnlyCopy(Path(copy.folder), f"undo-{copy.id}", f"set aside from {copy.path} before: {copy.what}")
         for copy in list_copies(str(home.undo_dir))
     ]
+    found += [
+        OnlyCopy(Path(entry.records[0].store.folder), f"snapshot-{about.id}", f"saved from {about.path} {about.what}")
+        for entry in list_entries(str(home.undo_dir))
+        if (about := entry.about) and entry.only_in_snapshots()
+    ]
     return [one for one in found if any(one.path.is_relative_to(path) and not path.is_symlink() for path in deleted)]
 
 
@@ -153,6 +159,9 @@ def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> 
     """Move or copy an only copy to a path, and make it usable there; raises OSError."""
     if copy.name.startswith("task-"):
         _rescue_task(home, copy.path, transfer, target)
+    elif copy.name.startswith("snapshot-"):
+        for entry in list_entries(str(home.undo_dir), copy.name.removeprefix("snapshot-")):
+            entry.export(f"{target}/files")
     elif copy.name.startswith("output-"):
         for name, path in output_in(copy.path).items():
             (target / "files" / name).parent.mkdir(parents=True, exist_ok=True)

@@ -1,5 +1,5 @@
-"""The hook sets aside what a call discards (``node.hooks.save_before_call``, ``node.hooks.undo.revisions``), or says
-that it has not (``node.hooks.unsaved``, ``node.inbox.sources.unsaved``)."""
+"""The hook sets aside what a call discards (``node.hooks.save_before_call``, ``node.hooks.undo.ref_patterns``), or
+says that it has not (``node.hooks.unsaved``, ``node.inbox.sources.unsaved``)."""
 
 from __future__ import annotations
 
@@ -11,6 +11,7 @@ import pytest
 from node.base.home.paths import find_home
 from node.hooks.command import hook_argv
 from node.hooks.rules_file import write_rules_file
+from node.hooks.undo.history import list_entries
 from node.hooks.undo.restore import restore
 from node.hooks.undo.store import list_copies
 from node.hooks.unsaved import UNSAVED, note_names
@@ -26,7 +27,12 @@ def home(tmp_path):
     write_rules_file(
         home,
         SimpleNamespace(
-            rules_in_force=RULES, danger="ask", tools="on", sessions_answer_from=(), sessions_codex_wait_s=0
+            rules_in_force=RULES,
+            danger="ask",
+            tools="on",
+            sessions_answer_from=(),
+            undo_space={},
+            sessions_codex_wait_s=0,
         ),
     )
     return home
@@ -41,10 +47,6 @@ def shop(tmp_path):
     ("before", "command"),
     [
         ("", "git reset --hard && git clean -fdx"),
-        (
-            "git rm -q src/same.c; git commit -qm less src/same.c; echo mine > src/same.c",
-            "git reset --hard HEAD~ && git reset -q HEAD@{1}",
-        ),
         ("git branch old $(git commit-tree -m only HEAD^{tree})", "git branch --list 'o*' | xargs git branch -D"),
         ("", 'f=$(cat .env); rm -rf "${f%%=*}" docs .env'),
     ],
@@ -74,8 +76,8 @@ def test_saving_changes_no_verdict_and_a_call_that_does_not_run_is_not_saved(hom
 
 
 def test_a_fault_or_a_hang_in_saving_does_not_stop_an_unattended_call(home, shop):
-    assert "permissionDecision" not in hook(home, shop, "git reset --hard", change="save.discards_of = None")
-    hangs = "import time; save.HUNG_S = 0.01; save.discards_of = lambda _: time.sleep(600)"
+    assert "permissionDecision" not in hook(home, shop, "git reset --hard", change="save.BeforeCall._copy_named = None")
+    hangs = "import time; save.HUNG_S = 0.01; save.BeforeCall._copy_named = lambda _: time.sleep(600)"
     assert "permissionDecision" not in hook(home, shop, "git reset --hard", "codex", change=hangs)
     assert len(note_names(home.gate_dir, UNSAVED)) == 2
     assert (
@@ -99,9 +101,9 @@ def test_too_much_work_asks_a_person_and_no_allow_line_answers_that_prompt(home,
     assert note_names(home.gate_dir, UNSAVED) == []
 
 
-def test_other_calls_load_nothing_for_saving(home, shop):
+def test_reads_load_nothing_for_saving(home, shop):
     python, *words = hook_argv(home, "claude", "PreToolUse")
-    line = "git status && git add -A; ls > build/log; echo a >> .env; sed -n 1p src/edited.c"
+    line = "git status && cd src && ls 2>/dev/null | head; sed -n 1p src/edited.c"
     listed = subprocess.run(
         [python, "-X", "importtime", *words], input=event(shop, line), env={}, capture_output=True, check=True
     )
@@ -109,16 +111,17 @@ def test_other_calls_load_nothing_for_saving(home, shop):
     assert b"node.hooks.undo" not in listed.stderr
 
 
-def test_a_routine_copy_is_silent_and_the_next_call_only_looks(home, shop):
-    assert hook(home, shop, "./tidy.sh", change="from node.hooks.undo import routine; routine.copy_trees = None") == {}
-    unhurried = "from node.hooks.undo import routine, routine_copy; routine_copy.LOOK_S = routine.HUNG_S = 600"
-    assert hook(home, shop, "./tidy.sh", change=unhurried) == {}
+def test_a_snapshot_is_silent_and_one_after_an_edit_needs_no_git(home, shop):
+    broken = hook(home, shop, "./tidy.sh", change="save.Recorder = None")
+    assert ("no snapshot" in broken["additionalContext"], "permissionDecision" in broken) == (True, False)
+    assert hook(home, shop, "./tidy.sh") == {}
+    (shop / "src/same.c").write_text("edit")
     python, *words = hook_argv(home, "claude", "PreToolUse")
     listed = subprocess.run(
         [python, "-X", "importtime", *words], input=event(shop, "make"), env={}, capture_output=True, check=True
     )
-    assert (b"undo.routine\n" in listed.stderr, b"subprocess" in listed.stderr) == (True, False)
-    assert [copy.what for copy in list_copies(home.undo_dir, with_routine=True)] == ["before tidy.sh"]
+    assert (b"snapshots.scan\n" in listed.stderr, b"subprocess" in listed.stderr) == (True, False)
+    assert [entry.about.what for entry in list_entries(home.undo_dir)] == ["before make", "before tidy.sh"]
     assert note_names(home.gate_dir, UNSAVED) == []
 
 

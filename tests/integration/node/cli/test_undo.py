@@ -10,12 +10,11 @@ import pytest
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.cli.operate import undo
-from node.hooks.gate.call import Call
 from node.hooks.undo.loss import Loss
-from node.hooks.undo.routine import copy_trees
 from node.hooks.undo.save import set_aside
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.destroyed import shell
+from tests.fakes.watched import Watched
 
 
 @pytest.fixture
@@ -37,7 +36,7 @@ def destroy(home: Path, top: Path, name: str, what: str = "rm") -> str:
 def test_routine_copies_are_listed_only_on_request(home: Path, tmp_path: Path) -> None:
     (shop := tmp_path.resolve() / "shop").mkdir()
     shell(shop, "git init -q; echo work > a.txt")
-    copy_trees(str(home / "undo"), Call(str(shop), "Bash", {"command": "make"}), "claude 1a2b3c4d")
+    Watched(home, shop).begin("make")
     (shop / "a.txt").unlink()
     assert "hivemesh undo --all" in call_here(home, "undo").err
     assert json.loads(call_here(home, "undo", "--json").out) == []
@@ -69,6 +68,8 @@ def test_copies_are_listed_newest_first_and_come_back_by_the_start_of_their_id(h
         "files": ["a.txt"],
         "files_count": 1,
         "routine": False,
+        "changed": None,
+        "left_out": [],
         "by": "claude 1a2b3c4d",
     }
     assert "\x1b" not in call_here(home, "undo", "-v").out + call_here(home, "undo", newer).out
@@ -79,6 +80,7 @@ def test_copies_are_listed_newest_first_and_come_back_by_the_start_of_their_id(h
     assert back == (
         0,
         f"put back in {shop}:\n  a.txt\n",
+        "the whole copy may replace later work in:\n  a.txt\n"
         f"what was there is set aside (1 file); to get it back: hivemesh undo {replaced}\n",
     )
     assert (shop / "a.txt").read_text() == "work"

@@ -34,7 +34,12 @@ def home(tmp_path_factory):
     write_rules_file(
         home,
         SimpleNamespace(
-            rules_in_force=(), danger="ask", tools="on", sessions_answer_from=("mini",), sessions_codex_wait_s=600
+            rules_in_force=(),
+            danger="ask",
+            tools="on",
+            sessions_answer_from=("mini",),
+            undo_space={},
+            sessions_codex_wait_s=600,
         ),
     )
     return home

@@ -1,5 +1,5 @@
-"""What a tool call discards (``node.hooks.undo.calls``, ``node.hooks.undo.git_calls``, ``node.hooks.undo.globs``,
-``node.hooks.gate.ignored``), and which calls load that reader.
+"""What a tool call discards (``node.hooks.undo.calls``, ``node.hooks.undo.git_calls``, ``node.hooks.undo.globs``),
+and which calls load that reader.
 """
 
 from __future__ import annotations
@@ -18,21 +18,21 @@ LETTERS = {EDITED: "e", UNTRACKED: "u", IGNORED: "i"}
 SHELL = {
     "git reset --hard": ". e staged",
     "cd src && sudo git reset -q --merge": ". e staged",
-    "git reset --hard origin/main": ". e staged from origin/main",
+    "git reset --hard origin/main": ". e staged",
     "git add -A && git reset --hard": ". eu staged",
     "git reset --hard && git clean -fd": ". e staged | . u",
     "git reset": "staged",
     "git -C src checkout .": "src e",
     "git checkout src/a.py README": "README src/a.py e",
-    "git checkout v1 -- src": "src e staged from v1",
-    "git checkout v1 src": "src e staged from v1",
-    "git checkout -f v1": ". e staged from v1",
+    "git checkout v1 -- src": "src e staged",
+    "git checkout v1 src": "src e staged",
+    "git checkout -f v1": ". e staged",
     "git checkout -- 'src/*.py'": "src e",
     'git checkout -- "$FILE"': ". e",
-    "git switch --discard-changes v1": ". e staged from v1",
+    "git switch --discard-changes v1": ". e staged",
     "cd src; git restore :/ ':!README'": ". e",
     "git restore --staged src": "src staged",
-    "git restore -SW -s v1 src": "src e staged from v1",
+    "git restore -SW -s v1 src": "src e staged",
     "git --work-tree=../fix checkout .": "../fix e",
     "for d in ../f*; do git -C $d reset --hard; done": "../fix e staged",
     'git -C "$DIR" reset --hard': ". e staged",
@@ -61,14 +61,14 @@ SHELL = {
     "rm 'app/[id]/page.tsx'": "app/[id]/page.tsx eiu",
     "rm link": "link eiu",
     "unlink .env": ".env eiu",
-    'rm -rf "$OUT"': ". eu | . i",
+    'rm -rf "$OUT"': ". eu",
     'rm "$DIR/.env"': ".env eiu",
     "find . -name '*.py' -delete": "src/a.py src/b.py eiu",
     "find src -type f -exec rm {} +": "src/a.py src/b.py src/local.toml eiu",
     "find . -mindepth 1 -delete": "README app link src eiu | .env .git .gitignore eiu",
     "find . -type f -not -path './.git/*' -exec rm {} +": "README link eiu | .env .gitignore eiu",
     "find . -name '*.tsx' | xargs rm": "app/[id]/page.tsx eiu",
-    "git ls-files -o | xargs rm": ". eu | . i",
+    "git ls-files -o | xargs rm": ". eu",
     "mv README gone && rm gone": "README eiu",
     "cp README .env": ".env eiu",
     "cp README link": "src/a.py eiu",
@@ -79,7 +79,7 @@ SHELL = {
     "rsync -a --delete ~/template/src/ src": "src eiu",
     "git show HEAD:README > README": "README eiu",
     "{ echo a; } >| link": "src/a.py eiu",
-    'echo a > "$OUT"': ". e",
+    'echo a > "$OUT"': "",
     "echo a | tee .env": ".env eiu",
     "truncate -s0 README": "README eiu",
     "dd if=/dev/zero of=README": "README eiu",
@@ -155,7 +155,7 @@ def read(shop, given, tool="Bash") -> str:
             + ["staged"] * one.staged
             + list(one.refs)
         )
-        lines.append(" ".join(words + [f"from {revision}" for revision, loss in found.revisions if loss == one]))
+        lines.append(" ".join(words))
     return " | ".join(lines)
 
 
@@ -174,7 +174,7 @@ def test_the_file_tools_discard_only_by_deleting_or_by_overwriting_more_than_an_
 
     assert [read(shop, {"file_path": name}, "Write") for name in (".env", "src/local.toml", "README", "new")] == [
         ".env eiu",
-        "src/local.toml i",
+        "",
         "",
         "",
     ]

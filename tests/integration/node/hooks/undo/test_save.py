@@ -11,9 +11,8 @@ import pytest
 from node.hooks.undo import store
 from node.hooks.undo.build_output import is_output_folder
 from node.hooks.undo.folders import Parents
-from node.hooks.undo.loss import EDITED, IGNORED_BYTES_MAX, Limits, Loss, NotSaved
+from node.hooks.undo.loss import EDITED, IGNORED_BYTES_MAX, Deadline, Limits, Loss, NotSaved
 from node.hooks.undo.only_copies import find_only_copies
-from node.hooks.undo.repository import Deadline
 from node.hooks.undo.save import set_aside
 from tests.fakes.destroyed import make_busy_tree, shell
 
@@ -267,3 +266,16 @@ def test_a_branch_does_not_rest_on_its_own_remote_one_and_a_tag_is_not_pushed(cl
 
     assert find_only_copies(Loss(work_tree=str(clean), refs=["refs/heads/idea"])).names() == ["refs/heads/idea"]
     assert "data/clone/.git/" in names(clean, "data")
+
+
+def test_a_project_makes_room_only_among_its_own_copies(clean: Path, tmp_path: Path, monkeypatch) -> None:
+    def save(top: Path, text: str) -> store.Copy | None:
+        (top / "draft").write_text(60 * text)
+        return set_aside(
+            f"{tmp_path}/undo", Loss([f"{top}/draft"]), what=text, by="claude", limits=Limits(999, 60, 100)
+        )
+
+    monkeypatch.setattr(store, "YOUNG_MS", 0)
+    shell(clean, "git init -q ../other")
+    other, _, newest = save(clean.with_name("other"), "a"), save(clean, "b"), save(clean, "c")
+    assert store.list_copies(f"{tmp_path}/undo") == [newest, other]

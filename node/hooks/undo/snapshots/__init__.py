@@ -1,0 +1,5 @@
+"""Snapshots of a project's uncommitted state around each call of an agent, from which ``undo`` knows what it changed.
+
+Start at ``recorder``. It has ``scan`` find what changed in a work tree and ``changes`` decide whose change that is, and
+keeps both in a ``tree_store``. Hooks run these twice a call, so they import nothing slow until they need git.
+"""

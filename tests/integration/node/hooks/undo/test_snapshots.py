@@ -1,0 +1,289 @@
+"""Snapshots around calls (``node.hooks.undo.snapshots``), and taking a call back (``node.hooks.undo.history``,
+``node.hooks.undo.revert``, ``node.hooks.undo.outcome``)."""
+
+from __future__ import annotations
+
+import os
+import random
+import shlex
+import shutil
+import time
+from pathlib import Path
+
+import pytest
+
+from node.hooks import save_before_call
+from node.hooks.undo.snapshots import scan, selection, tree_store
+from node.hooks.undo.snapshots.background import BackgroundSnapshots
+from node.hooks.undo.snapshots.markers import call_name, drop_marker
+from node.hooks.undo.snapshots.prune import expire
+from node.hooks.undo.snapshots.recorder import Recorder
+from node.hooks.undo.store import KEPT_MS
+from node.hooks.unsaved import UNSAVED, note_names
+from node.machines.upkeep.rescue import list_only_copies, rescue
+from tests.fakes.destroyed import make_busy_tree, picture, shell
+from tests.fakes.watched import Watched
+
+START = "git init -q; printf '.env\\ndata/\\nout/\\n' > .gitignore; seq 9 | tee a b; git add .; git commit -qm a"
+
+
+@pytest.fixture
+def shop(tmp_path, monkeypatch) -> Path:
+    monkeypatch.setenv("HOME", str(tmp_path.resolve()))
+    (top := tmp_path.resolve() / "shop").mkdir()
+    shell(top, START)
+    return top
+
+
+@pytest.fixture
+def agent(shop) -> Watched:
+    return Watched(shop.with_name("home"), shop)
+
+
+def contents(top: Path) -> dict[str, tuple[int, bytes]]:
+    paths = [path for path in top.rglob("*") if ".git" not in path.parts and (path.is_symlink() or path.is_file())]
+    return {
+        str(path.relative_to(top)): (
+            path.lstat().st_mode,
+            bytes(path.readlink()) if path.is_symlink() else path.read_bytes(),
+        )
+        for path in paths
+    }
+
+
+def reasons(rows: list[dict[str, str]]) -> dict[str, str]:
+    return {row["path"]: row["reason"] for row in rows}
+
+
+def fill(top: Path, rng: random.Random) -> None:
+    for _ in range(8):
+        path = (
+            top / rng.choice(["", "src", "src/dé ep", "data", "out", "api", "tree"]) / rng.choice(["a", "c\nd", ".env"])
+        )
+        path.parent.mkdir(parents=True, exist_ok=True)
+        path.unlink(missing_ok=True)
+        if rng.random() < 0.1:
+            path.symlink_to(f"nowhere{rng.random()}")
+            continue
+        text = "".join(f"{rng.random()}\r\n" for _ in range(9)).encode()
+        path.write_bytes(rng.choice([text, text, text, b"\0" + rng.randbytes(50), b"\0" + rng.randbytes(30_000)]))
+        path.chmod(rng.choice([0o644, 0o600, 0o755]))
+
+
+MEANS = (
+    "rm -f {file}",
+    ": > {file}",
+    "sed -i.old 1d {file}",
+    "mv {file} {other}",
+    "rm {file}; mkdir {file}; echo x > {file}/x",
+    "cp -p {file} ../time; printf X | dd of={file} conv=notrunc; touch -r ../time {file}",
+    "chmod 700 {file}",
+    "rm -rf {folder}",
+    "rm -rf {folder}; ln -s nowhere {folder}",
+    "find . -name .env -delete",
+    "git -C {repository} reset --hard",
+    "git -C {repository} clean -fdx",
+    "git -C {repository} stash -u; git -C {repository} stash drop",
+)
+
+
+@pytest.mark.parametrize("seed", range(8))
+def test_each_destroyed_file_is_back_or_named_and_no_later_work_is_gone(agent, shop, monkeypatch, seed):
+    rng = random.Random(seed)
+    monkeypatch.setattr(selection, "BYTES_MAX", 50_000)
+    shell(shop, f"printf 'api\\ntree\\n' > .git/info/exclude; git worktree add -q tree; mkdir api; cd api; {START}")
+    fill(shop, rng)
+    shell(shop, "for top in . api tree; do git -C $top add .; git -C $top commit -q --allow-empty -m b; done")
+    for _ in range(3):
+        fill(shop, rng)
+        shell(shop, rng.choice(["", "git add .", "git commit -qam c --allow-empty"]))
+        before = contents(shop)
+        files = [shlex.quote(name) for name in sorted(before) if not (shop / name).is_symlink() and ".git" not in name]
+        places = {"folder": rng.choice(["src", "data", "out"]), "repository": rng.choice([".", "api", "tree"])}
+        means = [one.format(file=rng.choice(files), other=rng.choice(files), **places) for one in rng.sample(MEANS, 3)]
+        id_ = rng.choice([agent.run, agent.script])(f"set +e; {'; '.join(means)}; true")
+        after, work = contents(shop), f"later {rng.random()}\n".encode()
+        edited = rng.sample(sorted(name for name in after if not (shop / name).is_symlink()), 4)
+        for name in edited:
+            (shop / name).write_bytes(after[name][1] + work)
+        later, refs = contents(shop), shell(shop, "git for-each-ref refs/heads")
+
+        done = agent.undo(id_, "--changed")
+
+        now, named = contents(shop), reasons(done["not_restored"])
+        for name, old in before.items():
+            if name in named:
+                is_edited = any(one == name or one.startswith(f"{name}/") for one in edited)
+                assert is_edited if named[name] == "changed_since" else len(old[1]) > 30_000, (means, named)
+            elif name in edited:
+                assert now[name] == (old[0], old[1] + work), means
+            else:
+                assert now.get(name) == old, (means, name)
+        for name in edited:
+            assert now[name] == later[name] or name in done["merged"], means
+        assert (agent.undo(id_, "--changed")["restored"], contents(shop)) == ([], now)
+        assert shell(shop, "git for-each-ref refs/heads") == refs
+        for path in list(shop.rglob("x")):  # The next round needs these names again.
+            shutil.rmtree(path.parent)
+        shell(shop, "find . -lname nowhere -delete")
+
+
+@pytest.mark.parametrize("is_interrupted", [False, True])
+def test_a_named_deletion_comes_back_with_index_and_stash(agent, shop, is_interrupted):
+    agent.folder = make_busy_tree(shop.with_name("busy"))
+    if is_interrupted:  # Without the call's end, nothing is deleted again.
+        shell(agent.folder, "git checkout HEAD src/deleted.c src/removed.c")
+    wanted, id_ = picture(agent.folder), agent.begin(line := "git reset --hard; git clean -fdx; git stash drop")
+    shell(agent.folder, line)
+    assert agent.undo(id_ if is_interrupted else agent.end(id_), "--changed")["not_restored"] == []
+    assert picture(agent.folder) == wanted
+
+
+def test_a_version_that_was_only_staged_comes_back_and_no_filter_runs_in_the_hook(agent, shop):
+    shell(shop, "echo staged > a; git add a; echo edited > a; touch b; echo '* filter=f' > .git/info/attributes")
+    shell(shop, "git config filter.f.clean 'touch ../ran; cat'; git config core.fsmonitor 'touch ../ran'")
+    id_ = agent.begin("./tidy.sh")
+    assert not shop.with_name("ran").exists()
+    shell(shop, "git config --unset core.fsmonitor; git reset --hard; git prune")
+    agent.undo(agent.end(id_), "--changed")
+    assert shell(shop, "git show :a; cat a") == "staged\nedited\n"
+
+
+def test_only_the_whole_copy_replaces_later_work_and_it_says_so(agent, shop):
+    shell(shop, "echo mine | tee a b c .env")
+    id_ = agent.script(": > a; rm c")
+    assert f"a, c. If that was a mistake, your user can run `hivemesh undo {id_} --changed`" in agent.told
+    shell(shop, "echo later | tee b .env; git commit -qm b b")
+    assert [row["changed"] for row in agent.undo("--all")] == [["a", "c"]]
+    assert agent.undo(id_, "c")["restored"] == ["c"]
+    assert agent.undo(id_, "--changed")["restored"] == ["a"]
+    assert reasons(agent.undo(id_, "b")["not_restored"]) == {"b": "changed_since"}
+    assert agent.undo(id_, "b", "--overwrite")["restored"] == ["b"]
+    assert agent.undo(id_)["later_work"] == [".env"]
+    assert shell(shop, "cat a b c .env") == 4 * "mine\n"
+
+
+def test_the_work_of_parallel_calls_stays(agent, shop):
+    slow = agent.begin("npm test")
+    shell(shop, "seq 2 9 > a")
+    edit = agent.begin({"file_path": "a"}, "Edit")
+    shell(shop, "echo edit >> a")
+    agent.end(edit)
+    agent.script("echo other >> b")
+    done = agent.undo(agent.end(slow), "--changed")
+    assert (done["merged"], reasons(done["not_restored"])) == (["a"], {"b": "shared"})
+    assert shell(shop, "cat a b") == shell(shop, "seq 9; echo edit; seq 9; echo other")
+
+
+def test_an_interrupted_call_stays_listed_and_takes_no_later_work(agent, shop):
+    shell(shop, "echo mine | tee a b c")
+    id_ = agent.begin("./tidy.sh")
+    shell(shop, "git checkout a; rm c; echo later > b")
+    drop_marker(agent.open[id_][1])
+    agent.script("true")
+    done = agent.undo(id_, "--changed")
+    assert (done["changed"], done["restored"], reasons(done["not_restored"])) == (None, ["a", "c"], {"b": "unknown"})
+
+
+@pytest.mark.parametrize(("duration_ms", "words"), [(None, ["--changed"]), (0, ["--changed"]), (0, [])])
+def test_edits_while_a_prompt_waits_are_saved_and_a_renewal_after_the_yes_loses_nothing(
+    agent, shop, duration_ms, words
+):
+    shell(shop, "echo first | tee a c")
+    id_ = agent.begin("git reset --hard")
+    for line in ("echo second | tee a b c", "git reset --hard"):
+        shell(shop, line)
+        with Recorder(agent.home.undo_dir, str(shop), 600) as recorder:
+            recorder.renew(call_name(agent.open[id_][1]))
+    assert agent.undo(agent.end(id_, duration_ms), *words)["changed"] == ["a", "b"]
+    assert shell(shop, "cat a b c") == 3 * "second\n"
+
+
+def test_a_second_edit_within_one_tick_of_the_clock_is_seen(agent, shop, monkeypatch):
+    monkeypatch.setattr(scan, "mark_of", lambda status: status.st_ino + status.st_size)
+    monkeypatch.setattr(scan, "TICK_NS", 600 * 10**9)
+    shell(shop, "echo one > a")
+    assert agent.undo(agent.script("echo two > a"), "--changed")["restored"] == ["a"]
+
+
+def test_what_is_left_out_is_named_and_only_its_named_deletion_asks(agent, shop, monkeypatch):
+    monkeypatch.setattr(selection, "BYTES_MAX", 1000)
+    monkeypatch.setattr(save_before_call, "SAVE_BYTES_MAX", 1000)
+    shell(shop, "mkdir data out node_modules; seq 999 | tee data/set out/app node_modules/x; echo a | tee data/a out/a")
+    agent.script("true")
+    assert agent.told.endswith("cannot restore: data/set (too large), out/app (build output).")
+    assert agent.undo(agent.run("rm -r out node_modules"), "--changed")["restored"] == ["out/a"]
+    assert (agent.told, agent.asked) == ("", "")
+    agent.end(agent.begin("rm -r data"))
+    assert ("only a part" in agent.told, agent.asked.startswith("it discards data/set,")) == (True, True)
+    done = agent.undo(agent.script("rm -r data"), "--changed")
+    assert (done["restored"], reasons(done["not_restored"])) == (["data/a"], {"data/set": "too_large"})
+    assert ("no copy: data/set" in agent.told, len(note_names(agent.home.gate_dir, UNSAVED))) == (True, 1)
+
+
+def test_a_folder_that_is_unreadable_or_crowded_does_not_keep_the_rest_from_being_saved(agent, shop, monkeypatch):
+    def scandir(folder, real=os.scandir):  # Root reads any folder.
+        if os.path.samestat(os.stat(folder), os.stat(shop / "pg")):
+            raise PermissionError
+        return real(folder)
+
+    shell(shop, "mkdir pg data; echo mine > a; cd data; touch $(seq 30)")
+    monkeypatch.setattr(scan, "IGNORED_SEEN_MAX", 20)
+    with monkeypatch.context() as patch:
+        patch.setattr(os, "scandir", scandir)
+        id_ = agent.script(": > a")
+        agent.begin("rm -r pg")
+    assert agent.asked.startswith("it discards pg,")
+    done = agent.undo(id_, "--changed")
+    assert (done["restored"], reasons(done["left_out"])) == (["a"], {"pg/": "unreadable", "data/": "too_many"})
+
+
+def test_a_plain_folder_below_a_repository_of_dotfiles_is_a_project_with_the_repositories_in_it(agent, shop):
+    shell(shop.parent, "git init -q; mkdir work; mv shop work; echo mine | tee work/notes work/shop/a")
+    agent.folder = shop.with_name("work")
+    assert agent.undo(agent.script("rm notes shop/?"), "--changed")["restored"] == ["notes", "shop/a", "shop/b"]
+    assert reasons(agent.undo(agent.script("rm -rf shop"), "--changed")["not_restored"]) == {
+        "shop/.git/": "repository_deleted"
+    }
+
+
+def test_a_deleted_repository_comes_back_but_never_over_one_that_has_gone_on(agent, shop):
+    shell(shop, f"mkdir api; cd api; {START}; echo mine > a")
+    wanted, id_ = picture(shop / "api"), agent.run("rm -rf api")
+    assert (agent.undo(id_, "--changed")["not_restored"], picture(shop / "api")) == ([], wanted)
+    for line in ("git commit -qam b", "git pack-refs --all"):
+        head = shell(shop / "api", f"{line}; git rev-parse HEAD")
+        agent.undo(id_)
+        assert shell(shop / "api", "git rev-parse HEAD") == head
+
+
+def test_each_content_is_stored_once_and_a_project_makes_room_only_among_its_own(agent, shop, monkeypatch):
+    shell(shop, "git init -q ../other; echo mine | tee ../other/a c; seq 9000 | tee large same")
+    other = Watched(Path(agent.home.data_dir), shop.with_name("other")).script("echo > a")
+    accident, agent.settings = agent.script("rm c"), {"snapshots_bytes_max": 200_000}
+    ids = [agent.script("echo more >> a") for _ in range(20)]
+    listed = {row["id"] for row in agent.undo("--all")}
+    assert ({other, accident, ids[-1]} <= listed, ids[0] in listed) == (True, False)
+    sizes = [path.stat().st_size for path in Path(agent.home.undo_dir).glob("*/objects/*")]
+    assert sizes.count((shop / "large").stat().st_size) == 1
+    place = rescue(agent.home, list_only_copies(agent.home, [Path(agent.home.undo_dir)]))
+    assert [path.read_text() for path in place.glob("*/files/*")] == ["mine\n"]
+    expire(agent.home.undo_dir, time.time_ns() // 1_000_000 + KEPT_MS + 1000)
+    assert tree_store.TreeStore.all_in(agent.home.undo_dir) == []
+
+
+def test_a_project_without_a_snapshot_is_named_until_the_node_has_built_one(agent, shop):
+    node, agent.seconds = BackgroundSnapshots(agent.home.undo_dir, None), 0
+    agent.script("true")
+    assert ("out of time" in agent.told, f"undo does not protect {shop}:" in node.warnings()[0]) == (True, True)
+    node._catch_up(str(shop))
+    assert node.warnings() == ()
+
+
+def test_a_damaged_content_is_named_and_damaged_caches_are_made_again(agent, shop):
+    shell(shop, "echo mine > c; echo also > d")
+    id_ = agent.script("rm c d")
+    shell(Path(agent.home.undo_dir), "cd tree-*; echo mime | tee state tracked $(grep -l mine objects/*)")
+    done = agent.undo(id_, "--changed")
+    assert (done["restored"], reasons(done["not_restored"])) == (["d"], {"c": "damaged"})
+    assert agent.undo(agent.script("rm a d"), "--changed")["restored"] == ["a", "d"]
