@@ -360,7 +360,9 @@ def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
     laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
     until("they are linked", lambda: laptop.sees(mini))
-    assert ("mini, tower" if is_0_3_0(fleet) else "mini is not bound: it is too old") in laptop.run(*line).err
+    assert ("on mini:\n  it runs 0.3.0" if is_0_3_0(fleet) else "mini is not bound: it is too old") in laptop.run(
+        *line
+    ).err
     assert laptop.run("run", "mini", "--no-tree", "--", "echo", "free").out == "free\n"
     laptop.run("spend", "limit", "--remove", "--per", "week")
 

@@ -148,6 +148,17 @@ def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
         node.ask("rule", "remove", "1")
 
 
+def test_a_machine_that_cannot_write_its_rules_is_not_called_bound(fleet):
+    laptop, mini, tower = fleet
+    (path := mini.home / "gate/rules.json").unlink()
+    path.mkdir()
+    row = laptop.ask("rule", "add", "--everywhere", DENY)["machines"][1]
+    path.rmdir()
+    assert (row["name"], row["enforced"], [gap["kind"] for gap in row["gaps"]]) == ("mini", False, ["outdated"])
+    for node in (laptop, tower):
+        node.ask("rule", "remove", "1")
+
+
 def test_a_rule_travels_and_a_removal_does_not_borrow_the_right_of_another_machine(fleet):
     laptop, mini, tower = fleet
     tower.ask("config", "add", "sessions.answer_from", "mini")

@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from node.hooks.gate.pauses import LIMITS, read_brakes
 from tests.fakes.agents import needs
 from tests.process.budgets import items, rules
 from tests.process.moves import Machine, linked, open_machines
@@ -58,11 +59,24 @@ def owned(machine: Machine, agent: str, name: str) -> str:
 def test_the_next_call_after_the_limit_does_not_run(pair: list[Machine], agent: str, reply_usd: float):
     laptop, top = pair[0], repository(pair[0].node, f"check-{agent}")
     with rules(laptop.node, "limit usd=0.05 per=session then=stop"):
-        laptop.agents.headless(agent, top, touches(26), *MODELS[agent])
+        said = laptop.agents.headless(agent, top, touches(26), *MODELS[agent]).err
+        assert "is reached: $0.05 of $0.05 used in this session" in said
         # The reply that crosses the limit may reach the transcript only after its own call.
         assert ran(top) - int(0.05 / reply_usd) in (0, 1)
         assert agent == "codex" or not laptop.agents.models.heard("is reached"), "the turn has ended"
         assert agent == "claude" or laptop.agents.models.heard("end your turn")
+
+
+def test_a_headless_run_at_a_limit_says_why_and_costs_nothing(pair: list[Machine]):
+    laptop, top = pair[0], repository(pair[0].node, "headless")
+    with rules(laptop.node, "limit tokens=1k per=project project=headless then=pause"):
+        assert "HiveMesh stopped this run: the limit" in laptop.agents.headless("claude", top, touches(3)).err
+        until(
+            "the hook's file has it",
+            lambda: "project=headless" in str(read_brakes(f"{laptop.node.home}/gate", LIMITS).get("reached")),
+        )
+        assert "is reached" in laptop.agents.headless("claude", top, "SAY unpaid").out
+        assert not laptop.agents.models.heard("SAY unpaid")
 
 
 def test_say_continues_a_session_whose_turn_a_limit_has_ended(pair: list[Machine]):
@@ -163,27 +177,14 @@ def test_a_line_compacts_an_owned_session_and_no_screen_is_open(pair: list[Machi
 
 
 @pytest.mark.skipif(shutil.which("bwrap") is None, reason="bubblewrap is not installed")
-def test_an_agent_in_a_sandboxed_terminal_asks_under_a_limit(pair: list[Machine]):
+def test_an_agent_in_a_sandboxed_terminal_works_up_to_its_limit(pair: list[Machine]):
     laptop, mini = pair
-    with rules(mini.node, "limit usd=100 per=session then=stop"):
-        terminal = new(
-            laptop.node,
-            "mini",
-            "--agent",
-            "claude",
-            "--prompt",
-            "Work.\nDO touch ran-0",
-            cwd=repository(laptop.node, "boxed"),
-        )
-        mini.until(
-            terminal,
-            "it asks",
-            lambda: (
-                items(mini.node, "count of a sandboxed terminal")
-                and row_of(mini.node, terminal)["status"] == "needs_you"
-            ),
-        )
-        assert not list(mini.node.home.glob("tasks/*/tree/ran-0"))
+    with rules(mini.node, f"limit tokens={3 * REPLY_TOKENS} per=session then=stop"):
+        options = ("--agent", "claude", "--prompt", f"Work.\n{touches(8)}")
+        terminal = new(laptop.node, "mini", *options, cwd=repository(laptop.node, "boxed"))
+        mini.until(terminal, "it stops", lambda: "is reached" in " ".join(mini.screen(terminal).split()))
+        assert len(list(mini.node.home.glob(f"tasks/{terminal[:8]}*/tree/ran-*"))) in (2, 3)
+        assert not items(mini.node, "cannot be checked")
         mini.node.run("hold", "on", "--session", row_of(mini.node, terminal)["session"])
         assert list(mini.node.home.glob(f"tasks/{terminal[:8]}*/hooks/gate/pauses.json"))
         ask(mini.node, "terminal.kill", terminal=terminal)

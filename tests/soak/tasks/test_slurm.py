@@ -538,6 +538,16 @@ def test_a_planned_job_runs_its_planner_writers_and_reviewers_in_the_cluster(sit
     assert {task["name"] for task in site.gateway.ask("tasks") if task["job"] == job} == {"hpc"}
 
 
+def test_a_new_line_reaches_an_agent_that_runs_in_the_cluster(site):
+    task = site.laptop.ask("delegate", "hpc", "--detach", "HOLD ruled\nDO touch made", cwd=site.shop)["task"]
+    until("it runs", lambda: "ruled" in site.fleet.holding, LONG_S)
+    site.gateway.run("rule", "add", 'deny command="touch made"')
+    site.fleet.release("ruled")
+    site.wait(task, state="done")
+    site.gateway.run("rule", "remove", "1")
+    assert "it matches rule 1" in site.fleet.prompts("HOLD ruled")[0].results[0]
+
+
 @needs("claude", "codex")
 def test_the_real_agents_work_in_a_job_and_their_changes_come_back(site):
     gateway, path = site.gateway, site.gateway.environ["PATH"]
