@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
-from node.cli.console import age
+from node.cli.console import age, counted
 from node.cli.sessions.git_text import git_branch, git_marks
 from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
 from node.cli.tui.state import FleetState
@@ -33,6 +33,8 @@ def bar_line(state: FleetState, title: str, row: Mapping[str, Any], prefix: str,
         )
     right[:0] = [(f"{state.under_way[0].split()[0]}…", "yellow"), _GAP] if state.under_way else []
     right[:0] = [(f" {held} ", "bold yellow reverse"), _GAP] if (held := state.held()) else []
+    if state.warnings:
+        right[:0] = [(f" {counted(len(set(state.warnings)), 'warning')} (p) ", "yellow reverse"), _GAP]
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1
     branch = git_branch(row["git"]) if row.get("git") else row.get("branch")

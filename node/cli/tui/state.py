@@ -38,6 +38,7 @@ class FleetState:
         ready: The jobs that can be accepted and the results that can be applied.
         handled: Tasks that were started, applied or undone on this screen, by id; they stay listed.
         under_way: Words for each long operation that this screen waits for.
+        warnings: Those of ``status``.
     """
 
     me: Row
@@ -51,6 +52,7 @@ class FleetState:
     jobs: list[Row] = field(default_factory=list)
     ready: list[Row] = field(default_factory=list)
     handled: dict[str, Row] = field(default_factory=dict)
+    warnings: list[str] = field(default_factory=list)
 
     def all_tasks(self) -> dict[str, Row]:
         """Return the tasks by id, the newest first."""
@@ -116,7 +118,7 @@ def read_state(home: Home) -> FleetState:
         call(home, "tasks"),
         call(home, "peers"),
     ]
-    state = FleetState(status["node"], *found)
+    state = FleetState(status["node"], *found, warnings=status.get("warnings", []))
     with suppress(NodeError):
         brief: Any = call(home, "hold.status", HOLD_ARGS)
         state.holds = brief["holds"]
@@ -150,7 +152,7 @@ async def run_ready(client: NodeClient, state: FleetState, changed: Callable[[],
 
 
 async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], None]) -> None:
-    """Keep tasks, machines and holds current; while the node is away, the last answers stay."""
+    """Keep tasks, machines, holds and warnings current; while the node is away, the last answers stay."""
     while True:
         await asyncio.sleep(POLL_S)
         try:
@@ -159,4 +161,6 @@ async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], N
             continue
         with suppress(MeshError, OSError):
             state.holds = (await client.call("hold.status", HOLD_ARGS))["holds"]
+        with suppress(MeshError, OSError):
+            state.warnings = (await client.call("status")).get("warnings", [])
         polled()

@@ -74,10 +74,12 @@ class MachinesPane(ListPane):
         fields += [("via", link["via"]) for link in status["links"] if link["node"] == row["node"]]
         if here:
             fields += [("up for", age(row["uptime_s"])), ("runs", status["runs"]), ("sandbox", status.get("sandbox"))]
-        notes = [*status["warnings"], *[NO_PEERS] * (len(self._rows) == 1)] if here else []
+        warnings = dict.fromkeys(status["warnings"] if here else ())
+        notes = [NO_PEERS] if len(self._rows) == 1 else []
         title = Line(f"{machine(row)}, {'this machine' if here else row['state']}", BOLD)
         return [
             title,
+            *(Line(f"warning: {text}", YELLOW, hang="  ") for text in warnings),
             *field_lines([*fields, ("fingerprint", row["fingerprint"])]),
             *(Line(note, YELLOW, hang="  ") for note in notes),
         ]
