@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import _socket
+import errno
 import io
 import json
 import os
@@ -223,7 +224,10 @@ def connect(home: Home) -> _socket.socket:
         OurFault: The socket cannot be used.
     """
     address = control_address(home)
-    connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    try:
+        connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
+    except OSError as error:
+        raise _cannot_connect(address, error) from None
     try:
         if not address:
             raise FileNotFoundError(address)
@@ -235,10 +239,7 @@ def connect(home: Home) -> _socket.socket:
         raise NotRunning(f"no node runs on {home.data_dir}", hint="hivemesh up -d") from None
     except OSError as error:
         connection.close()
-        raise OurFault(
-            f"the node cannot be reached on {address}: {error.strerror or error}",
-            hint="check the permissions of that directory",
-        ) from None
+        raise _cannot_connect(address, error) from None
     if uid not in (os.getuid(), 0):
         connection.close()
         raise Refused(
@@ -274,3 +275,21 @@ def _reason_of_older_node(error: Mapping[str, object]) -> str:
         if error.get("kind") == kind and re.search(wording, str(error.get("message"))):
             return reason
     return ""
+
+
+def _cannot_connect(address: str, error: OSError) -> OurFault:
+    # A file's permissions give EACCES; the agents' sandboxes answer with EPERM.
+    if error.errno != errno.EPERM:
+        return OurFault(
+            f"the node cannot be reached on {address}: {error.strerror or error}",
+            hint="check the permissions of that directory",
+        )
+    sandbox = "a sandbox"
+    if any(name.startswith("CODEX_SANDBOX") for name in os.environ):
+        sandbox = "Codex's sandbox"
+    elif "CLAUDECODE" in os.environ:
+        sandbox = "Claude Code's sandbox"
+    return OurFault(
+        f"{sandbox} keeps this command from connecting to the node",
+        hint="use HiveMesh's tools, or ask to run the command outside the sandbox",
+    )
