@@ -43,6 +43,7 @@ LIVE_KEYS = frozenset(
         "danger",
         "tools",
         "sessions.answer_from",
+        "sessions.auto_claims",
         "sessions.codex_wait_s",
         *(f"query.{name}" for name in ("serve", "host", "tls", "certificate", "key")),
     }

@@ -240,9 +240,10 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.sandbox_read",
         "paths",
         [],
-        "Additional files and folders that tasks may read in the sandbox.",
+        "Additional files and folders that tasks may read in the sandbox. On Linux they can use a socket there.",
         details="Programs are also found in these folders and their `bin`. Home folders and keys are refused, and "
-        "known credential files stay hidden. Example: `~/.pyenv,/opt/node`.",
+        "known credential files stay hidden. A socket gives a task all the rights of its service, such as those of "
+        "Docker or an ssh agent. Example: `~/.pyenv,/opt/node`.",
     ),
     Setting(
         "tasks.env",
@@ -302,7 +303,8 @@ SETTINGS: tuple[Setting, ...] = (
         "folders",
         "",
         "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default.",
-        details="That is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`.",
+        details="That is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`. "
+        "`hivemesh init --all-logins` adds those that it finds.",
     ),
     Setting(
         "sessions.codex_dir",
@@ -346,6 +348,13 @@ SETTINGS: tuple[Setting, ...] = (
         600,
         details="It waits only if `sessions.answer_from` names a machine. The same holds for Claude Code's sub-agents "
         "in the background, which also wait for as long as nobody is at their terminal, unless this is 0.",
+    ),
+    Setting(
+        "sessions.auto_claims",
+        "switch",
+        True,
+        "Let an agent's edit claim its file, which stops other agents in that work tree while it works.",
+        details="With `off`, only claims that somebody asks for stop or warn other agents.",
     ),
     Setting(
         "sessions.checkpoints",
@@ -788,6 +797,7 @@ class Settings:
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
+    sessions_auto_claims: bool
     sessions_checkpoints: bool
     gate_mode: str
     gate_insights: bool

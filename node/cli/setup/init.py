@@ -38,8 +38,8 @@ HOOK_EFFECTS = (
     "ask for unattended agents too, which then wait or skip that command",
     "apply your rules and spending limits to tool calls",
     "save uncommitted work that a command would destroy, for undo",
-    "pass your messages, mail and lessons to the agents",
-    "give the agents tools and slash commands for tasks, mail and claims",
+    "give the agents tools, slash commands, your messages, mail and lessons",
+    "keep two agents from editing one file at the same time",
 )
 _MODES = {
     "check": "list what is missing, and exit with 1 if anything is",

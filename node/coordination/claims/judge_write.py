@@ -14,6 +14,7 @@ from node.base.supervisor import Supervisor
 from node.coordination.claims import sentences
 from node.coordination.claims.changed_held_files import Change, find_changes
 from node.coordination.claims.claim import Claim, Claimant, event_fields, holder_key
+from node.coordination.claims.idle_holders import yielding_claims
 from node.coordination.claims.paths import Tree, is_for_agents, tree_of
 from node.coordination.claims.recent_calls import EDIT_MS, Calls, ToolCall
 from node.coordination.claims.reported_writes import Write, writes_untrusted
@@ -109,7 +110,9 @@ class Guard:
         found = [one for write in writes for one in self._exclusive(who, repositories[write.top], write)]
         if lost := [(claim, path) for claim, path in found if claim.state == "lost"]:
             return _reply("deny", lost, sentences.lost(*lost[0]), event)
-        found += self._table.obstacles(writes, holder_key(who.party))
+        soft = self._table.obstacles(writes, holder_key(who.party))
+        yielding = yielding_claims([claim for claim, _ in soft], self._around.watcher, who.process)
+        found += [(claim, path) for claim, path in soft if claim not in yielding]
         call = self._calls.begin(event) if event.reason == PRE_TOOL_USE else None
         if found:
             asks = event.agent == CLAUDE and (
@@ -126,8 +129,11 @@ class Guard:
             return _reply("ask" if asks else "deny", found, why, event)
         if call is None:
             return HookReply()
+        self._table.free(yielding, "idle")
         self._take(who, call, trees)
-        return HookReply(context=await self._warning(who, writes, repositories))
+        lines = [sentences.taken_over(soft, self._around.now_ms())] if soft else []
+        lines.append(await self._warning(who, writes, repositories))
+        return HookReply(context="\n".join(filter(None, lines)))
 
     def _exclusive(self, who: Claimant, repository: str, write: Write) -> Found:
         """List the exclusive claims against a write: those of others, and own ones that have run out."""
@@ -141,7 +147,8 @@ class Guard:
     def _take(self, who: Claimant, call: ToolCall, trees: dict[str, Tree], shared: Found | None = None) -> None:
         now_ms, holder = self._around.now_ms(), holder_key(who.party)
         for write in call.writes:
-            if not self._table.touch(write, holder, now_ms) and not write.below and is_for_agents(write.path):
+            is_held = self._table.touch(write, holder, now_ms)
+            if not is_held and not write.below and is_for_agents(write.path) and self._around.takes_automatic():
                 others = tuple((claim.holder.session, path) for claim, path in shared or () if path == write.path)
                 claim = replace(
                     self._claims.new(who, trees[write.top], (write.path,), TOUCH_MS // 1000),
@@ -270,6 +277,8 @@ class Guard:
         """Tell both sides of the held files that changed during a command, and that no other call explains."""
         own = holder_key(who.party)
         held = [claim for claim in self._table if claim.top in call.tops and holder_key(claim.holder) != own]
+        yielding = set(yielding_claims(held, self._around.watcher, who.process))
+        held = [claim for claim in held if claim not in yielding]
         for top in call.tops if self._around.exclusive() else ():
             repository = await self._around.repositories.key(top, (await self._tree(top)).project)
             held += [replace(claim, top=top) for claim in self._claims.exclusive_of_others(who, repository)]

@@ -43,6 +43,7 @@ def open_claims(node: Node, nursery: Supervisor) -> ClaimHandlers:
         roles.party,
         lambda: found.service if (found := node.find(EXCLUSIVE)) else None,
         load_exclusive,
+        lambda: node.live.current.sessions_auto_claims,
     )
     handlers = ClaimHandlers(
         Claims(node.home.claims_file, around), roles, partial(party_of, node), partial(node.load, MAIL), nursery

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Sequence
 
 from node.coordination.claims.claim import Claim, duration, holder_name
+from node.coordination.claims.soft_claim_table import TOUCH_MS
 from node.coordination.roles.proven_caller import Party
 from node.hooks.gate.decide import quoted
 from node.hooks.gate.expired_claims import lapse_sentence
@@ -57,6 +58,14 @@ def warning(found: Sequence[tuple[Claim, str]]) -> str:
     ]
     others = " and elsewhere" if len(paths) < len(found) else ""
     return f"HiveMesh: {_paths(paths)}: also being changed {where}{branch}{others}. You may go on; expect to merge."
+
+
+def taken_over(found: Sequence[tuple[Claim, str]], now_ms: int) -> str:
+    """Write the line about files that another session changed lately, and is not changing now."""
+    claim = found[0][0]
+    paths = [path for other, path in found if other.holder == claim.holder]
+    ago = duration(now_ms - (claim.expires_ms - TOUCH_MS))
+    return f"HiveMesh: {holder_name(claim.holder)} changed {_paths(paths)} {ago} ago. You may go on; mind its changes."
 
 
 def overridden(writer: Party, paths: Sequence[str]) -> str:

@@ -29,8 +29,10 @@ from node.coordination.claims.claim import (
     new_claim_id,
     refusal,
 )
+from node.coordination.claims.idle_holders import yielding_claims
 from node.coordination.claims.paths import Tree, covers
 from node.coordination.claims.remote import Elsewhere, claimed_bodies
+from node.coordination.claims.reported_writes import Write
 from node.coordination.claims.repositories import Repositories
 from node.coordination.claims.soft_claim_table import SoftClaims
 from node.coordination.claims.store import claims_file
@@ -55,6 +57,7 @@ class Around:
     Attributes:
         party: Describes a session of this machine, by agent and id.
         exclusive: Returns the exclusive claims; None while this machine knows of none.
+        takes_automatic: Returns the setting ``sessions.auto_claims``.
     """
 
     watcher: Watcher
@@ -65,6 +68,7 @@ class Around:
     party: Callable[[str, str], Party]
     exclusive: Callable[[], Exclusive | None]
     load_exclusive: Callable[[], Awaitable[Exclusive]]
+    takes_automatic: Callable[[], bool]
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +159,7 @@ class Claims:
         until_s = trio.current_time() + wish.wait_s
         wanted = replace(self.new(who, wish.tree, wish.paths, wish.life_s), why=wish.why)
         if wish.mode == "exclusive":
-            await self._wait_clear(partial(self.table.obstacle, wanted), until_s, who)
+            await self._wait_clear(partial(self._soft_obstacle, wanted), until_s, who)
             self.table.make_room(holder_key(who.party), self._count_exclusive(who))
             self.settle()
             exclusive = await self.around.load_exclusive()
@@ -174,7 +178,7 @@ class Claims:
 
     async def _take_soft(self, who: Claimant, wanted: Claim, until_s: float) -> Claim:
         self.sweep()
-        if (found := self.table.obstacle(wanted)) and trio.current_time() >= until_s:
+        if (found := self._soft_obstacle(wanted)) and trio.current_time() >= until_s:
             raise self._refusal(found, who)
         own = [
             claim for claim in self.table.of(holder_key(who.party)) if (claim.top, claim.state) == (wanted.top, "held")
@@ -214,6 +218,13 @@ class Claims:
         if who.party.kind == "person":
             error.hint += f"; to end it: hivemesh claim remove {found[0].id}"
         return error
+
+    def _soft_obstacle(self, wanted: Claim) -> tuple[Claim, str] | None:
+        """Return the first soft claim against a wish, after ending the automatic ones that yield to it."""
+        writes = [Write(wanted.top, path, below=True) for path in wanted.paths]
+        against = [claim for claim, _ in self.table.obstacles(writes, holder_key(wanted.holder))]
+        self.end(yielding_claims(against, self.around.watcher, wanted.process), "idle")
+        return self.table.obstacle(wanted)
 
     def _exclusive_obstacle(self, who: Claimant, wanted: Claim) -> tuple[Claim, str] | None:
         others = (claim for claim in self.exclusive_of_others(who, wanted.repository) if claim.state == "held")
@@ -332,7 +343,12 @@ class Claims:
         for last in self.table.one_of_each():
             if self._is_gone(last):
                 self.table.free(self.table.of(holder_key(last.holder)), "ended")
+        if not self.around.takes_automatic():
+            self.table.free([claim for claim in self.table if claim.automatic], "freed")
         self.end([claim for claim in self.table if claim.state == "held" and claim.expires_ms <= now_ms], "expired")
+        for claim in self.table:
+            if claim.state == "queued":
+                self._soft_obstacle(claim)
 
     def _is_gone(self, claim: Claim) -> bool:
         holder, process = claim.holder, claim.process

@@ -226,3 +226,29 @@ def test_mistakes_are_one_line(fleet: Fleet) -> None:
         ran = laptop.run("claim", *words, code=2, cwd=shop)
         assert not ran.out
         assert 1 <= len(ran.err.splitlines()) <= 2, ran.err
+
+
+def test_an_automatic_claim_stops_others_only_while_its_holder_works(fleet: Fleet) -> None:
+    laptop, shop, first, second = pair(fleet)
+    for path in ("a.py", "b.py"):
+        write(first, path)
+    first.hook("Stop", background_tasks=[{"type": "subagent"}])
+    assert before(second, edit(second, "a.py"))[0] == "ask", "its sub-agent may write"
+    first.hook("Stop", background_tasks=[{"type": "shell", "command": "npm run dev"}])
+    assert f"session {first.id[:8]} on laptop changed «a.py»" in write(second, "a.py")
+    assert write(second, "a.py") == ""
+    laptop.run("claim", "add", "b.py", cwd=shop)
+    assert before(first, edit(first, "a.py"))[0] == "ask", "the claim has passed on"
+
+
+def test_a_setting_ends_only_the_automatic_claims(fleet: Fleet) -> None:
+    laptop, shop, first, second = pair(fleet)
+    write(first, "a.py")
+    laptop.run("claim", "add", "b.py", cwd=shop)
+    laptop.run("config", "set", "sessions.auto_claims", "off")
+    try:
+        assert (write(second, "a.py"), write(first, "a.py")) == ("", "")
+        assert before(second, edit(second, "b.py"))[0] == "ask"
+        assert [claim["paths"] for claim in claims(laptop, shop)] == [["b.py"]]
+    finally:
+        laptop.run("config", "unset", "sessions.auto_claims")

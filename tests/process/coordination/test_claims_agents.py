@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -24,10 +25,11 @@ def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
         yield running
 
 
-def holder(agents: Agents, agent: str, folder: Path) -> Terminal:
-    """Start a session that has changed ``a.py``."""
+def holder(agents: Agents, agent: str, folder: Path, *, claims_it: bool = True) -> Terminal:
+    """Start a session that has changed ``a.py`` and ended its turn; only a claim that it asks for then stops others."""
     terminal = agents.terminal(agent, folder, *EDITS[agent])
-    terminal.prompt("READ a.py", "EDIT a.py one => first", "SAY edited")
+    asking = ['MCP claim_paths {"paths": ["a.py"], "minutes": 30}'] if claims_it else []
+    terminal.prompt("READ a.py", "EDIT a.py one => first", *asking, "SAY edited")
     terminal.wait_said("edited")
     assert (folder / "a.py").read_text() == "first\n"
     return terminal
@@ -84,7 +86,9 @@ def test_a_yes_tells_the_holder_whose_claims_follow_clear(fleet: Fleet) -> None:
 @pytest.mark.parametrize(("holding", "writing"), [("claude", "codex"), ("codex", "claude")])
 def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet, holding: str, writing: str) -> None:
     mini, agents = fleet.nodes[1], fleet.agents["mini"]
-    first = holder(agents, holding, shop := project(mini))
+    first = agents.terminal(holding, shop := project(mini), *EDITS[holding])
+    first.prompt("READ a.py", "EDIT a.py one => first", f"HOLD {holding}", "SAY edited")
+    first.until("it has edited", lambda: (shop / "a.py").read_text() == "first\n")
     session = claims(mini, shop)[0]["session"]
     agents.headless(
         writing,
@@ -96,6 +100,14 @@ def test_a_headless_agent_is_denied_and_told_how_to_queue(fleet: Fleet, holding:
     assert (shop / "c.py").exists()
     assert agents.models.heard(f"is held by session {session[:8]} on mini")
     assert agents.models.heard("call the tool claim_paths")
+    agents.models.release(holding)
+    first.wait_said("edited")
+    until("its turn is over", lambda: session in str(mini.ask("fleet", "--status", "your_turn")))
+    steps = f"READ a.py\nEDIT a.py first => second\nDO {shlex.join(mini.words('fleet'))}"
+    agents.headless(writing, shop, steps, *EDITS[writing])
+    assert (shop / "a.py").read_text() == "second\n"
+    assert agents.models.heard(f"session {session[:8]} on mini changed")
+    assert writing != "codex" or agents.models.heard("sandbox keeps this command from connecting")
     first.kill()
     until("the claims end with their sessions", lambda: not claims(mini, shop))
 
@@ -118,7 +130,7 @@ def test_a_breach_by_a_script_is_told_to_both(fleet: Fleet) -> None:
 
 def test_both_agents_on_other_machines_get_the_line_and_go_on(fleet: Fleet) -> None:
     laptop = fleet.nodes[0]
-    first = holder(fleet.agents["laptop"], "claude", shop := project(laptop))
+    first = holder(fleet.agents["laptop"], "claude", shop := project(laptop), claims_it=False)
     copies = {node.name: clone(node, shop, "fix") for node in fleet.nodes[1:]}
     for node, agent in ((fleet.nodes[1], "codex"), (fleet.nodes[-1], "claude")):
         copy, agents = copies[node.name], fleet.agents[node.name]

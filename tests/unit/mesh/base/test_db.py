@@ -390,7 +390,7 @@ def test_an_empty_file_is_a_new_database(tmp_path: Path):
     database.close()
 
 
-@pytest.mark.parametrize(("kind", "name"), db._NETWORK_FILE_SYSTEMS.items())
+@pytest.mark.parametrize(("kind", "name"), (db._NETWORK_FILE_SYSTEMS | db._CLUSTER_FILE_SYSTEMS).items())
 def test_a_network_disk_is_refused_with_a_hint(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch, kind: int | str, name: str
 ):
@@ -399,6 +399,13 @@ def test_a_network_disk_is_refused_with_a_hint(
         Database(tmp_path / "x.db", SCHEMA)
     assert "--home" in caught.value.hint
     assert not list(tmp_path.iterdir())
+
+
+def test_a_home_that_is_on_lustre_already_still_opens(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    Database(tmp_path / "x.db", SCHEMA).close()
+    monkeypatch.setattr(db, "_file_system_type", lambda folder: 0x0BD00BD0)
+    for name in ("x.db", "new.db"):
+        Database(tmp_path / name, SCHEMA).close()
 
 
 def test_a_local_disk_is_known_as_such(tmp_path: Path):
