@@ -35,6 +35,8 @@ PATH_BYTES_MAX = 200
 """Bytes of the path of a file that a lesson names; a longer one is invalid."""
 CORRECTION_WEIGHT = 5
 """Number of decisions that one correction counts as."""
+REPOSITORY_CHARS_MAX = 168
+"""Characters of the marks of a unit's repositories: twelve marks. Further repositories do not get it."""
 KEY_BYTES = 16
 SHORT_CHARS = 8
 """Characters of a lesson's base32 key that lists show as its id."""
@@ -114,6 +116,7 @@ class Observation:
         language: The project's main language in lower case, or empty.
         correction: The user overruled an earlier answer; it counts CORRECTION_WEIGHT times.
         outcome: The result of an approved call; empty while unknown.
+        repository: Identity of the project's repository, or empty.
     """
 
     source_id: bytes
@@ -129,6 +132,7 @@ class Observation:
     language: str = ""
     correction: bool = False
     outcome: Outcome = ""
+    repository: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +151,7 @@ class Finding:
         class_: One of CLASSES; empty for the category's default.
         session: The session or task that it comes from.
         example: The evidence, for the person who decides about it.
+        repository: Identity of the project's repository, or empty.
     """
 
     source_id: bytes
@@ -164,6 +169,7 @@ class Finding:
     agent: str = ""
     session: str = ""
     example: str = ""
+    repository: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -235,6 +241,8 @@ class Unit:
         class_: One of CLASSES.
         files: Paths that it is about, relative to the project.
         broke: The part of ``negative`` that counts approved calls that failed or were undone.
+        repository: Marks of the repositories in which its content was learned, with spaces between them. Empty if
+            that is unknown, as in older versions, and for other people.
     """
 
     scope: Annotated[str, Size(1, 72)]
@@ -252,6 +260,7 @@ class Unit:
         default=(), metadata=LATER
     )
     broke: Annotated[int, Range(0, COUNT_MAX)] = field(default=0, metadata=LATER)
+    repository: Annotated[str, Size(0, REPOSITORY_CHARS_MAX)] = field(default="", metadata=LATER)
 
     @property
     def content_id(self) -> bytes:
@@ -275,6 +284,11 @@ class Unit:
 def scope_of(project: str = "", language: str = "") -> str:
     """Return the narrowest scope for a project and a language, each of which may be empty."""
     return f"project:{project}" if project else f"language:{language}" if language else GLOBAL
+
+
+def has_common_mark(one: str, other: str) -> bool:
+    """Return whether two identities have a place, an origin or root commits in common."""
+    return any(mark[0] in "por" for mark in set(one.split()) & set(other.split()))
 
 
 def is_language(name: str) -> bool:

@@ -33,14 +33,14 @@ class Work:
 
     Attributes:
         files: Files and folders from the top of the project, or bare names of files; none means the whole project.
-        origin: Hash of the address that the repository was cloned from; None if it was not read.
+        repository: Identity of the repository; empty outside one. None for a project that a person has only named.
         other_names: The project's names in its other clones.
     """
 
     project: str = ""
     languages: tuple[str, ...] = ()
     files: tuple[str, ...] = ()
-    origin: str | None = None
+    repository: str | None = None
     other_names: tuple[str, ...] = ()
 
     @property

@@ -46,6 +46,7 @@ class Statement:
     language: str = ""
     files: tuple[str, ...] = ()
     class_: str = ""
+    repository: str = ""
 
 
 def evidence_of(statement: Statement, now_ms: int) -> Evidence:
@@ -76,6 +77,7 @@ def evidence_of(statement: Statement, now_ms: int) -> Evidence:
         files=files,
         class_=statement.class_,
         by_hand=True,
+        repository=statement.repository,
     )
     piece = cleaned(raw, now_ms)
     if piece is None:

@@ -27,6 +27,7 @@ from hive.unit import (
     NOTE_TOOL,
     PERMISSION,
     PERSONAL,
+    REPOSITORY_CHARS_MAX,
     TEXT_BYTES_MAX,
     TIME_MS_MAX,
     Context,
@@ -36,6 +37,7 @@ from hive.unit import (
     Topic,
     Unit,
     Verdict,
+    has_common_mark,
     is_language,
     path_problem,
     scope_of,
@@ -87,6 +89,7 @@ class Evidence:
     folder: str = ""
     also: tuple[Topic, ...] = ()
     line_key: bytes = b""
+    repository: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +126,7 @@ class OwnUnit:
     class_: str = ""
     language: str = ""
     streak: int = 0
+    repository: str = ""
 
     @property
     def tally(self) -> Tally:
@@ -148,6 +152,7 @@ class OwnUnit:
             self.class_ or DEFAULT_CLASSES[topic.category],
             self.files,
             tally.broke,
+            self.repository,
         )
 
 
@@ -187,6 +192,7 @@ def evidence_untrusted(observation: Observation, now_ms: int) -> Evidence | None
         folder=observation.folder,
         also=tuple(also),
         line_key=replace(topic, pattern=line).key if line else b"",
+        repository=observation.repository,
     )
     return cleaned(raw, now_ms)
 
@@ -215,6 +221,7 @@ def finding_untrusted(finding: Finding, now_ms: int) -> Evidence | None:
         text=text,
         files=finding.files,
         class_=finding.class_,
+        repository=finding.repository,
     )
     return cleaned(raw, now_ms)
 
@@ -259,6 +266,7 @@ def cleaned(raw: Evidence, now_ms: int) -> Evidence | None:
         _redacted(raw.folder)[:SUBJECT_CHARS_MAX],
         raw.also,
         raw.line_key,
+        raw.repository if topic.project else "",
     )
 
 
@@ -337,7 +345,9 @@ def with_evidence(own: OwnUnit, piece: Evidence) -> OwnUnit:
     """Apply a new piece of evidence to a unit. Only the user changes text and files, so an acceptance of them lasts."""
     is_newest = piece.at_ms >= own.tally.last_observed_ms
     stance, text, files, class_, streak = own.stance, own.text, own.files, own.class_, own.streak
-    if piece.by_hand or not (text or files):
+    if piece.by_hand and piece.repository and own.repository and not has_common_mark(own.repository, piece.repository):
+        text, files = piece.text, piece.files  # Nothing of a namesake may pass into what is typed here.
+    elif piece.by_hand or not (text or files):
         text, files = piece.text or text, piece.files or files
     if piece.by_hand or not class_ or (piece.class_ == PERSONAL and stance is None):
         class_ = piece.class_ or class_
@@ -355,7 +365,30 @@ def with_evidence(own: OwnUnit, piece: Evidence) -> OwnUnit:
         class_=class_,
         language=piece.language or own.language,
         streak=streak,
+        repository=_repository_after(own, piece, text, files),
     )
+
+
+def _repository_after(own: OwnUnit, piece: Evidence, text: str, files: tuple[str, ...]) -> str:
+    """Return a unit's marks with new evidence. A repository joins only if it has shown the same text and files."""
+    is_shown = piece.by_hand or (piece.text == text and set(files) <= set(piece.files))
+    if not piece.repository or not is_shown:
+        return own.repository
+    if (text, files) != (own.text, own.files) or not own.repository:
+        return _lasting_marks(piece.repository)
+    known = own.repository.split()
+    if any(mark[0] == "r" for mark in set(known) & set(piece.repository.split())):
+        return own.repository
+    marks = " ".join(dict.fromkeys([*known, *_lasting_marks(piece.repository).split()]))
+    room = CONTENT_BYTES_MAX - len("".join((own.topic.pattern, text, *files)).encode())
+    return marks if len(marks) <= min(REPOSITORY_CHARS_MAX, room) else own.repository
+
+
+def _lasting_marks(identity: str) -> str:
+    """Leave out the place of a clone that has an origin, since pages have little room."""
+    marks = identity.split()
+    has_origin = any(mark[0] == "o" for mark in marks)
+    return " ".join(mark for mark in marks if not (has_origin and mark[0] == "p"))
 
 
 def with_published(own: OwnUnit, published: Unit, since: Tally) -> OwnUnit:
@@ -374,5 +407,6 @@ def with_published(own: OwnUnit, published: Unit, since: Tally) -> OwnUnit:
         own = replace(
             own, stance=stance, text=text, files=_fitting(own.topic, text, published.files or own.files), class_=class_
         )
+    own = replace(own, repository=own.repository or published.repository)
     floor = added(Tally(published.positive, published.negative, at_ms, published.broke), since)
     return replace(own, floor=joined(own.floor, floor), floor_ms=max(own.floor_ms, at_ms))

@@ -426,7 +426,17 @@ class Curator:
         if lesson is not None and lesson.mine and lesson.category != PERMISSION:
             verdict: Verdict = APPROVE if good != (lesson.category == FAILURE) else DENY
             await self._learn(
-                [Evidence(source_id, lesson.unit.topic, verdict, self._now_ms(), class_=lesson.unit.class_)], cleaned
+                [
+                    Evidence(
+                        source_id,
+                        lesson.unit.topic,
+                        verdict,
+                        self._now_ms(),
+                        class_=lesson.unit.class_,
+                        repository=lesson.unit.repository,
+                    )
+                ],
+                cleaned,
             )
 
     async def teach(self, statement: Statement) -> Lesson:

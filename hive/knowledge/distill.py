@@ -31,6 +31,8 @@ def widened(permissions: Sequence[OwnUnit]) -> list[OwnUnit]:
             if len(members) < AGREEING_MIN or (topic not in known and len({own.unit.stance for own in members}) > 1):
                 continue
             wide = known.get(topic, OwnUnit(topic, language=members[0].language if topic.project else ""))
+            if topic.project and not wide.repository:
+                wide = replace(wide, repository=members[0].repository)
             total = reduce(added, (own.tally for own in members))
             grown = replace(wide, floor=joined(wide.floor, total), floor_ms=max(wide.floor_ms, total.last_observed_ms))
             if (

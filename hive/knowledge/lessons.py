@@ -141,6 +141,11 @@ class Lesson:
         """True if the user accepted the content of ``unit``."""
         return self.state == "accepted"
 
+    def repositories(self, content_id: bytes) -> list[str]:
+        """List the marks that the user's machines state for one content; other people's say nothing here."""
+        own = (part.unit for vote in self.votes if vote.owner == self.viewpoint.owner for part in vote.parts)
+        return [unit.repository for unit in own if unit.repository and unit.content_id == content_id]
+
     def shown(self) -> dict[str, object]:
         """Return the fields for lists and ``--json``, in order; the time is still in milliseconds."""
         return {

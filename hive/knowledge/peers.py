@@ -306,7 +306,7 @@ class PeerLessons:
 
         def audience_of(author: NodeId, key: bytes, unit: Unit) -> Audience:
             known = self._units.get(author, {}).get(key) or Contribution(author, me.owner, b"", 0, unit, key)
-            return frozenset() if is_forgotten(known) else policy.audience(unit.scope, key)
+            return frozenset() if is_forgotten(known) else policy.readers(known.unit, key)
 
         others = (node for node in sorted(self._authors) if self._authors[node].mine and node != me.node)
         return [

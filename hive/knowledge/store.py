@@ -123,6 +123,7 @@ CREATE TABLE imported(key BLOB PRIMARY KEY, unit BLOB NOT NULL) WITHOUT ROWID;
 """  # noqa: E501
     + mark_store.TABLES
     + trust_store.TABLES,
+    "ALTER TABLE units ADD repository TEXT NOT NULL DEFAULT '';",
 )
 """Columns of ``units`` beyond those of ``OwnUnit``: ``learned_ms`` is when it last got evidence, ``place`` is one of
 the three below, and ``serial`` numbers the write that last changed it."""
@@ -140,7 +141,7 @@ _COUNTERS = ("positive", "negative", "broke", "floor_positive", "floor_negative"
 _RANGES = dict.fromkeys(_COUNTERS, COUNT_MAX) | {"last_observed_ms": TIME_MS_MAX, "floor_ms": TIME_MS_MAX}
 _IS_VALID = " AND ".join(
     [f"typeof({name})='integer' AND {name} BETWEEN 0 AND {high}" for name, high in _RANGES.items()]
-    + [f"typeof({name})='text'" for name in ("scope", "tool", "pattern", "text", "files", "language")]
+    + [f"typeof({name})='text'" for name in ("scope", "tool", "pattern", "text", "files", "language", "repository")]
     + [f"category IN {CATEGORIES} AND class IN {('', *CLASSES)}"]
 )
 _VALID_UNITS = f"(SELECT * FROM units WHERE {_IS_VALID})"
@@ -274,7 +275,7 @@ def put_units(connection: Connection, units: Iterable[OwnUnit], now_ms: int) -> 
     for own in units:
         topic, counted, floor = own.topic, own.counted, own.floor
         connection.execute(
-            "INSERT OR REPLACE INTO units VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
+            "INSERT OR REPLACE INTO units VALUES(?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?,?)",
             (
                 topic.key,
                 topic.scope,
@@ -298,6 +299,7 @@ def put_units(connection: Connection, units: Iterable[OwnUnit], now_ms: int) -> 
                 now_ms,
                 _ENDED if topic.category == FAILURE and own.streak >= CLEAN_RUNS else _WARM,
                 serial,
+                own.repository,
             ),
         )
 
@@ -387,6 +389,7 @@ def _own_unit(row: Any) -> OwnUnit:
         class_,
         language,
         streak,
+        row[22],
     )
 
 
@@ -498,6 +501,13 @@ def evidence_for(connection: Connection, key: bytes) -> tuple[int, str]:
         " ORDER BY at_ms LIMIT 1), '') FROM observations WHERE unit=?1 AND verdict AND session!=''",
         (key,),
     ).get
+
+
+def sessions_for(connection: Connection, key: bytes) -> list[Any]:
+    """List agent and id of the sessions and jobs that showed a lesson on this machine."""
+    return connection.execute(
+        "SELECT DISTINCT agent, session FROM observations WHERE unit=? AND session!=''", (key,)
+    ).fetchall()
 
 
 def first_source(connection: Connection, key: bytes) -> str | None:

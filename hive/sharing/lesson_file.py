@@ -46,7 +46,7 @@ class LessonFile:
 
 
 def unit_json(unit: Unit) -> dict[str, Any]:
-    """Describe every field of a unit."""
+    """Describe every field of a unit that other people can get."""
     return {
         "lesson": base32(unit.topic.key)[:SHORT_CHARS],
         "scope": unit.scope,

@@ -7,10 +7,11 @@ from __future__ import annotations
 from collections.abc import Iterable, Iterator, Mapping
 from dataclasses import dataclass, field, fields, replace
 from functools import lru_cache
+from typing import NamedTuple
 
 from hive.redaction.redact import redact
 from hive.sharing.pages import PAGE_UNITS_MAX, PAGES_MAX, WRAPS_MAX, fits
-from hive.unit import CLASSES, FAILURE, LESSON, PERSONAL, Unit, encode_unit
+from hive.unit import CLASSES, FAILURE, LESSON, PERSONAL, Unit, encode_unit, has_common_mark
 from mesh.base.names import OwnerId
 
 EVERYBODY = OwnerId(bytes(16))
@@ -28,6 +29,17 @@ class Offer:
     text_approved: bool
 
 
+class Coverage(NamedTuple):
+    """The repository of a shared project, and whether the lessons that state none count as its own."""
+
+    repository: str
+    has_unstated: bool
+
+    def has(self, unit: Unit) -> bool:
+        """Return whether a unit of the project's name is of this repository."""
+        return has_common_mark(self.repository, unit.repository) if unit.repository else self.has_unstated
+
+
 @dataclass(frozen=True, slots=True)
 class Policy:
     """The user's choices on what leaves this machine.
@@ -36,12 +48,14 @@ class Policy:
         shared: The people with whom each target is shared.
         hidden: The people from whom each target is hidden, or EVERYBODY; it overrides ``shared``.
         excluded_tools: Normalised names in lower case.
+        coverage: For a project's scope and a person, the repositories that are shared.
     """
 
     shared: Mapping[Target, Audience] = field(default_factory=dict)
     hidden: Mapping[Target, Audience] = field(default_factory=dict)
     classes: frozenset[str] = frozenset(CLASSES)
     excluded_tools: frozenset[str] = frozenset()
+    coverage: Mapping[tuple[str, OwnerId], tuple[Coverage, ...]] = field(default_factory=dict)
 
     def hidden_from(self, scope: str, key: bytes) -> Audience:
         """Return the people from whom a lesson is hidden."""
@@ -51,6 +65,16 @@ class Policy:
         """Return the other people who may get a lesson."""
         hidden = self.hidden_from(scope, key)
         return frozenset() if EVERYBODY in hidden else _named(self.shared, scope, key) - hidden
+
+    def readers(self, unit: Unit, key: bytes) -> Audience:
+        """Return those of its audience for whom a unit is of a shared repository, or is shared by itself."""
+
+        def is_covered(person: OwnerId) -> bool:
+            shared = self.coverage.get((unit.scope, person))
+            is_named = person in self.shared.get((unit.scope, key), ())
+            return shared is None or is_named or any(one.has(unit) for one in shared)
+
+        return frozenset(filter(is_covered, self.audience(unit.scope, key)))
 
 
 def _named(people: Mapping[Target, Audience], scope: str, key: bytes) -> Audience:
@@ -139,7 +163,7 @@ def for_others(offer: Offer) -> Unit | None:
 
     The signature of a failure is a line that a program printed, unless it is a single word such as the name of a test.
     """
-    unit = offer.unit
+    unit = replace(offer.unit, repository="")  # A hash would confirm a guessed address.
     if offer.text_approved:
         return unit
     if unit.category == LESSON or (unit.category == FAILURE and len(unit.pattern.split()) > 1):
@@ -168,7 +192,7 @@ def _route(offer: Offer, policy: Policy, machines: Mapping[OwnerId, int], found:
         return Route(key, unit, False, reason)
     if not _place(found.own, frozenset(), key, data):
         return Route(key, unit, False, "limit")
-    people = frozenset(person for person in policy.audience(unit.scope, key) if person in machines)
+    people = frozenset(person for person in policy.readers(unit, key) if person in machines)
     if not people:
         return Route(key, unit, True, "hidden" if policy.hidden_from(unit.scope, key) else "not_shared")
     shared = for_others(offer)

@@ -77,7 +77,7 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
         is_current = (
             not report["subagent"] and last.get("size") == size and time.time_ns() // 1_000_000 < stored["until_ms"]
         )
-        reached, counted = stored_standing(stored, agent, session, project), last["lines"] if is_current else ()
+        reached, counted = stored_standing(stored, agent, session, project, lines), last["lines"] if is_current else ()
     return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
 
 

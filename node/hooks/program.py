@@ -267,10 +267,19 @@ class Hook:
         if self._event == SESSION_START and not self._dry:
             from node.hooks.gate.check import meet
 
+            self._note_provider()
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
             lessons = f"{self._notice}\n\n{lessons}".strip()
         if lessons:
             self._reply("teach", lessons)
+
+    def _note_provider(self) -> None:
+        from node.hooks.provider import note_provider, provider_hash
+
+        report = self._report
+        provider = provider_hash(self._agent, os.environ, report["cwd"], report["transcript"])
+        is_new = report["reason"] in ("", "startup", "clear")
+        note_provider(self._home.gate_dir, self._agent, report["session"], provider, is_new=is_new)
 
     def _lock_session(self) -> bool:
         return not self._dry and lock_session(self._home.gate_dir, self._report["session"])

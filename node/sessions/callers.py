@@ -8,11 +8,14 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 
 from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
 from node.base.operations.operation import Operation
 from node.hooks.event import ID_CHARS_MAX
+from node.hooks.gate.projects.identity import differs, joined, quick_identity
+from node.hooks.gate.work_tree import TreeFinder, resolved
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import Key
 from node.sessions.transcripts.workspace import read_place
@@ -55,6 +58,7 @@ class Callers:
 
     Attributes:
         task_project: Returns the project of a task that runs here; None for another person's. Tasks set it.
+        task_repository: Returns the identity of such a task's repository.
         on_presence: Called when a person calls an operation that shows their presence.
     """
 
@@ -62,6 +66,7 @@ class Callers:
     guard: CallerGuard
     operations: Mapping[str, Operation]
     task_project: Callable[[str], str | None] = field(init=False)
+    task_repository: Callable[[str], str] = field(init=False, default=lambda _: "")
     on_presence: Callable[[], None] = lambda: None
     _first_projects: dict[Key, str] = field(default_factory=dict)
 
@@ -80,7 +85,10 @@ class Callers:
         elif not agent.session and isinstance(thread := call.args.get("codex_thread"), str):
             # Codex tells its MCP servers the session with each call, and not by a variable.
             agent = replace(agent, session=thread[:ID_CHARS_MAX])
-        return agent and replace(agent, project=self._project(agent))
+        if agent is None:
+            return None
+        project, repository = self._project(agent)
+        return replace(agent, project=project, repository=repository, is_namesake=partial(differs, repository))
 
     async def run(self) -> None:
         """Remember the first project of each running session, until cancelled; an agent can rename its own in git's
@@ -103,7 +111,8 @@ class Callers:
     def _processes(self) -> list[ProcessKey]:
         return [process.key for pid in self.watcher.pids() for process in read_chain(pid, depth_max=1)]
 
-    def _project(self, agent: CallingAgent) -> str | None:
+    def _project(self, agent: CallingAgent) -> tuple[str | None, str]:
+        """Return a caller's project, and the identity of its repository."""
         pids = agent.process.pid, agent.server
         sessions = [
             replace(state.body, project=self._first_project(state.body))
@@ -113,7 +122,13 @@ class Callers:
             and found.pid in pids
         ]
         if sessions or agent.server:
-            return project_of_sessions(sessions, agent.session, shared=bool(agent.server))
+            project = project_of_sessions(sessions, agent.session, shared=bool(agent.server))
+            own = [body for body in sessions if body.session == agent.session] or sessions
+            return project, joined(*(body.repository for body in own if body.project == project))
         if agent.folder:
-            return read_place(agent.folder).project
-        return self.task_project(agent.task) if agent.task else None
+            known = self.watcher.repository_of(agent.folder)
+            return read_place(agent.folder).project, known or quick_identity(
+                TreeFinder().nearest(resolved(agent.folder))
+            )
+        project = self.task_project(agent.task) if agent.task else None
+        return project, self.task_repository(agent.task) if project else ""

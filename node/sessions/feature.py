@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
+from functools import partial
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
@@ -22,7 +23,7 @@ from node.sessions.say.handlers import SayHandlers, open_say
 from node.sessions.service import run_sessions
 from node.sessions.share.client import ShareClient
 from node.sessions.share.handlers import ShareHandlers
-from node.sessions.share.projects import Projects
+from node.sessions.share.projects import Projects, lessons_of_share
 from node.sessions.share.table import ShareTable
 from node.sessions.shared_home import SharedHome
 from node.sessions.watcher import Watcher
@@ -59,6 +60,7 @@ CALLERS: Feature[Callers] = Feature("sessions", _open_callers)
 def _open_share_table(node: Node, nursery: Supervisor) -> ShareTable:
     table = ShareTable(node.databases["mesh.db"], node.replica, node.sealer, node.is_restored)
     node.on_resume.append(table.suspend)
+    table.coverage = partial(lessons_of_share, node.home.gate_dir)
     return table
 
 
@@ -123,6 +125,7 @@ FLEET: Feature[FleetHandlers] = Feature(
 def _open_shares(node: Node, nursery: Supervisor) -> ShareHandlers:
     table, fleet = node.get(SHARE_TABLE), node.get(FLEET)
     projects = Projects(node.home, node.live, node.get(WATCHER), table)
+    nursery.keep_running("sessions", projects.run_noting, node.replica, fleet.bodies)
     handlers = ShareHandlers(
         node.replica,
         node.overlay,

@@ -18,6 +18,7 @@ from node.base.journal.journal import Journal
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.base.system.account import user_name
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.inbox.feature import INBOX
 from node.sessions.feature import CALLERS, WATCHER
 from node.tasks.handlers import TaskHandlers
@@ -103,6 +104,7 @@ TASKS: Feature[Tasks] = Feature("tasks", _open)
 def _open_commands(node: Node, nursery: Supervisor) -> TaskHandlers:
     tasks, watcher, notifier = node.get(TASKS), node.get(WATCHER), node.get(NOTIFIER)
     watcher.of_tasks, node.get(CALLERS).task_project = tasks.agent_sessions, tasks.project_of
+    node.get(CALLERS).task_repository = lambda name: identity_of_task(tasks.task(name).spec)
     node.live.on_reload(tasks.queue.settings_changed.set)
     node.warnings.append(tasks.context.warnings)
     nursery.keep_running("notifications", notifier.run)

@@ -14,12 +14,14 @@ from dataclasses import dataclass
 
 from mesh.base.ports import Member
 from node.base.agents.catalog import KEEPS_BUDGET
-from node.base.config.policy_rules import NO_CAPS, TaskCaps, person_text, write_line
+from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, person_text, write_line
 from node.base.config.run_settings import RunSettings
 from node.base.config.task_environment import denied_variable
 from node.base.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, choice_in, has_setup
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.peers.rights import RUN, SPEAK, Answer, RightSettings, may, naming_command
+from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.projects.of_task import identity_of_task
 
 
 @dataclass(frozen=True, slots=True)
@@ -196,10 +198,18 @@ def _decide_terminal(
     return Allow(caps) if settings.terminals == "mine" and (spec.agent == SHELL or not by_agent) else Ask(caps)
 
 
+def deciding_line(settings: RunSettings, requester: Member, spec: TaskSpec) -> PolicyRule | None:
+    """Return the first line of the policy that applies to a request."""
+    names = (
+        read_clones(settings.gate_dir).restricted_as(spec.project, identity_of_task(spec)) if settings.policy else ()
+    )
+    return next((line for line in settings.policy if line.matches(requester, spec, names)), None)
+
+
 def _decide_run(
     settings: RunSettings, me: Member, requester: Member, spec: TaskSpec, *, sandbox: bool, by_agent: bool
 ) -> Verdict:
-    line = next((line for line in settings.policy if line.matches(requester, spec)), None)
+    line = deciding_line(settings, requester, spec)
     if line is None:
         verdict = _by_default(settings, me, requester, agent=spec.agent is not None)
     elif line.decision == "deny":

@@ -47,6 +47,7 @@ from node.base.peers.serving import listen, serve
 from node.base.supervisor import run_supervised
 from node.base.system.free_space import FreeBytes, free_bytes
 from node.base.system.inhibit_sleep import SleepInhibitor, holder_of
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.inbox.inbox import Inbox
 from node.sessions.status.summary import SessionState
 from node.tasks.agent.monitor import AgentMonitor
@@ -71,6 +72,7 @@ from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
+from node.tasks.state.repository_identity import follow_repositories
 from node.tasks.state.result import result_json
 from node.tasks.state.run_times import RunTimes
 from node.tasks.state.start_conditions import StartConditions
@@ -485,7 +487,11 @@ def may_read_task(call: Call, tasks: Tasks, task: Task) -> bool:
     """Return whether a caller may see a task: a person sees all, an agent those of its project and those that it
     submitted.
     """
-    return call.agent is None or call.may_read(task.spec.project) or tasks.submitted_by(task, call.agent)
+    return (
+        call.agent is None
+        or call.may_read(task.spec.project, identity_of_task(task.spec))
+        or tasks.submitted_by(task, call.agent)
+    )
 
 
 @asynccontextmanager
@@ -588,6 +594,7 @@ async def open_tasks(
         brakes=brakes,
         explain_absence=explain_absence,
     )
+    follow_repositories(context)
     await context.probe.look()
     async with _run_services(context, journal, inbox, loopback, ended) as tasks:
         yield tasks

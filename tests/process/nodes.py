@@ -419,7 +419,7 @@ def repository(node: Node, name: str = "shop") -> Path:
     git(node, folder, "init", "-q", "-b", "main")
     (folder / "a.txt").write_text("one\n")
     git(node, folder, "add", "-A")
-    git(node, folder, "commit", "-q", "-m", "one")
+    git(node, folder, "commit", "-q", "-m", "one", "-m", name)  # Equal first commits would make one repository of two.
     return folder
 
 

@@ -115,13 +115,15 @@ class PolicyRule:
             return self.owner == requester.owner
         return self.role in requester.roles and (self.decision != "allow" or requester.owner != nobody(requester.node))
 
-    def matches(self, requester: Member, spec: TaskSpec) -> bool:
-        """Check whether it applies to a request."""
+    def matches(self, requester: Member, spec: TaskSpec, other_names: Sequence[str] = ()) -> bool:
+        """Check whether it applies to a request; only caution holds under the other names of its repository."""
+        names = names_of(spec.project) if self.repository else (spec.project,)
+        if self.decision != "allow":
+            names = (*names_of(spec.project), *other_names)
         return (
             self.concerns(requester)
             and self.repository in (None, spec.repository or b"")
-            and self.project
-            in (None, *(names_of(spec.project) if self.decision != "allow" or self.repository else (spec.project,)))
+            and self.project in (None, *names)
             and self.agent in (None, spec.agent.agent if spec.agent else "")
         )
 

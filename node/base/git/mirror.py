@@ -177,7 +177,7 @@ class Mirrors:
         """
         assert spec.tree is not None, "only a task with a tree has a mirror"
         whole = self.named(
-            owner, spec.repository or content_id(spec.project.encode() + b"\0%d" % len(spec.tree), size=16)
+            owner, spec.repository or content_id(spec.cache_name.encode() + b"\0%d" % len(spec.tree), size=16)
         )
         if not spec.boundary:
             return whole

@@ -17,16 +17,25 @@ GAP_COUNT_MAX = 65_535
 """Largest count of a gap, which is more than a machine lists sessions."""
 IDS_MAX = 48
 """Ids in one record."""
+REPOSITORIES_MAX = 4
+"""Repositories that go with one line: those that were seen last."""
 
 Id = Annotated[bytes, Size(8, 8)]
 
 
 @dataclass(frozen=True, slots=True)
 class SharedLine:
-    """One adding of a rule; with another salt, a removed line is a new one."""
+    """One adding of a rule; with another salt, a removed line is a new one.
+
+    Attributes:
+        repositories: Identities of the repositories that have the name of its project, as far as there is room.
+    """
 
     salt: Annotated[bytes, Size(4, 4)]
     text: Annotated[str, Size(1, 400)]
+    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(REPOSITORIES_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
 
 @dataclass(frozen=True, slots=True)

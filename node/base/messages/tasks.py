@@ -165,6 +165,7 @@ class TaskSpec:
         access: Its access to the worker.
         git_state: Hexadecimal id of the state commit for ``--keep-dirty``, or empty.
         extra_files: The files of ``--with``, or None.
+        identity: Marks of the repository, for a worker of the same owner; see :mod:`node.hooks.gate.projects.identity`.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -191,6 +192,12 @@ class TaskSpec:
     access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
     git_state: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
     extra_files: ExtraFiles | None = field(default=None, metadata=LATER)
+    identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+
+    @property
+    def cache_name(self) -> str:
+        """The project's name in the keys of caches; without root commits, with the marks that tell namesakes apart."""
+        return self.project if self.repository or not self.identity else f"{self.project} {self.identity}"
 
 
 @dataclass(frozen=True, slots=True)

@@ -112,26 +112,31 @@ class Call:
         """Signals from the caller while the operation runs, such as ``cancel``; at most SIGNALS_MAX wait."""
         self._on_event = on_event
 
-    def may_read(self, project: object) -> bool:
+    def may_read(self, project: object, repository: str = "") -> bool:
         """Return whether the caller may read a project's texts: a person those of all, an agent those of its own."""
-        return self.agent is None or (self.agent.project is not None and project == self.agent.project)
+        if self.agent is None:
+            return True
+        return project is not None and project == self.agent.project and not self.agent.is_namesake(repository)
 
-    def check_read(self, project: object, what: str) -> None:
+    def check_read(self, project: object, what: str, repository: str = "") -> None:
         """Refuse an agent the texts of another project.
 
         Args:
             project: Name of the project that the texts belong to, or None.
             what: Names the texts in the message, such as ``this session``.
+            repository: Identity of their repository, if it is known.
 
         Raises:
             Refused: The caller is an agent that does not work in this project.
         """
-        if self.agent is not None and not self.may_read(project):
+        if self.agent is not None and not self.may_read(project, repository):
             own = (
                 f"{what} is not of {self.agent.project}"
                 if self.agent.project
                 else "the project of the calling one is not certain at the moment"
             )
+            if self.may_read(project):
+                own = f"{what} is of another repository named {project}"
             raise Refused(
                 f"an agent reads only its own project, and {own}", reason="agent_caller", hint=RUN_IT_YOURSELF
             )

@@ -20,7 +20,7 @@ import os
 import pwd
 from collections.abc import Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from mesh.base.errors import OurFault, Refused
@@ -105,6 +105,8 @@ class CallingAgent:
         project: The only project whose texts it may read; None if that is not known, and it may read none.
         address: Proven id of its session or task, to which the agents that it starts can write; set only by
             ``submit_task``.
+        repository: Identity of its project's repository; empty if there is none, or it is not known.
+        is_namesake: Tells whether an identity is that of another repository than its own.
     """
 
     process: ProcessKey
@@ -114,6 +116,8 @@ class CallingAgent:
     session: str = ""
     project: str | None = None
     address: str = ""
+    repository: str = ""
+    is_namesake: Callable[[str], bool] = field(default=lambda _: False, compare=False, repr=False)
 
 
 def agents_behind(chain: Sequence[Process], known: Collection[ProcessKey] = ()) -> frozenset[ProcessKey]:

@@ -14,7 +14,10 @@ from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.offline_change import open_change, write_journal
+from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.work_tree import working_folder
 from node.inbox.notices.rule_handlers import changes
+from node.sessions.share.named_repositories import note_named, project_of_line
 
 Machines = list[dict[str, Any]] | None
 """The state of each of the owner's machines, this one first; None while the node is down."""
@@ -43,7 +46,14 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
     Raises:
         Usage, Refused, OurFault: Nothing has changed.
     """
-    home = console.home
+    home, projects = console.home, sorted(set(map(project_of_line, add)) - {""})
+    note_named(home.gate_dir, projects, working_folder())
+    for project in projects:
+        if not read_clones(home.gate_dir).repositories(project):
+            console.note(
+                f"no repository named {project} is known yet, so a clone with another name is not bound; "
+                "to fix that, repeat this in its folder"
+            )
     if lock_holder(home) is not None:
         found: Any = call(home, "rules.everywhere", {"add": list(add), "remove": list(remove)})
         return list(found)

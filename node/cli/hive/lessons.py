@@ -248,7 +248,7 @@ def _learn(arguments: argparse.Namespace, console: Console) -> int:
     if empty := next((name for name in ("project", "language", "class") if args.get(name) == ""), None):
         raise Usage(f"--{empty} is empty")
     is_unknown = arguments.project and not _is_known(console, arguments.project)
-    found = call(console.home, "hive.teach", args)
+    found = call(console.home, "hive.teach", args | {"folder": working_folder()}, on_event=console.show_event)
     if is_unknown:
         console.warn(
             f"warning: no recent session and no other lesson is of a project {shown(arguments.project)}; "

@@ -10,6 +10,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.hive.lessons import SLOW_S
+from node.hooks.gate.work_tree import working_folder
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -67,7 +68,9 @@ def _promote_message(arguments: argparse.Namespace, console: Console) -> int:
         )
     if not console.ask(f"Tell this to every new session in {shown(project)}?"):
         raise Refused("nothing was changed", reason="needs_yes")
-    lesson: Any = call(console.home, "hive.teach", {"text": found["text"], "project": project})
+    lesson: Any = call(
+        console.home, "hive.teach", {"text": found["text"], "project": project, "folder": working_folder()}
+    )
     return console.show(
         lesson, lambda *_: console.text(f"learned {shown(lesson['lesson'])} ({shown(lesson['scope'])})")
     )

@@ -8,6 +8,7 @@ from typing import Any
 
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.hooks.gate.work_tree import working_folder
 
 REASONS = {
     "personal": "the class is personal",
@@ -42,7 +43,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     args = {name: getattr(arguments, name) for name in ("lesson", "project", "language", "global", "person")}
-    found: Any = call(console.home, arguments.verb, args)
+    found: Any = call(console.home, arguments.verb, args | {"folder": working_folder()})
     console.show(found, _print_changed, arguments)
     if pending := [one["name"] for one in found["machines"] if one["state"] == "pending"]:
         console.warn(

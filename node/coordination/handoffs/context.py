@@ -136,7 +136,7 @@ class Contexts:
             raise Usage("this session is no longer listed")
         party = self.roles.party(state.body.agent, session)
         lessons = await self.teacher.curriculum(
-            partial(session_work, state.cwd) if state.cwd else partial(Work, party.project)
+            partial(session_work, state.cwd) if state.cwd else partial(Work, party.project, repository=party.repository)
         )
         last = self.last.read(party.project, node.replica.now_ms(), party.repository)
         text = "\n\n".join(filter(None, (lessons.text, context_text(last, party) if last else "")))

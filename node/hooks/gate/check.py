@@ -92,12 +92,21 @@ def check_call(
     project = own["project"] or call.tree.project()
     limits = [*own.get("limits", ()), *(rule for rule in repositories.rules.values() if rule["action"] == "limit")]
     if limits or os.path.lexists(f"{gate_dir}/pauses.json"):
-        from node.hooks.gate.pauses import with_brakes
+        from node.hooks.gate.pauses import clone_names, with_brakes
 
         # A session's use counts for the project in which it began, wherever its calls take place.
-        charged = own["project"] or (call.finder.nearest(resolved(start)).project() if start else project)
+        first_tree = call.finder.nearest(resolved(start)) if start else call.tree
+        charged, names = own["project"] or first_tree.project(), clone_names(gate_dir, own, limits, first_tree)
         decided = with_brakes(
-            decided, gate_dir, limits, agent=agent, session=session, project=charged, count=count, task=task
+            decided,
+            gate_dir,
+            limits,
+            agent=agent,
+            session=session,
+            project=charged,
+            count=count,
+            task=task,
+            names=names,
         )
     if claims and (call.changes or call.problem) and decided["verdict"] != "deny":
         from node.hooks.gate.claims import claim_fields

@@ -293,12 +293,24 @@ class Decider:
         if rule["action"] != "allow":
             if scoped != {"project"} and any(tree.has_unread_refs for tree, _ in self._scope()):
                 self._lacks_branch = True
-            return any(all(_is_in_scope(name, rule[name], scope) for name in scoped) for _, scope in self._scope())
+            return any(all(self._restricts(rule, name, *place) for name in scoped) for place in self._scope())
         scopes = self._scope()[:1] if rule.get("exact") == "yes" else self._scope()
         return all(
             all(_is_in_scope(name, rule[name], scope) for name in scoped) and self._is_given_for(rule, tree, scope)
             for tree, scope in scopes
         )
+
+    def _restricts(self, rule: Rule, name: str, tree: WorkTree, scope: Scope) -> bool:
+        """Check one condition of a cautious line; its project may be another name of this repository."""
+        if _is_in_scope(name, rule[name], scope):
+            return True
+        if name != "project" or rule["action"] == "waive":
+            return False
+        if self._compiled["project"]:
+            return any(fits(rule[name], one) for one in self._compiled.get("names", ()))
+        from node.hooks.gate.projects.clones import is_restricted_as  # slow to import
+
+        return is_restricted_as(self._gate_dir, rule[name], tree)
 
     def _is_given_for(self, rule: Rule, tree: WorkTree, scope: Scope) -> bool:
         """Check that an ``allow`` or ``waive`` line is for this repository, and not for another one of its name."""

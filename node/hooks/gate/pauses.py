@@ -15,8 +15,10 @@ from node.hooks.gate.decide import outcome, quoted
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Callable, Mapping
+    from collections.abc import Callable, Mapping, Sequence
     from typing import Any
+
+    from node.hooks.gate.work_tree import WorkTree
 
     Json = dict[str, Any]
     Count = Callable[[list[Json], str | None], list[Json]]
@@ -56,15 +58,32 @@ def pause_outcome(gate_dir: str, agent: str, session: str) -> Json | None:
     return {**found, "ends_turn": True, "refuses_prompts": any(pause["stop"] for pause in pauses.values())}
 
 
-def applies(line: Mapping[str, Any], agent: str, project: str | None, *, task: bool) -> bool:
-    """Return whether a limit line binds a session; that of an unknown project is under the lines of all projects."""
-    is_in_project = project is None or line.get("project", project) in names_of(project)
+def applies(line: Mapping[str, Any], agent: str, project: str | None, *, task: bool, names: Sequence[str] = ()) -> bool:
+    """Return whether a limit line binds a session; that of an unknown project is under the lines of all projects.
+
+    ``names`` are those of the project's other clones.
+    """
+    is_in_project = project is None or line.get("project", project) in (*names_of(project), *names)
     return line.get("agent", agent) == agent and is_in_project and (task or line.get("per") != "task")
 
 
-def stored_standing(stored: Json, agent: str, session: str, project: str | None) -> list[Json]:
-    """Select the reached limits of a session from the content of ``limits.json``."""
-    own = {"agent": (agent,), "session": (session,), "project": names_of(project) if project else (project,)}
+def clone_names(gate_dir: str, compiled: Mapping[str, Any], limits: Sequence[Json], tree: WorkTree) -> Sequence[str]:
+    """List the projects of limit lines that are other names of a session's repository."""
+    if compiled["project"]:
+        return tuple(compiled.get("names", ()))
+    if not (named := {line["project"] for line in limits if "project" in line} - {tree.project()}):
+        return ()
+    from node.hooks.gate.projects.clones import is_restricted_as  # slow to import
+
+    return [name for name in named if is_restricted_as(gate_dir, name, tree)]
+
+
+def stored_standing(
+    stored: Json, agent: str, session: str, project: str | None, lines: Sequence[Json] = ()
+) -> list[Json]:
+    """Select the reached limits of a session from the content of ``limits.json``; ``lines`` are those that bind it."""
+    projects = [*(names_of(project) if project else (project,)), *(line.get("project", project) for line in lines)]
+    own = {"agent": [agent], "session": [session], "project": projects}
     now_ms = time.time_ns() // 1_000_000
     reached = (
         one for one in stored.get("reached", ()) if all(value in own[name] for name, value in one["scope"].items())
@@ -132,16 +151,17 @@ def with_brakes(
     project: str | None,
     count: Count | None,
     task: bool,
+    names: Sequence[str] = (),
 ) -> Json:
     """Complete the verdict of the other stages, in the gate's order: pause, ``deny`` lines, limits, the rest."""
     paused = pause_outcome(gate_dir, agent, session)
-    lines = [line for line in limits if applies(line, agent, project, task=task)]
+    lines = [line for line in limits if applies(line, agent, project, task=task, names=names)]
     is_denied = decided["verdict"] == "deny" and decided["source"] != "danger"
     if lines and not is_denied and (paused is None or paused["verdict"] == "ask"):
         reached = (
             count(lines, project)
             if count
-            else stored_standing(read_brakes(gate_dir, LIMITS) or {}, agent, session, project)
+            else stored_standing(read_brakes(gate_dir, LIMITS) or {}, agent, session, project, lines)
         )
         decided = _before(limit_outcome(lines, reached), decided, task=task)
     return _before(paused, decided, task=task)
@@ -159,9 +179,11 @@ def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str, *, headles
     found = [pause_outcome(gate_dir, agent, session)]
     if (stored := read_brakes(gate_dir, LIMITS)) and stored["reached"] and (compiled := read_compiled(gate_dir)):
         start = (Entry(gate_dir, "sessions", f"{agent} {session}").read() or {}).get("start")
-        project = compiled["project"] or TreeFinder().nearest(resolved(start or cwd or ".")).project()
-        lines = [line for line in compiled.get("limits", ()) if applies(line, agent, project, task=False)]
-        found.append(limit_outcome(lines, stored_standing(stored, agent, session, project)))
+        tree = TreeFinder().nearest(resolved(start or cwd or "."))
+        project = compiled["project"] or tree.project()
+        names = clone_names(gate_dir, compiled, compiled.get("limits", ()), tree)
+        lines = [line for line in compiled.get("limits", ()) if applies(line, agent, project, task=False, names=names)]
+        found.append(limit_outcome(lines, stored_standing(stored, agent, session, project, lines)))
     reason = next(
         (one["reason"] for one in found if one and one.get("ends_turn" if headless else "refuses_prompts")), ""
     )

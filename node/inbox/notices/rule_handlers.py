@@ -18,6 +18,7 @@ from node.base.config.settings import extend_setting, remove_from_setting
 from node.base.home.paths import Home
 from node.hooks.gate.always_allow import keep_rule
 from node.hooks.gate.repository import end_rule
+from node.sessions.share.named_repositories import note_named, project_of_line
 
 if TYPE_CHECKING:
     from node.base.config.live import LiveSettings
@@ -74,6 +75,7 @@ def add_lines(home: Home, lines: Sequence[str], folder: str | None, *, by_agent:
             new.append(line)
             numbers[rule] = len(own) + len(new)
         answers.append({"number": numbers[rule], "rule": masked(str(rule)), "added": added})
+    note_named(home.gate_dir, map(project_of_line, lines[: len(answers)]), folder)
     try:
         if new:
             extend_setting(home, "rules", new)

@@ -19,6 +19,7 @@ from node.jobs.history.failure_summary import LESSONS_FILE, PROMPT, SUMMARY_FILE
 from node.jobs.history.lessons import LessonKeeper, source_id
 from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.state.actions import RunAgent
+from node.learning.observe.repositories import repository_at
 
 DAILY_MAX = 20
 """Failure summaries that this machine distils within 24 hours; further ones teach nothing."""
@@ -104,6 +105,7 @@ class Distiller:
         )
         if (reports := await self._helper(origin, action)) is None:
             return False
+        repository = await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
         await self._curator.count(
             [
                 Finding(
@@ -115,6 +117,7 @@ class Distiller:
                     files=lesson.files,
                     class_=TECHNIQUE if lesson.kind == "pitfall" else "",
                     session=origin.job,
+                    repository=repository,
                     example=f"An agent wrote this from the logs of job {origin.job}.",
                 )
                 for lesson in parse_lessons_untrusted(reports.get(LESSONS_FILE, b""), Distilled)

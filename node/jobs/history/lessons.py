@@ -12,6 +12,7 @@ from pathlib import Path
 from typing import Protocol
 
 import msgspec
+import trio
 
 from hive.advice.curriculum import Work
 from hive.knowledge.count_decisions import finding_untrusted
@@ -27,6 +28,7 @@ from node.jobs.history.origin import DAY_MS, Origin
 from node.jobs.history.reverts import is_reverted
 from node.jobs.state.actions import Record, RunAgent
 from node.learning.observe.languages import languages_of
+from node.learning.observe.repositories import repository_at
 from node.learning.prompts.teacher import Teacher
 
 FROZEN_MAX = 200
@@ -97,6 +99,7 @@ class JobLessons:
     async def count_failure(self, origin: Origin, step: str, diagnosis: Diagnosis) -> None:
         """Count the causes of a failed check, each once in a job; from the second job on it is a known failure."""
         now_ms = self._now_ms()
+        repository = await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
         findings = [
             Finding(
                 source_id(origin.job, cause.pattern),
@@ -107,6 +110,7 @@ class JobLessons:
                 cause.pattern,
                 cause.text,
                 session=f"{origin.job}/{step}",
+                repository=repository,
             )
             for cause in diagnosis.causes
         ]
@@ -172,4 +176,9 @@ class JobLessons:
 def _work(origin: Origin, owns: Sequence[str] | None) -> Work:
     """Describe a step's work; a pattern stands for the folder above its first wildcard. Blocks."""
     paths = tuple(_WILDCARD.sub("", pattern).rstrip("/") for pattern in owns or ())
-    return Work(origin.project, languages_of(origin.folder), paths if all(paths) else ())
+    return Work(
+        origin.project,
+        languages_of(origin.folder),
+        paths if all(paths) else (),
+        repository_at(origin.folder, origin.project),
+    )

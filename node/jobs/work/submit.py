@@ -42,6 +42,7 @@ from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from node.tasks.state.context import TaskContext
+from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.store import EARLY_CANCEL_SPEC
 from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task, with_end
 from node.tasks.step import step_files
@@ -196,6 +197,7 @@ class StepSubmitter:
                 f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
                 reason="disk_full",
             )
+        spec = await with_identity(spec, known.repository.top, context, slot.node)
         async with _new_folder(context, key) as folder:
             spec, now_ms = (
                 replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")),

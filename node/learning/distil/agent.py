@@ -14,7 +14,7 @@ import subprocess
 import tempfile
 import tomllib
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any
 
@@ -23,13 +23,15 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of
-from node.base.agents.credentials import Login
+from node.base.agents.credentials import LOGIN_BYTES_MAX, Login, claude_settings
 from node.base.agents.event_stream import AgentFinished, AgentText, Event, EventParser
 from node.base.features import Node
 from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import KIND_AGENT, TaskSpec
+from node.base.system.disk import read_start
+from node.hooks.provider import provider_hash
 from node.sessions.processes.process_scan import ASK_PREFIX
-from node.tasks.agent.logins import login_folder
+from node.tasks.agent.logins import login_folder, logins_of, with_login
 from node.tasks.agent.setup import lack_of, login_here, program_of, renew_login_of
 from node.tasks.feature import TASKS
 from node.tasks.state.context import TaskContext
@@ -109,9 +111,35 @@ class _Program:
                 await process.wait()
 
 
-async def ask_agent(node: Node, agent: str, project: str, prompt: str) -> str:
+def providers_here(context: TaskContext, agent: str) -> dict[str, TaskContext]:
+    """Return the contexts in which an agent can be asked here, by the hash of their login and provider. Blocks."""
+    variable, contexts = KNOWN[agent].folder_variable, [context]
+    for name, folder in logins_of(context, agent):
+        contexts.append(replace(context, environment={**context.environment, variable: str(folder)}))
+        with suppress(Refused):  # Several folders have that name.
+            contexts.append(with_login(context, agent, name))
+    # The token for tasks may be that of another account.
+    without_token = replace(context.settings, token_file="")
+    found: dict[str, TaskContext] = {}
+    for one in (replace(one, read_settings=lambda: without_token) for one in contexts):
+        env = _variables(one, agent, login_here(one, agent))
+        if agent == CLAUDE:
+            settings = read_start(str(login_folder(one, agent, "") / "settings.json"), LOGIN_BYTES_MAX)
+            env |= claude_settings(settings or b"")[0]
+        if provider := provider_hash(agent, env):
+            found.setdefault(provider, one)
+    return found
+
+
+def _variables(context: TaskContext, agent: str, login: Login) -> dict[str, str]:
+    # As in tasks, a subscription comes before a key in the environment.
+    unused = dict(KNOWN[agent].keys) if login.file or (agent == CLAUDE and login.env) else {}
+    return {**{name: value for name, value in context.environment.items() if name not in unused}, **login.env}
+
+
+async def ask_agent(node: Node, agent: str, project: str, prompt: str, provider: str | None = None) -> str:
     """Run an agent once and return its final text. The use that it has reported counts for the project, also after a
-    failure or a cancellation.
+    failure or a cancellation. ``provider`` is a key of :func:`providers_here`; without it the default login is used.
 
     Raises:
         Refused: A hold, limit or quota applies, or the agent is missing or logged out; no model was asked.
@@ -119,6 +147,11 @@ async def ask_agent(node: Node, agent: str, project: str, prompt: str) -> str:
         StorageFull, Damaged, OurFault: Its use could not be counted.
     """
     context = node.get(TASKS).context
+    if provider is not None:
+        providers = await trio.to_thread.run_sync(providers_here, context, agent)
+        if provider not in providers:
+            raise Refused("the login of these sessions has changed", reason="no_login")
+        context = providers[provider]
     spec = TaskSpec(KIND_AGENT, (), project, None, None, ANSWER_S, agent=AgentSpec(agent, prompt))
     if wait := context.wait_of_planned(spec, context.me):
         hint = "hivemesh spend" if wait.reason == "limit" else "hivemesh status"
@@ -131,10 +164,8 @@ async def ask_agent(node: Node, agent: str, project: str, prompt: str) -> str:
     try:
         # After a crash the next start deletes this folder, which may hold a login.
         with tempfile.TemporaryDirectory(prefix=ASK_PREFIX, dir=context.folder) as folder, trio.fail_after(ANSWER_S):
-            # As in tasks, a subscription comes before a key in the environment.
-            unused = dict(known.keys) if login.file or (agent == CLAUDE and login.env) else {}
-            env = {name: value for name, value in context.environment.items() if name not in unused}
-            program = _Program(found.words, Path(folder), {**env, **login.env, **environment_of(agent, folder)})
+            env = {**_variables(context, agent, login), **environment_of(agent, folder)}
+            program = _Program(found.words, Path(folder), env)
             options, model = await (_prepare_claude if agent == CLAUDE else _prepare_codex)(context, program, login)
             try:
                 await program.run(*options, stdin=prompt)

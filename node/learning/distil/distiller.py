@@ -7,7 +7,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Awaitable, Callable, Sequence
-from functools import partial
+from functools import cache, partial
 from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
@@ -22,15 +22,19 @@ from hive.distil.prompt import lessons_in, prompt_for
 from hive.distil.retries import cure_of
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
-from hive.knowledge.store import evidence_for
+from hive.knowledge.store import evidence_for, sessions_for
 from hive.unit import FAILURE, GLOBAL, LESSON, PERSONAL, Finding, scope_of, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.readonly_db import read_once
-from node.base.agents.catalog import AGENTS, KNOWN
+from node.base.agents.catalog import KNOWN
 from node.base.storage.state_file import StateFile
+from node.hooks.gate.projects.identity import short_id
+from node.hooks.provider import provider_of
 from node.learning.distil.read_excerpts import read_excerpts
+from node.learning.observe.repositories import first_folders, repository_at
+from node.learning.prompts.same_repository import RepositoryLessons
 from node.sessions.transcripts.failures_and_corrections import Stored, known_failures, possible_corrections
 from node.sessions.transcripts.store import DAY_MS
 
@@ -46,8 +50,8 @@ AGE_MS_MAX = 30 * DAY_MS
 PAUSE_MS = 3_600_000
 """Pause after an agent gave no answer."""
 
-Ask = Callable[[str, str, str], Awaitable[str]]
-"""Gives an agent, for a project, a prompt; returns the answer."""
+Ask = Callable[[str, str, str, str], Awaitable[str]]
+"""Gives an agent, for a project, a prompt, through a provider; returns the answer."""
 
 _log = logging.getLogger(__name__)
 
@@ -67,11 +71,24 @@ class _State(msgspec.Struct, frozen=True):
 
 
 class _Case(NamedTuple):
-    """One failure with its observation in each session, the latest first; or one message."""
+    """One failure in one repository with its observation in each session, the latest first; or one message.
+
+    Attributes:
+        provider: That of the latest session which a model may read; empty if there is none.
+        sent: The observations of the sessions that used it.
+    """
 
     name: str
     seen: list[Stored]
+    repository: str
+    provider: str
+    sent: list[Stored]
     excerpts: Sequence[Excerpt] = ()
+
+    @property
+    def batch(self) -> tuple[str, str, str]:
+        """The facts that all cases of one prompt have in common."""
+        return self.provider, self.seen[0].project, short_id(self.repository)
 
 
 class SessionDistiller:
@@ -80,21 +97,33 @@ class SessionDistiller:
     Args:
         curator: Stores them.
         sessions_db: Has the observations.
-        path: File of the progress.
+        gate_dir: Has the progress, the sessions' providers, and the repositories of projects.
         ask: Runs the agent whose sessions are read, so that no further provider learns of them.
         may_ask: Returns the person's consent to that.
+        providers: Returns the hashes of the logins and providers through which it can be asked.
 
     Attributes:
-        troubles: By agent, the time and the cause of its last run, if that failed.
-        names_of: Lists the names that a project has in its clones.
+        troubles: By provider, the time and the cause of its last run, if that failed.
+        without_model: Number of sessions with cases whose provider is unknown, or cannot be asked here.
     """
 
-    def __init__(self, curator: Curator, sessions_db: Path, path: str, ask: Ask, may_ask: Callable[[], bool]) -> None:
+    def __init__(
+        self,
+        curator: Curator,
+        sessions_db: Path,
+        gate_dir: str,
+        ask: Ask,
+        may_ask: Callable[[], bool],
+        providers: Callable[[], Awaitable[set[str]]],
+    ) -> None:
         self._curator, self._sessions_db, self._ask, self._may_ask = curator, sessions_db, ask, may_ask
-        self._file = StateFile(path, _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins)
+        self._gate_dir, self._providers = gate_dir, providers
+        self._file = StateFile(
+            f"{gate_dir}/distilled.json", _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins
+        )
         self._lock = trio.Lock()
         self.troubles: dict[str, tuple[int, str]] = {}
-        self.names_of: Callable[[str], Sequence[str]] = lambda _: ()
+        self.without_model = 0
 
     def runs(self) -> list[int]:
         """List the times of the agents' runs in the last 24 hours."""
@@ -106,7 +135,8 @@ class SessionDistiller:
     async def distil(self, age_ms_min: int = 0) -> None:
         """Work through the cases with new observations of some age."""
         async with self._lock:
-            cases = await trio.to_thread.run_sync(self._find_cases, self._now_ms() - age_ms_min)
+            usable = await self._providers() if self._may_ask() else set()
+            cases = await trio.to_thread.run_sync(self._find_cases, self._now_ms() - age_ms_min, usable)
             state, oldest_ms = self._file.state, self._now_ms() - AGE_MS_MAX
             read = {name: at_ms for name, at_ms in state.read.items() if at_ms >= oldest_ms}
             asked = {name: one for name, one in state.asked.items() if one[0] >= oldest_ms}
@@ -118,22 +148,41 @@ class SessionDistiller:
             while self._may_ask() and (batch := self._next_batch(cases)):
                 await self._distil_with_model(batch)
 
-    def _find_cases(self, until_ms: int) -> list[_Case]:
+    def _find_cases(self, until_ms: int, usable: set[str]) -> list[_Case]:
         """List the failures, the most frequent first, and then the messages. Blocks."""
-        since_ms, topics = self._now_ms() - AGE_MS_MAX, dict[bytes, list[Stored]]()
-        for one in read_once(self._sessions_db, partial(known_failures, since_ms=since_ms)):
-            if one.topic and one.at_ms <= until_ms and not self._curator.is_forgotten(one.topic):
-                topics.setdefault(one.topic, []).append(one)
-        failures = [_Case(key[:8].hex(), seen) for key, seen in topics.items() if len(seen) > 1]
-        failures.sort(key=lambda case: (-len(case.seen), case.name))
+        since_ms, topics = self._now_ms() - AGE_MS_MAX, dict[bytes, dict[str, list[Stored]]]()
+        failed = read_once(self._sessions_db, partial(known_failures, since_ms=since_ms))
         said = read_once(self._sessions_db, partial(possible_corrections, since_ms=since_ms)) if self._may_ask() else []
+        sessions = {(one.agent, one.session) for one in (*failed, *said)}
+        folders, at = read_once(self._sessions_db, partial(first_folders, sessions=sessions)), cache(repository_at)
+        providers = {key: one for key in sessions if usable and (one := provider_of(self._gate_dir, *key)) in usable}
+        self.without_model = len(sessions) - len(providers)
+
+        def repository_of(one: Stored) -> str:
+            return at(folders[one.agent, one.session], one.project)
+
+        def case_of(name: str, seen: list[Stored]) -> _Case:
+            provider = next(filter(None, (providers.get((one.agent, one.session)) for one in seen)), "")
+            sent = [one for one in seen if providers.get((one.agent, one.session)) == provider]
+            return _Case(name, seen, repository_of(seen[0]), provider, sent)
+
+        for one in failed:
+            if one.topic and one.at_ms <= until_ms and not self._curator.is_forgotten(one.topic):
+                topics.setdefault(one.topic, {}).setdefault(short_id(repository_of(one)), []).append(one)
+        failures = [
+            case_of(key[:8].hex() + (repository if len(groups) > 1 else ""), seen)
+            for key, groups in topics.items()
+            for repository, seen in groups.items()
+            if len(seen) > 1
+        ]
+        failures.sort(key=lambda case: (-len(case.seen), case.name))
         messages = [
-            _Case(one.source[:8].hex(), [one]) for one in said if not self._curator.is_forgotten(one.topic or b"")
+            case_of(one.source[:8].hex(), [one]) for one in said if not self._curator.is_forgotten(one.topic or b"")
         ]
         return failures[:CASES_MAX] + messages[:CASES_MAX]
 
-    async def _with_excerpts(self, cases: Sequence[_Case], agent: str = "") -> list[_Case]:
-        wanted = [[one for one in case.seen if agent in ("", one.agent)][:SESSIONS_READ] for case in cases]
+    async def _with_excerpts(self, cases: Sequence[_Case], *, for_model: bool = False) -> list[_Case]:
+        wanted = [(case.sent if for_model else case.seen)[:SESSIONS_READ] for case in cases]
         read = partial(read_excerpts, observations=[one for seen in wanted for one in seen])
         found = await trio.to_thread.run_sync(read_once, self._sessions_db, read, abandon_on_cancel=True)
         return [
@@ -141,24 +190,34 @@ class SessionDistiller:
             for case, seen in zip(cases, wanted, strict=True)
         ]
 
-    def _known(self, project: str) -> list[Lesson]:
+    async def _known(self, case: _Case) -> list[Lesson]:
         """List the user's own lessons in words, also rejected ones, so that these are not suggested again."""
-        lessons = self._curator.view.lessons(LESSON, {*map(scope_of, (project, *self.names_of(project))), GLOBAL})
-        return [one for one in lessons if one.mine and one.unit.text]
+        own = RepositoryLessons(self._gate_dir, case.seen[0].project, case.repository)
+        lessons = self._curator.view.lessons(LESSON, {*map(scope_of, own.names), GLOBAL})
+        return await trio.to_thread.run_sync(
+            lambda: [one for one in lessons if one.mine and one.unit.text and own.has(one)]
+        )
 
-    def _texts_to_merge_with(self, project: str) -> list[str]:
-        """List the latest lessons for a model; a bare correction is none yet, and the model would copy it."""
+    async def _texts_to_merge_with(self, case: _Case) -> list[str]:
+        """List the latest lessons for a model: accepted ones, and those that came of its own provider's sessions.
+
+        A bare correction is no lesson yet, and the model would copy it.
+        """
 
         def is_finished(one: Lesson) -> bool:
+            if self._curator.accepted_by(one.unit):
+                return True
             _, example = self._curator.database.read(partial(evidence_for, key=one.key))
-            return one.state != "suggested" or bool(example or self._curator.accepted_by(one.unit))
+            sessions = self._curator.database.read(partial(sessions_for, key=one.key))
+            providers = {provider_of(self._gate_dir, *session) for session in sessions}
+            return providers == {case.provider} and (one.state != "suggested" or bool(example))
 
-        latest = sorted(self._known(project), key=lambda one: (-one.last_observed, one.key))
+        latest = sorted(await self._known(case), key=lambda one: (-one.last_observed, one.key))
         texts = (one.unit.text for one in latest if one.unit.class_ != PERSONAL and is_finished(one))
         return sorted(islice(texts, KNOWN_LESSONS))
 
-    def _cure_for(self, case: _Case) -> Lesson | None:
-        for lesson in self._known(case.seen[0].project):
+    async def _cure_for(self, case: _Case) -> Lesson | None:
+        for lesson in await self._known(case):
             call, error = trigger_of(lesson.unit.text)
             if any(one.shows(call, error) for one in case.excerpts) and all(
                 one.shows("", error) for one in case.excerpts
@@ -167,39 +226,40 @@ class SessionDistiller:
         return None
 
     async def _distil_alone(self, case: _Case) -> None:
-        if known := self._cure_for(case):
+        if known := await self._cure_for(case):
             await self._suggest(known.unit.text, case, "")
-        elif not (self._may_ask() and case.seen[0].agent in AGENTS) and (
-            cure := await trio.to_thread.run_sync(cure_of, case.excerpts)
-        ):
+        elif not case.provider and (cure := await trio.to_thread.run_sync(cure_of, case.excerpts)):
             await self._suggest(cure[0], case, f"Its words are from commands and their output.\n{cure[1]}")
 
     def _next_batch(self, cases: Sequence[_Case]) -> list[_Case]:
-        """Choose cases of one agent and project for a run; none if it must wait."""
-        agents = [one for one in AGENTS if abs(self._now_ms() - self.troubles.get(one, (0, ""))[0]) >= PAUSE_MS]
+        """Choose cases of one provider and repository for a run; none if it must wait."""
+        paused = {one for one, (at_ms, _) in self.troubles.items() if abs(self._now_ms() - at_ms) < PAUSE_MS}
 
         def is_due(case: _Case) -> bool:
             asked_ms, needed = self._file.state.asked.get(case.name, (0, 1))
-            return case.seen[0].agent in agents and sum(one.at_ms > asked_ms for one in case.seen) >= needed
+            return case.provider not in paused and sum(one.at_ms > asked_ms for one in case.sent) >= needed
 
         if not (due := list(filter(is_due, cases))):
             return []
-        first = due[0].seen[0]
-        due = [case for case in due if (case.seen[0].agent, case.seen[0].project) == (first.agent, first.project)]
+        due = [case for case in due if case.batch == due[0].batch]
         failures = [case for case in due if case.seen[0].category == FAILURE]
         has_room = len(self.runs()) < (RUNS_MAX if failures else RUNS_FOR_MESSAGES)
         return failures[:FAILURES_AT_ONCE] + due[len(failures) :][:MESSAGES_AT_ONCE] if has_room else []
 
     async def _distil_with_model(self, batch: Sequence[_Case]) -> None:
-        agent, project = batch[0].seen[0].agent, batch[0].seen[0].project
-        cases = [one for one in await self._with_excerpts(batch, agent) if one.excerpts and not self._cure_for(one)]
+        agent, project, provider = batch[0].sent[0].agent, batch[0].sent[0].project, batch[0].provider
+        cases = [
+            one
+            for one in await self._with_excerpts(batch, for_model=True)
+            if one.excerpts and not await self._cure_for(one)
+        ]
         if cases:
             excerpts = [case.excerpts for case in cases]
-            prompt = await trio.to_thread.run_sync(prompt_for, excerpts, self._texts_to_merge_with(project))
+            prompt = await trio.to_thread.run_sync(prompt_for, excerpts, await self._texts_to_merge_with(batch[0]))
             try:
-                lessons = lessons_in(await self._run(agent, project, prompt), excerpts)
+                lessons = lessons_in(await self._run(agent, project, prompt, provider), excerpts)
             except (Refused, Unreachable) as error:
-                self.troubles[agent] = self._now_ms(), "; ".join(filter(None, (error.message, error.hint)))
+                self.troubles[provider] = self._now_ms(), "; ".join(filter(None, (error.message, error.hint)))
                 return
             except Malformed:
                 _log.info("the answer of %s about sessions was no report", agent)
@@ -211,22 +271,22 @@ class SessionDistiller:
         asked = {case.name: (case.seen[0].at_ms, max(1, len(case.seen) - 1)) for case in batch}
         await self._file.change(lambda state: replace(state, asked=state.asked | asked))
 
-    async def _run(self, agent: str, project: str, prompt: str) -> str:
+    async def _run(self, agent: str, project: str, prompt: str, provider: str) -> str:
         """Ask an agent; the run is counted first, so that no crash lifts the cap."""
         before = self.runs()
         await self._file.change(lambda state: replace(state, runs=[*before, self._now_ms()]))
         try:
-            answer = await self._ask(agent, project, prompt)
+            answer = await self._ask(agent, project, prompt, provider)
         except Refused:
             await self._file.change(lambda state: replace(state, runs=before))
             raise
-        self.troubles.pop(agent, None)
+        self.troubles.pop(provider, None)
         return answer
 
     async def _suggest(self, text: str, case: _Case, example: str) -> None:
         """Count a lesson once for each session of a case, unless it was rejected."""
         project, pattern = case.seen[0].project, text_pattern(text)
-        if known := next((one for one in self._known(project) if one.pattern == pattern), None):
+        if known := next((one for one in await self._known(case) if one.pattern == pattern), None):
             if known.state in ("muted", "contested"):
                 return
             project = known.unit.topic.project
@@ -246,6 +306,7 @@ class SessionDistiller:
                     agent=one.agent,
                     session=one.session,
                     example=example if at == 0 else "",
+                    repository=case.repository,
                 )
                 for at, (source, one) in enumerate(zip(sources, case.seen, strict=True))
             ]

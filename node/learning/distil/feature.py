@@ -6,6 +6,7 @@ from typing import Any
 
 import trio
 
+from node.base.agents.catalog import AGENTS
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
@@ -15,8 +16,8 @@ from node.learning.distil.distiller import RUNS_MAX, SessionDistiller
 from node.learning.distil.proposals import LessonProposals
 from node.learning.feature import HIVE
 from node.learning.observe.feature import OBSERVER
-from node.learning.prompts.feature import TEACHER
 from node.sessions.feature import WATCHER
+from node.tasks.feature import TASKS
 
 SETTLE_S = 60
 """Time that an agent has to find the cure for a failure, before that is distilled."""
@@ -31,9 +32,8 @@ class _Distilling:
         self._node, self._curator, self._observed = node, node.get(HIVE), node.get(OBSERVER).observed
         folder, sessions_db = node.home.gate_dir, node.get(WATCHER).database.path
         self._distiller = SessionDistiller(
-            self._curator, sessions_db, f"{folder}/distilled.json", self._ask, self._may_ask
+            self._curator, sessions_db, folder, self._ask, self._may_ask, self._providers
         )
-        self._distiller.names_of = node.get(TEACHER).names_of
         self._proposals = LessonProposals(
             self._curator, node.get(INBOX).questions, f"{folder}/proposed.json", self._may_ask
         )
@@ -48,11 +48,20 @@ class _Distilling:
     def _may_ask(self) -> bool:
         return self._node.live.current.hive_lessons and self._node.live.current.hive_read_sessions
 
-    async def _ask(self, agent: str, project: str, prompt: str) -> str:
+    async def _providers(self) -> set[str]:
+        require_own_files()
+        from node.learning.distil.agent import providers_here
+
+        context = self._node.get(TASKS).context
+        return await trio.to_thread.run_sync(
+            lambda: {one for agent in AGENTS for one in providers_here(context, agent)}
+        )
+
+    async def _ask(self, agent: str, project: str, prompt: str, provider: str) -> str:
         require_own_files()
         from node.learning.distil.agent import ask_agent  # Most nodes never need it.
 
-        return await ask_agent(self._node, agent, project, prompt)
+        return await ask_agent(self._node, agent, project, prompt, provider)
 
     def _warnings(self) -> list[str]:
         troubles = self._distiller.troubles.values() if self._may_ask() else ()
@@ -92,6 +101,7 @@ class _Distilling:
 
     async def _status(self, status: OperationHandler, call: Call) -> object:
         found: Any = await status(call)
+        found["sessions_without_model"] = self._distiller.without_model if self._may_ask() else None
         return found | {"model_runs_left": max(0, RUNS_MAX - len(self._distiller.runs())) if self._may_ask() else None}
 
 

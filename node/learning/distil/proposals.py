@@ -135,7 +135,9 @@ class LessonProposals:
             raise Refused(f"answer with {ACCEPT}, {REJECT}, or the lesson's new text", reason="answers")
         else:
             text = words if any(trigger_of(words)) else with_trigger(*trigger_of(unit.text), words)
-            statement = Statement(text, project=unit.topic.project, files=unit.files, class_=unit.class_)
+            statement = Statement(
+                text, project=unit.topic.project, files=unit.files, class_=unit.class_, repository=unit.repository
+            )
             unit = (await self._curator.teach(statement)).unit
             if unit.topic.key != key:
                 await self._curator.set_rejected(key, rejected=True)

@@ -20,10 +20,13 @@ from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.learned import lesson_lines
+from node.hooks.gate.projects.clones import restricted_names
+from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import resolved
 from node.learning.gate.accepted_lines import Line
 from node.learning.gate.prompt import Prompt
 from node.learning.observe.languages import languages_of
+from node.learning.prompts.same_repository import RepositoryLessons
 
 _UNCONDITIONAL = frozenset(
     {"id", "action", "text", "words", "command", "tool", "path", "url", "plain", "exact", "project", "has_repositories"}
@@ -99,6 +102,10 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     advice = advise(
         view, call.tool, call.subject, project, languages, folder=prompt.cwd, dangerous=not free, commands=call.commands
     )
+    for name in restricted_names(gate_dir, call.tree)[1:]:
+        as_clone = advise(view, call.tool, call.subject, name, folder=prompt.cwd, commands=call.commands)
+        if as_clone.advice == "deny" and advice.advice in ("none", "ask"):
+            advice = as_clone
     found = Evidence(replace(prompt, project=project, tool=call.tool, subject=call.subject), advice)
     if not free:
         return found
@@ -107,6 +114,9 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     lessons = [lesson for lesson in map(view.lesson, keys) if lesson and lesson.accepted]
     if advice.advice == "deny" and (denials := tuple(lesson for lesson in lessons if lesson.stance == DENY)):
         return replace(found, verdict="deny", lessons=denials)
+    if any(lesson.unit.repository for lesson in lessons):
+        own = RepositoryLessons(gate_dir, project, identify(call.tree))
+        lessons = [lesson for lesson in lessons if not lesson.unit.repository or own.has(lesson)]
     of_lessons = {Line(text): lesson for lesson in lessons if lesson.stance == APPROVE for text in _lines_of(lesson)}
     repositories = {
         call.finder.nearest(resolved(folder)).common_dir

@@ -23,7 +23,7 @@ def _open_files(node: Node, nursery: Supervisor) -> LessonFileHandlers:
 
 LESSONS: Feature[HiveHandlers] = Feature(
     "lessons",
-    lambda node, _: HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica),
+    lambda node, _: HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir),
     operations=(
         Operation("hive.status", "status", agents="allowed"),
         Operation("hive.stats", "stats", agents="allowed"),
@@ -57,7 +57,7 @@ LESSON_SHARES: Feature[LessonShareHandlers] = Feature(
 )
 TRUST: Feature[ViewHandlers] = Feature(
     "lessons",
-    lambda node, _: ViewHandlers(node.get(HIVE), node.replica),
+    lambda node, _: ViewHandlers(node.get(HIVE), node.replica, node.home.gate_dir),
     operations=(
         Operation("hive.show", "show", agents="allowed"),
         Operation("hive.advise", "advise", agents="allowed"),

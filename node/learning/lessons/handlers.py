@@ -20,7 +20,10 @@ from mesh.base.names import base32, project_from
 from mesh.records.record import Verdict
 from mesh.replica.replica import Replica
 from node.base.operations.call import Call
+from node.hooks.gate.projects.clones import note_clones, read_clones
 from node.learning.observe.observer import Observer
+from node.learning.observe.repositories import repository_at
+from node.learning.prompts.same_repository import readable_by
 
 NAMED_MAX = 200
 """Lessons that one command may name."""
@@ -38,6 +41,7 @@ class HiveHandlers:
     curator: Curator
     observer: Observer
     replica: Replica
+    gate_dir: str
 
     async def status(self, call: Call) -> object:
         """Count the decisions and lessons, and list who contributes and what was rejected."""
@@ -77,12 +81,11 @@ class HiveHandlers:
             project = project_from(project)
             call.check_read(project, "this list")
         archived = await self.curator.archived() if call.flag("all") else []
+        is_readable = readable_by(self.gate_dir, call)
 
         def is_wanted(lesson: Lesson) -> bool:
             its_project = lesson.unit.topic.project
-            may_read = call.agent is None or (
-                (lesson.mine or lesson.usable) and (not its_project or call.may_read(its_project))
-            )
+            may_read = call.agent is None or ((lesson.mine or lesson.usable) and is_readable(lesson))
             return may_read and category in ("", lesson.category) and project in ("", its_project)
 
         def rows() -> list[dict[str, object]]:
@@ -117,7 +120,19 @@ class HiveHandlers:
             call.optional_text(name, bytes_max=1 << 16) or "" for name in names
         )
         files = tuple(call.texts("files", count_max=4096, bytes_max=1 << 16))
-        return _row(await self.curator.teach(Statement(text, verdict, tool, subject, project, language, files, class_)))
+        repository = await self._repository(call, project_from(project)) if project else ""
+        statement = Statement(text, verdict, tool, subject, project, language, files, class_, repository)
+        return _row(await self.curator.teach(statement))
+
+    async def _repository(self, call: Call, project: str) -> str:
+        """Return the identity of the repository in which a lesson is typed, and warn if its name leaves a doubt."""
+        folder = call.optional_text("folder", bytes_max=4096) or ""
+        repository = await trio.to_thread.run_sync(repository_at, folder, project)
+        await trio.to_thread.run_sync(note_clones, self.gate_dir, [(repository, project)])
+        if not repository and len(read_clones(self.gate_dir).repositories(project)) > 1:
+            text = f"several repositories are named {project}; to give the lesson to one, repeat this in its folder"
+            await call.event({"kind": "warning", "text": text})
+        return repository
 
     async def distill(self, call: Call) -> object:
         """Derive wider lessons and archive old ones."""

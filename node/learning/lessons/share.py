@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any
 
 import trio
@@ -49,7 +49,9 @@ class LessonShareHandlers:
                 hint=f"undo that first: hivemesh lesson share add --{target[0].replace(':', ' ')}",
             )
         old = [entry for entry in entries if entry.person in (person, EVERYBODY)]
-        new = [self._entry(LESSONS, target, person)]
+        folder, project = call.optional_text("folder", bytes_max=4096), target[0].removeprefix("project:")
+        repository = await self.shares.projects.repository_at(folder, project) if call.args.get("project") else ""
+        new = [replace(self._entry(LESSONS, target, person), repository=repository)]
         if any(entry.person == EVERYBODY for entry in old):
             others = {one for (scope, _), people in policy.shared.items() if scope == target[0] for one in people} - {
                 person

@@ -20,6 +20,7 @@ from node.base.config.people import find_person
 from node.base.config.policy_rules import person_text
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.learning.prompts.same_repository import readable_by
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,6 +29,7 @@ class ViewHandlers:
 
     curator: Curator
     directory: Directory
+    gate_dir: str
 
     async def show(self, call: Call) -> object:
         """Return one lesson with its machines and the calculation of its score; to an agent, only the words that were
@@ -45,6 +47,10 @@ class ViewHandlers:
                 )
             if lesson.unit.topic.project:
                 call.check_read(lesson.unit.topic.project, "this lesson")
+            if not await trio.to_thread.run_sync(readable_by(self.gate_dir, call), lesson):
+                raise Refused(
+                    "an agent reads no lesson of another repository", reason="agent_caller", hint=RUN_IT_YOURSELF
+                )
             found |= {
                 "examples": [],
                 "source": None,

@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from mesh.base.clock import read_clock
 from node.base.features import Feature, Node
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
+from node.hooks.gate.projects.clones import note_clones
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.learning.observe.observer import Observer
@@ -17,10 +20,10 @@ from node.tasks.feature import TASKS
 def _open(node: Node, nursery: Supervisor) -> Observer:
     curator, sessions = node.get(HIVE), node.get(INBOX).sessions
     observer = Observer(curator, node.get(WATCHER), read_clock)
+    ends = TaskEnds(observer, curator, node.get(TASKS), node.journal)
+    observer.task_repository, observer.note_clones = ends.repository_of, partial(note_clones, node.home.gate_dir)
     nursery.keep_running("learning", observer.run)
-    nursery.keep_running(
-        "learning", TaskEnds(observer, curator, node.get(TASKS), node.journal).run, read_clock().wall_ms
-    )
+    nursery.keep_running("learning", ends.run, read_clock().wall_ms)
     node.get(HOOKS).observe(observer.observe)
     sessions.on_answer(observer.answered)
     sessions.on_automatic(observer.answered_automatically)

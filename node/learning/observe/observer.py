@@ -12,7 +12,7 @@ import time
 from collections import deque
 from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import replace
-from functools import partial
+from functools import cache, partial
 
 import trio
 
@@ -28,6 +28,7 @@ from node.hooks.event import HookEvent
 from node.hooks.protocol import CODEX, PRE_TOOL_USE
 from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches
 from node.learning.observe.languages import languages_of
+from node.learning.observe.repositories import first_folders, repository_at
 from node.sessions.transcripts import failures_and_corrections, store
 from node.sessions.transcripts.failures_and_corrections import Origin, Stored
 from node.sessions.transcripts.store import PromptDecision
@@ -50,6 +51,8 @@ class Observer:
 
     Attributes:
         observed: Is set when new observations have been counted.
+        task_repository: Returns the identity of a task's repository.
+        note_clones: Gets pairs of identity and project name, in a thread.
     """
 
     def __init__(self, curator: Curator, watcher: Watcher, clock: Callable[[], Now]) -> None:
@@ -61,6 +64,8 @@ class Observer:
         self._transferring = trio.Lock()
         self._due, self.observed = Wakeup(), Wakeup()
         self._learned = 0
+        self.task_repository: Callable[[str], str] = lambda _: ""
+        self.note_clones: Callable[[list[tuple[str, str]]], object] = lambda _: None
         watcher.on_read.append(self._wake)
         curator.on_forget.append(self._erase)
 
@@ -178,9 +183,9 @@ class Observer:
                     self._queued.popleft()
             if not (waiting := self._database.read(partial(store.decisions_waiting, limit=DECISIONS_AT_ONCE))):
                 return
-            self._learned += await self._curator.observe(
-                await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms)
-            )
+            observations = await trio.to_thread.run_sync(_observations, waiting, self._clock().wall_ms)
+            await trio.to_thread.run_sync(self.note_clones, [(one.repository, one.project) for one in observations])
+            self._learned += await self._curator.observe(observations)
             await self._watcher.take_decisions(waiting)
             for decision in waiting:
                 for listener in self._on_answer:
@@ -190,7 +195,7 @@ class Observer:
         # For the writer's thread.
         settled = await self._database.write(partial(failures_and_corrections.settle, limit=OBSERVATIONS_AT_ONCE))
         if settled.findings:
-            await self._curator.count(settled.findings)
+            await self._curator.count(await self._with_repositories(settled.findings))
         clean = []
         for key, _, run in settled.clean:
             if known := self._curator.view.lesson(key):
@@ -202,11 +207,30 @@ class Observer:
                     known.unit.tool,
                     known.unit.pattern,
                 )
-                clean.append(Finding(*head, positive=False, agent=run.agent, session=run.session))
+                clean.append(
+                    Finding(
+                        *head, positive=False, agent=run.agent, session=run.session, repository=known.unit.repository
+                    )
+                )
         if clean:
             await self._curator.count(clean)
         await self._database.write(partial(failures_and_corrections.confirm, settled=settled))
         self.observed.set()
+
+    async def _with_repositories(self, findings: list[Finding]) -> list[Finding]:
+        folders = self._database.read(partial(first_folders, sessions={(one.agent, one.session) for one in findings}))
+        of_tasks = {one.session: self.task_repository(one.session) for one in findings if one.agent == "task"}
+
+        def find() -> list[Finding]:
+            at = cache(repository_at)
+            found = [
+                replace(one, repository=of_tasks.get(one.session) or at(folders[one.agent, one.session], one.project))
+                for one in findings
+            ]
+            self.note_clones([(one.repository, one.project) for one in found])
+            return found
+
+        return await trio.to_thread.run_sync(find)
 
 
 def _prepared(decision: PromptDecision, words: str) -> tuple[PromptDecision, list[Stored]]:
@@ -241,11 +265,22 @@ def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connec
 def _observations(decisions: list[PromptDecision], now_ms: int) -> list[Observation]:
     """Convert decisions to the hive's type. Blocks."""
     languages = {cwd: next(iter(languages_of(cwd)), "") for cwd in {one.cwd for one in decisions}}
-    found = []
+    found, repository_of = [], cache(repository_at)
     for one in decisions:
         cents = None if one.cost_micro is None else one.cost_micro // 10_000
         context = Context(one.branch, cents, one.errors, time.localtime(min(one.at_ms, now_ms) // 1000).tm_hour)
         head = (one.source_id, one.agent, one.session, one.project, one.tool, one.subject)
         verdict: Verdict = APPROVE if one.verdict == APPROVE else DENY
-        found.append(Observation(*head, verdict, one.at_ms, one.cwd, context, languages[one.cwd], outcome=one.outcome))
+        found.append(
+            Observation(
+                *head,
+                verdict,
+                one.at_ms,
+                one.cwd,
+                context,
+                languages[one.cwd],
+                outcome=one.outcome,
+                repository=repository_of(one.cwd, one.project),
+            )
+        )
     return found

@@ -23,6 +23,7 @@ from mesh.base.errors import MeshError, Usage
 from node.base.agents.transcript import TEXT_CHARS_MAX
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.learning.observe.observer import RETRY_S, Observer
 from node.sessions.transcripts.failures_and_corrections import Origin
 from node.tasks.service import Tasks
@@ -82,6 +83,13 @@ class TaskEnds:
                 _log.error("the ends of tasks could not be learned: %s", error.message)
                 await trio.sleep(RETRY_S)
 
+    def repository_of(self, name: str) -> str:
+        """Return the identity of a task's repository; empty if the task was removed."""
+        try:
+            return identity_of_task(self._tasks.task(name).spec)
+        except Usage:
+            return ""
+
     async def _take(self, entries: list[Entry]) -> None:
         await trio.lowlevel.checkpoint()
         for entry in entries:
@@ -97,7 +105,15 @@ class TaskEnds:
         if agent := task.spec.agent:
             head = (source, ACCURACY, origin.project, task.ended_ms or task.created_ms, TASK_TOOL, agent.agent)
             await self._curator.count(
-                [Finding(*head, positive=task.state == "done", agent=agent.agent, session=task.text_id)]
+                [
+                    Finding(
+                        *head,
+                        positive=task.state == "done",
+                        agent=agent.agent,
+                        session=task.text_id,
+                        repository=identity_of_task(task.spec),
+                    )
+                ]
             )
         elif task.spec.step is not None:
             return

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 
 import trio
 
@@ -32,6 +32,8 @@ class CurriculumHandler:
             session_work, cwd, project_from(project) if project else "", files, abandon_on_cancel=True
         )
         call.check_read(work.project, "this curriculum")
+        if call.agent is not None:  # It chooses the folder, which may be that of a namesake.
+            work = replace(work, repository=call.agent.repository)
         found = await self.teacher.curriculum(lambda: work)
         return {
             "project": work.project or None,

@@ -2,19 +2,19 @@
 
 from __future__ import annotations
 
+from hive.unit import scope_of
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
 from node.learning.feature import HIVE
 from node.learning.prompts.call_lessons import CallLessons
-from node.learning.prompts.clone_names import CloneNames
 from node.learning.prompts.curriculum import CurriculumHandler
 from node.learning.prompts.lesson_use import LessonUse
 from node.learning.prompts.session_lessons import SessionLessons
 from node.learning.prompts.task_lessons import TaskLessons
 from node.learning.prompts.teacher import Teacher
-from node.sessions.feature import FLEET
+from node.sessions.feature import SHARES
 from node.tasks.feature import TASKS
 
 
@@ -26,8 +26,11 @@ def _open(node: Node, nursery: Supervisor) -> Teacher:
         lambda: live.current.hive_max_prompt_units if live.current.hive_lessons else 0,
         live.session_answerers,
     )
-    teacher.clones = CloneNames(f"{node.home.gate_dir}/clones.json")
-    nursery.keep_running("learning", teacher.clones.run, node.replica, node.get(FLEET).bodies)
+    projects = node.get(SHARES).projects
+    teacher.gate_dir, teacher.on_unstated = node.home.gate_dir, projects.set_unstated_lessons
+    projects.has_unstated_lessons = lambda name: any(
+        not unit.repository and unit.scope == scope_of(name) for unit in curator.own_units()
+    )
     SessionLessons(teacher).connect(node.get(HOOKS))
     of_tasks = TaskLessons(teacher, curator, tasks, node.journal)
     tasks.add_lessons(of_tasks.text_for, of_tasks.text_to_send)

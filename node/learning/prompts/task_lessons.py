@@ -25,6 +25,7 @@ from mesh.base.errors import MeshError, Usage
 from node.base.journal.journal import Journal
 from node.base.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
 from node.base.storage.checksummed import store_object
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.protocol import TRIGGERS_FILE
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import task_work
@@ -55,7 +56,7 @@ def _work_of(spec: TaskSpec, tree: Path) -> Callable[[], Work] | None:
     agent = spec.agent
     if agent is None or agent.continues or spec.step is not None or _SLASH_COMMAND.match(agent.prompt):
         return None
-    return partial(task_work, spec.project, str(tree), os.fsdecode(spec.folder), agent.prompt)
+    return partial(task_work, spec.project, str(tree), os.fsdecode(spec.folder), agent.prompt, identity_of_task(spec))
 
 
 class TaskLessons:

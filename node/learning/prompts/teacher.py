@@ -17,7 +17,7 @@ from hive.unit import LESSON
 from mesh.base.names import NodeId
 from mesh.base.ports import Directory
 from node.base.peers.rights import SPEAK, RightSettings, may
-from node.learning.prompts.clone_names import CloneNames
+from node.learning.prompts.same_repository import RepositoryLessons
 
 BUILDING_MAX = 2
 """Curricula that are built at the same time; further ones wait."""
@@ -42,7 +42,8 @@ class Teacher:
 
     Attributes:
         on_told: Gets the keys of the lessons with which an agent starts, and its context, unless it runs a task.
-        clones: Knows the other names of a project.
+        gate_dir: Has the repositories behind project names; without it, lessons go by name.
+        on_unstated: Gets the projects with accepted lessons that state no repository.
     """
 
     def __init__(
@@ -57,7 +58,8 @@ class Teacher:
         self.count_max = count_max
         self._answerers = answerers
         self.on_told: Callable[[Sequence[bytes], tuple[str, ...]], None] = lambda *_: None
-        self.clones: CloneNames | None = None
+        self.gate_dir = ""
+        self.on_unstated: Callable[[frozenset[str]], None] = lambda _: None
         self._threads = trio.CapacityLimiter(BUILDING_MAX)
 
     async def curriculum(
@@ -76,13 +78,13 @@ class Teacher:
             return Curriculum()
 
         def build() -> Curriculum:
-            work = self._with_names(find_work())
+            work, own = self._for_repository(find_work(), sources)
             lessons = (
                 list(filter(None, map(curator.view.lesson, chosen)))
                 if chosen
                 else curator.view.lessons(scopes=work.scopes)
             )
-            built = build_curriculum(lessons, work, sources, count_max, curator.view.viewpoint().now_ms)
+            built = build_curriculum(lessons, work, own, count_max, curator.view.viewpoint().now_ms)
             if chosen == []:
                 chosen.extend(built.keys)
             return built
@@ -98,8 +100,9 @@ class Teacher:
             return []
 
         def find() -> list[bytes]:
-            lessons = self._curator.view.lessons(scopes=self._with_names(find_work()).scopes)
-            return [part.key for part in tellable(lessons, sources)[:count_max]]
+            work, own = self._for_repository(find_work(), sources)
+            lessons = self._curator.view.lessons(scopes=work.scopes)
+            return [part.key for part in tellable(lessons, own)[:count_max]]
 
         return await trio.to_thread.run_sync(find, abandon_on_cancel=True, limiter=self._threads)
 
@@ -107,7 +110,9 @@ class Teacher:
         """List the lessons in words that the sessions of this machine can get, the strongest first."""
         if (sources := self._sources(None)) is None:
             return []
-        return await trio.to_thread.run_sync(lambda: tellable(self._curator.view.lessons(LESSON), sources))
+        parts = await trio.to_thread.run_sync(lambda: tellable(self._curator.view.lessons(LESSON), sources))
+        self.on_unstated(frozenset(part.unit.topic.project for part in parts if not part.unit.repository) - {""})
+        return parts
 
     async def at_calls(self, find_work: Callable[[], Work], requester: NodeId) -> dict[str, tuple[list[str], str]]:
         """Return trigger and quoted text by key, for a task's hook, which cannot ask the node."""
@@ -115,23 +120,27 @@ class Teacher:
             return {}
 
         def find() -> dict[str, tuple[list[str], str]]:
-            work, view = replace(self._with_names(find_work()), files=()), self._curator.view
+            work, own = self._for_repository(replace(find_work(), files=()), sources)
+            view = self._curator.view
             lessons = {one.key.hex(): one for one in view.lessons(LESSON, work.scopes)}
             return {
-                key: (trigger, build_curriculum([lessons[key]], work, sources, 1, view.viewpoint().now_ms).text)
-                for key, trigger in triggers_of(tellable(lessons.values(), sources)).items()
+                key: (trigger, build_curriculum([lessons[key]], work, own, 1, view.viewpoint().now_ms).text)
+                for key, trigger in triggers_of(tellable(lessons.values(), own)).items()
             }
 
         return await trio.to_thread.run_sync(find, abandon_on_cancel=True, limiter=self._threads)
 
-    def names_of(self, project: str, origin: str | None = None) -> tuple[str, ...]:
-        """List the names that a project has in its clones."""
-        if self.clones is None:
-            return ()
-        return self.clones.of_project(project) if origin is None else self.clones.of_origin(origin)
+    def _for_repository(self, work: Work, sources: Sources) -> tuple[Work, Sources]:
+        """Add the lessons of a repository's clones, and leave out those of its namesakes. Blocks."""
+        if not self.gate_dir or work.repository is None:
+            return work, sources
+        own = RepositoryLessons(self.gate_dir, work.project, work.repository)
 
-    def _with_names(self, work: Work) -> Work:
-        return replace(work, other_names=self.names_of(work.project, work.origin))
+        def may_tell(part: Contribution) -> bool:
+            lesson = self._curator.view.lesson(part.key)
+            return lesson is not None and own.has_content(lesson, part.unit.content_id) and sources.may_tell(part)
+
+        return replace(work, other_names=own.names), replace(sources, may_tell=may_tell)
 
     def _sources(self, requester: NodeId | None) -> Sources | None:
         """Decide whose lessons may be told; None if none may."""

@@ -9,7 +9,7 @@ from collections.abc import Sequence
 
 from hive.advice.curriculum import Work
 from mesh.base.errors import Usage
-from node.hooks.gate.projects.identity import origin_of, quick_identity
+from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import WorkTree, resolved
 from node.learning.observe.languages import languages_of
 from node.sessions.transcripts.workspace import read_place
@@ -40,11 +40,11 @@ def session_work(cwd: str, project: str = "", files: Sequence[str] = ()) -> Work
     named = () if "." in paths else tuple(unicodedata.normalize("NFC", path) for path in paths)
     if not is_here:
         return Work(project, (), named)
-    origin = origin_of(quick_identity(WorkTree(resolved(place.top)))) if place.top else ""
-    return Work(place.project or "", languages_of(cwd), named, origin)
+    repository = identify(WorkTree(resolved(place.top))) if place.top else ""
+    return Work(place.project or "", languages_of(cwd), named, repository)
 
 
-def task_work(project: str, tree: str, folder: str, prompt: str) -> Work:
+def task_work(project: str, tree: str, folder: str, prompt: str, repository: str = "") -> Work:
     """Describe a task's work: the files that its prompt names, else the folder of the tree in which it starts."""
     files: list[str] = []
     for word in list(dict.fromkeys(word.rstrip(".") for word in _WORD.findall(unicodedata.normalize("NFC", prompt))))[
@@ -60,7 +60,7 @@ def task_work(project: str, tree: str, folder: str, prompt: str) -> Work:
             paths if _FILE_NAME.search(word) else []
         )
     named = tuple(dict.fromkeys(files))[:WORK_FILES_MAX]
-    return Work(project, languages_of(os.path.join(tree, folder)), named or ((folder,) if folder else ()))
+    return Work(project, languages_of(os.path.join(tree, folder)), named or ((folder,) if folder else ()), repository)
 
 
 def _is_inside(path: str) -> bool:

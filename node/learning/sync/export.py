@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
@@ -91,7 +91,14 @@ class Exports:
         """List the exported lessons with their files."""
         return [(path, copy) for path, receipt in self.receipts.items() for copy in receipt.copies]
 
-    def plan(self, lessons: Sequence[Lesson], form: str | None, claude_dir: Path, cwd: str) -> Plan:
+    def plan(
+        self,
+        lessons: Sequence[Lesson],
+        form: str | None,
+        claude_dir: Path,
+        cwd: str,
+        is_of_repository: Callable[[Lesson], bool] = lambda _: True,
+    ) -> Plan:
         """Plan an export as ``rules`` or ``md``, or by category: global lessons for the user, others for the project at
         ``cwd``.
         """
@@ -111,6 +118,8 @@ class Exports:
             try:
                 if in_project and lesson.scope not in scopes:
                     raise left_out(f"it is for {lesson.scope.replace(':', ' ')}; export it in the project's folder")
+                if not is_of_repository(lesson):
+                    raise left_out("it is for another repository of this name; export it in that one's folder")
                 if in_project and not as_rule and lesson.unit.class_ == PERSONAL:
                     raise left_out("it is personal, and others may read a project's CLAUDE.md")
                 kind, text = rule_of(lesson) if as_rule else (NOTE, note_of(lesson))

@@ -23,12 +23,14 @@ from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SYNC
 from node.base.peers.serving import serve
 from node.inbox.sources.questions import NodeQuestions
+from node.learning.prompts.same_repository import RepositoryLessons
 from node.learning.sync.export import COPIES_MAX, Copy, Edit, Exports, Plan
 from node.learning.sync.files import fingerprint
 from node.learning.sync.offer import OFFERS_MAX, collect
 from node.learning.sync.propose_offers import OfferProposer
 from node.learning.sync.received import Received
 from node.learning.sync.remote import receive_offer, send_offers
+from node.sessions.transcripts.workspace import read_identified_place
 from node.tasks.state.context import MEMBERSHIP_KINDS
 
 
@@ -51,6 +53,7 @@ class ClaudeHandlers:
         self._replica = replica
         self._channels = channels
         self._lock = trio.Lock()
+        self._gate_dir = home.gate_dir
         self._exports = Exports(folder := Path(home.data_dir, "claude-changes"))
         self._received = Received(folder, claude_dir)
         self._proposer = OfferProposer(self._received, box, replica, self._lock)
@@ -146,7 +149,9 @@ class ClaudeHandlers:
             raise Usage("an export needs an absolute folder, and the form rules or md")
         chosen = map(self._curator.resolve, named) if named else filter(None, map(view.lesson, sorted(view.accepted)))
         lessons = list({lesson.key: lesson for lesson in chosen}.values())
-        plan = await trio.to_thread.run_sync(self._exports.plan, lessons, form, self._claude_dir(), cwd)
+        place = await trio.to_thread.run_sync(read_identified_place, cwd)
+        own = RepositoryLessons(self._gate_dir, place.project or "", place.repository)
+        plan = await trio.to_thread.run_sync(self._exports.plan, lessons, form, self._claude_dir(), cwd, own.has)
         if named and plan.skipped:
             raise Refused(
                 "; ".join(f"{name} is not exported: {why}" for name, why in plan.skipped.items()),

@@ -53,6 +53,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         await everywhere.grant(standing.key, memory.allowed(standing.key))
 
     meter = Meter(ledger, node.get(QUOTA).used_pct, memory, read_clock)
+    meter.names_of = ledger.names_of
     acts = Acts(
         node.get(WATCHER),
         node.get(HOST),

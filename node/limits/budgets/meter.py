@@ -3,10 +3,11 @@
 from __future__ import annotations
 
 from collections import deque
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import replace
 
 from mesh.base.clock import Now
+from node.base.config.project_names import names_of
 from node.hooks.gate.pauses import applies
 from node.limits.budgets.limit_lines import (
     CLOCK_JUMPED,
@@ -41,6 +42,9 @@ class Meter:
         quota: Returns the used percentage of an agent's login by window.
         memory: The allowances.
         clock: Reads this machine's clocks.
+
+    Attributes:
+        names_of: Lists the names of a project's clones.
     """
 
     def __init__(
@@ -49,6 +53,7 @@ class Meter:
         self._ledger, self._quota, self._memory, self._clock = ledger, quota, memory, clock
         self._samples: dict[str, deque[tuple[float, int]]] = {}
         self._shared: dict[str, Standing] = {}
+        self.names_of: Callable[[str], Sequence[str]] = names_of
 
     def begin(self) -> None:
         """Begin a new look, in which a count that subjects share is read once."""
@@ -68,10 +73,11 @@ class Meter:
             subject: The session or task.
             doubt: Given for a subject that makes calls: the reason why it is not counted, or empty.
         """
+        names = self.names_of(subject.project) if subject.project else ()
         found = [
             self.standing(line, subject)
             for line in lines
-            if applies(line.pairs, subject.agent, subject.project, task=subject.task)
+            if applies(line.pairs, subject.agent, subject.project, task=subject.task, names=names)
         ]
         if found and doubt is not None and (doubt := session_doubt(self.own_use(subject)) or doubt):
             key, scope = f"{subject.agent} {subject.session}|", {"agent": subject.agent, "session": subject.session}

@@ -8,7 +8,7 @@ borrow the right to speak of the machine that passes it.
 from __future__ import annotations
 
 import re
-from collections.abc import Collection, Iterable, Mapping
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 
@@ -16,7 +16,7 @@ from mesh.base.codec import decode_untrusted, encode
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
 from node.base.config.shared_rules import SharedRules, line_id, short_hash, travelling_text
-from node.base.messages.everywhere import IDS_MAX, Allowance, Enforcement, RulesBody, SharedLine
+from node.base.messages.everywhere import IDS_MAX, REPOSITORIES_MAX, Allowance, Enforcement, RulesBody, SharedLine
 from node.limits.hold.merge import BODY_BYTES_MAX, ENDS_TOLD_MS
 
 PAGES_MAX = 20
@@ -34,6 +34,8 @@ class Told:
     may_brake: bool = False
     may_speak: bool = False
     report: Enforcement | None = None
+    repositories: Mapping[str, tuple[str, ...]] = field(default_factory=dict)
+    """Identities of a line's project, by the text of the line."""
 
 
 def read_rules_untrusted(data: bytes) -> RulesBody:
@@ -59,6 +61,7 @@ def told(found: Collection[RulesBody], *, may_brake: bool, may_speak: bool) -> T
         may_brake,
         may_speak,
         next((body.report for body in found if body.report), None),
+        {one.text: one.repositories for body in found for one in body.lines if one.repositories},
     )
 
 
@@ -92,15 +95,17 @@ def refusal(id_: str, remover: NodeId) -> str:
 
 
 def bodies(
-    state: SharedRules, others: Mapping[NodeId, Told], now_ms: int, report: Enforcement | None = None
+    state: SharedRules,
+    others: Mapping[NodeId, Told],
+    now_ms: int,
+    report: Enforcement | None = None,
+    repositories_of: Callable[[str], Sequence[str]] = lambda _: (),
 ) -> dict[bytes, RulesBody]:
     """Return this machine's records by key; none if it has nothing to tell."""
-    pages: list[RulesBody] = []
-    for line in (SharedLine(bytes.fromhex(salt), text) for salt, text in state.lines.values()):
-        if pages and len(encode(longer := RulesBody((*pages[-1].lines, line)))) <= BODY_BYTES_MAX:
-            pages[-1] = longer
-        else:
-            pages.append(RulesBody((line,)))
+    lines = [SharedLine(bytes.fromhex(salt), text) for salt, text in state.lines.values()]
+    pages = _pages(_with_repositories(line, repositories_of(line.text)) for line in lines)
+    if len(pages) > PAGES_MAX:  # Sessions tell the repositories too, and nothing else tells the lines.
+        pages = _pages(lines)
     needed = {id_ for theirs in others.values() for id_ in theirs.lines}
     own = [id_ for id_, at_ms in state.ended.items() if at_ms and (id_ in needed or now_ms - at_ms < ENDS_TOLD_MS)]
     refused = (refusal(id_, node) for node, theirs in others.items() for id_ in theirs.ends & state.lines.keys())
@@ -112,6 +117,23 @@ def bodies(
     )
     found = {**dict(enumerate(pages[:PAGES_MAX])), **dict(enumerate(rest, PAGES_MAX))}
     return {bytes([number]): body for number, body in found.items() if body != RulesBody()}
+
+
+def _with_repositories(line: SharedLine, identities: Sequence[str]) -> SharedLine:
+    line = replace(line, repositories=tuple(identities[-REPOSITORIES_MAX:]))
+    while line.repositories and len(encode(RulesBody((line,)))) > BODY_BYTES_MAX:
+        line = replace(line, repositories=line.repositories[1:])
+    return line
+
+
+def _pages(lines: Iterable[SharedLine]) -> list[RulesBody]:
+    pages: list[RulesBody] = []
+    for line in lines:
+        if pages and len(encode(longer := RulesBody((*pages[-1].lines, line)))) <= BODY_BYTES_MAX:
+            pages[-1] = longer
+        else:
+            pages.append(RulesBody((line,)))
+    return pages
 
 
 def _ids(ids: Iterable[str]) -> tuple[bytes, ...]:

@@ -25,12 +25,15 @@ from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import BRAKE, SPEAK, may, naming_command, roles_for
 from node.base.wakeup import Wakeup
+from node.hooks.gate.projects.clones import note_clones, read_clones
+from node.hooks.gate.projects.identity import portable
 from node.inbox.notices.rule_handlers import LINE_BYTES_MAX, MORE_MAX, changes
 from node.limits.everywhere.gaps import UNREPORTED, gap_json, lines_digest
 from node.limits.everywhere.merge import Told, bodies, by_date, merged, refusal, told
 from node.limits.hold.handlers import CONFIRM_S
 from node.limits.hold.records import SealedPages
 from node.limits.hold.service import LOOK_S, RETRY_S, WAKING_KINDS
+from node.sessions.share.named_repositories import project_of_line
 
 _log = logging.getLogger(__name__)
 
@@ -97,17 +100,26 @@ class Everywhere:
             me, now_ms = self.pages.directory.me, self.clock().wall_ms
             try:
                 self._read()
+                self._note_repositories()
                 await self._store(merged(self.state, self._published, me.node, now_ms), "machine")
                 report = await self._report()
                 if me.is_in:
                     others = {node: one for node, one in self._published.items() if node != me.node}
-                    await self.pages.publish(bodies(self.state, others, now_ms, report), now_ms)
+                    await self.pages.publish(bodies(self.state, others, now_ms, report, self._repositories_of), now_ms)
                 self.trouble = ""
             except MeshError as fault:
                 if self.trouble != fault.message:
                     _log.warning("rules for all machines were not stored or published: %s", fault.message)
                 self.trouble = fault.message
             self._synced.set()
+
+    def _repositories_of(self, line: str) -> list[str]:
+        return list(filter(None, map(portable, read_clones(self.gate_dir).repositories(project_of_line(line)))))
+
+    def _note_repositories(self) -> None:
+        """Learn which repositories the lines mean before they are taken, so that they bind clones at once."""
+        named = (pair for one in self._published.values() if one.may_brake for pair in one.repositories.items())
+        note_clones(self.gate_dir, [(one, project_of_line(line)) for line, identities in named for one in identities])
 
     async def _report(self) -> Enforcement | None:
         if not self.state.lines:

@@ -7,7 +7,7 @@ machine has not seen.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from dataclasses import dataclass, replace
 
 from mesh.base.codec import encode
@@ -50,9 +50,11 @@ def is_wide(hold: Hold) -> bool:
     return hold.scope in (FLEET, MACHINE)
 
 
-def covering(holds: Iterable[Hold], project: str) -> list[Hold]:
+def covering(holds: Iterable[Hold], project: str, clones: Collection[str] = ()) -> list[Hold]:
     """List the holds that apply to the tasks of a project."""
-    return [one for one in holds if is_wide(one) or (one.scope == PROJECT and one.target in names_of(project))]
+    return [
+        one for one in holds if is_wide(one) or (one.scope == PROJECT and one.target in (*names_of(project), *clones))
+    ]
 
 
 def shared(holds: Iterable[Hold]) -> list[Hold]:

@@ -7,7 +7,7 @@ from __future__ import annotations
 import logging
 import math
 import os
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
@@ -229,9 +229,12 @@ class Holds:
                     hint="make it writable, then repeat the command",
                 )
 
+    def _covering(self, holds: Iterable[Hold], project: str) -> list[Hold]:
+        return covering(holds, project, self.context.store.names_of(project))
+
     def wait_for_unstored(self, task: Task) -> Wait | None:
         """Keep a task from starting under a hold that has arrived and is not in the store, as on a full disk."""
-        holds = covering(self._unstored, task.spec.project)
+        holds = self._covering(self._unstored, task.spec.project)
         return (
             wait_for_hold(holds[0], mine=self.context.is_mine(task.key.requester))
             if holds and not passes_hold(task)
@@ -244,7 +247,7 @@ class Holds:
             return None
         if not self._unstored and self.context.store.hold_on(task.spec.project) is None:
             return None
-        holds = covering(shared((*self.context.store.holds().in_force, *self._unstored)), task.spec.project)
+        holds = self._covering(shared((*self.context.store.holds().in_force, *self._unstored)), task.spec.project)
         if not holds or any(has_taken(self.published.get(task.worker, Published()), one) for one in holds):
             return None
         wait = wait_for_hold(holds[0], mine=True)
@@ -264,8 +267,10 @@ class Holds:
         left = without(holds, ends)
         accepted = [task.spec.project for task in store.live(WORKED) if task.state == "accepted" and is_braked(task)]
         unsent = [task.spec.project for task in store.live(REQUESTED) if task.state == "queued" and is_braked(task)]
-        still = [bool(covering(left, project)) for project in accepted if covering(holds, project)]
-        still += [bool(covering(shared(left), project)) for project in unsent if covering(shared(holds), project)]
+        still = [bool(self._covering(left, project)) for project in accepted if self._covering(holds, project)]
+        still += [
+            bool(self._covering(shared(left), project)) for project in unsent if self._covering(shared(holds), project)
+        ]
         return Waiting(len(still), still.count(False))
 
     def others(self) -> list[Member]:

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from contextlib import closing
+from functools import partial
 
 import trio
 
@@ -14,6 +15,7 @@ from node.base.peers.purposes import PURPOSE_SPEND
 from node.base.peers.record_readers import make_brake_sealer
 from node.base.storage.databases import open_database
 from node.base.supervisor import Supervisor, run_supervised
+from node.hooks.gate.projects.clones import restricted_by_name
 from node.limits.spend.handlers import SpendHandlers
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import Calendar
@@ -43,6 +45,7 @@ async def _run(ledger: FleetLedger, exchange: Exchange, meter: TaskMeter, sandbo
 def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     database = open_database(node.home, "spend.db")
     ledger = FleetLedger(database, node.get(WATCHER), PriceFile(node.home.prices_file), read_clock, Calendar())
+    ledger.names_of = partial(restricted_by_name, node.home.gate_dir)
     exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
     handlers = SpendHandlers(ledger, exchange, node.replica, node.get(WATCHER))
     node.get(WATCHER).on_read.append(ledger.wake)

@@ -55,6 +55,7 @@ class FleetLedger:
 
     Attributes:
         unheard: Returns the names of the machines whose latest use is not known.
+        names_of: Lists the names of a project's clones, whose use counts together.
         announced: The records of the other machines, by the id of each one's first key.
         troubles: Reasons why the count may be behind, by their source.
         meters: Count what is new in tasks and sandboxes.
@@ -68,6 +69,7 @@ class FleetLedger:
         self.database, self.prices, self.calendar, self.clock = database, prices, calendar, clock
         self.limits: Callable[[str | None], list[dict[str, object]]] = lambda project: []
         self.unheard: Callable[[], tuple[str, ...]] = tuple
+        self.names_of: Callable[[str], Sequence[str]] = names_of
         self.announced: dict[NodeId, list[SpendBody]] = {}
         self.troubles: dict[str, str] = {}
         self.is_counted_in_sandbox: Callable[[str, str], bool] = lambda agent, session: False
@@ -122,7 +124,11 @@ class FleetLedger:
         start_ms = self._start_ms(period)
         used, fresh = (
             self.since(start_ms, project),
-            (told for name, told in self._told.items() if project in (None, name) and told.at_ms >= start_ms),
+            (
+                told
+                for name, told in self._told.items()
+                if project in (None, *self.names_of(name)) and told.at_ms >= start_ms
+            ),
         )
         sums = [
             one
@@ -194,12 +200,13 @@ class FleetLedger:
             Damaged, OurFault: The file cannot be read.
         """
         first, name = max(since_ms // SLOT_MS, 2 * 96), None if project is None else name_of(project)
+        clones = [name_of(one) for one in self.names_of(project)] if project else []
         last_day = self.calendar.day_of(self.clock().wall_ms // SLOT_MS + AHEAD_SLOTS)
 
         def read(connection: Connection) -> tuple[list[Sum], list[Excess]]:
             with connection:  # One snapshot, so that entries which arrive meanwhile count exactly once.
                 both = (
-                    store.sums(connection, self.calendar, by, first, last_day, name),
+                    store.sums(connection, self.calendar, by, first, last_day, name, clones),
                     list(excess(connection, self.announced)),
                 )
             return both
@@ -207,7 +214,9 @@ class FleetLedger:
         found, ahead = self.database.read(read)
         for one in ahead:
             if one.slot >= first and (
-                name is None or one.use.project in (*names_of(name), None) or name in names_of(one.use.project or "")
+                name is None
+                or one.use.project in (*names_of(name), *clones, None)
+                or name in names_of(one.use.project or "")
             ):
                 keys = {
                     "project": one.use.project or name or "",

@@ -5,7 +5,8 @@ The sums are derived in the transaction that changes an entry, so that a year is
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+import json
+from collections.abc import Iterable, Mapping, Sequence
 from datetime import date, timedelta
 from typing import Any, NamedTuple
 
@@ -242,7 +243,13 @@ def by_project(connection: Connection, node: bytes, first: int, end: int) -> lis
 
 
 def sums(
-    connection: Connection, calendar: Calendar, by: str, first: int, last_day: date, project: str | None
+    connection: Connection,
+    calendar: Calendar,
+    by: str,
+    first: int,
+    last_day: date,
+    project: str | None,
+    clones: Sequence[str] = (),
 ) -> list[Sum]:
     """Sum up the use from a slot to the end of a day.
 
@@ -253,6 +260,7 @@ def sums(
         first: The first slot.
         last_day: The last day.
         project: The only project, or None for all. Its former name counts too, and for a former name all that had it.
+        clones: Its other names.
     """
     assert by in ("project", "node", "model", "day", ""), by
     day = calendar.day_of(first)
@@ -264,6 +272,7 @@ def sums(
         f"SELECT ?3, node, project, model, micro, tokens, unpriced, session, {_GUESSED} "
         "FROM entries WHERE slot>=?4 AND slot<?5) "
         f"WHERE ?6 IS NULL OR project IN (?6, ?7) OR project GLOB ?6 || '--{'[0-9a-f]' * 8}' "
+        "OR project IN (SELECT value FROM json_each(?8)) "
         f"{f'GROUP BY {by}' if by else ''}",
         (
             whole.isoformat(),
@@ -273,6 +282,7 @@ def sums(
             calendar.first_slot(whole),
             project,
             project and former_name(project),
+            json.dumps(clones),
         ),
     )
     return [

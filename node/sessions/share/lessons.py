@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 
-from hive.sharing.selection import Audience, Policy, Target
+from hive.sharing.selection import Audience, Coverage, Policy, Target
 from hive.shell.pattern import tool_name
 from mesh.base.crypto import SigningKey
 from mesh.base.errors import PeerFault
@@ -47,15 +47,18 @@ class LessonSharing:
         table, (classes, tools) = self._table, self._settings()
         lowest = {(share.project, share.person): share for share in table.shares()}
         shares = [*(share for share in lowest.values() if share.has_lessons), *table.shares((LESSONS,))]
-        # A lesson knows only the name of its project.
-        shares = [share for share in shares if not table.has_namesake(share)]
         if not with_suspended:
             # An own record that came back shows a restore before the node has noted it.
             shares = [] if self._replica.own_came_back else [share for share in shares if not table.is_suspended(share)]
         excluded = frozenset(
             tool_name(spelling).lower() for tool in tools for spelling in (tool, tool.lower(), tool.title())
         )
-        return Policy(_by_target(shares), _by_target(table.shares((HIDDEN,))), frozenset(classes), excluded)
+        coverage: dict[tuple[str, OwnerId], tuple[Coverage, ...]] = {}
+        for share in shares:
+            if covered := table.coverage(share):
+                key = share.target[0], OwnerId(share.person)
+                coverage[key] = (*coverage.get(key, ()), covered)
+        return Policy(_by_target(shares), _by_target(table.shares((HIDDEN,))), frozenset(classes), excluded, coverage)
 
     def pair_key(self, author: NodeId, reader: NodeId) -> bytes | None:
         """Return the key that only these two machines have, one of which is this one; None if there is none, or the

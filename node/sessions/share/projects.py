@@ -10,18 +10,23 @@ import shlex
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import replace
 from functools import partial
+from pathlib import Path
 
 import trio
 
+from hive.sharing.selection import Coverage
 from mesh.base.errors import MeshError, OurFault, Usage
 from mesh.base.names import typed_project
+from mesh.records.kinds import SESSION
+from mesh.replica.replica import Replica
 from node.base.config.gate_rules import LINES_MAX, parse_rule_untrusted
 from node.base.config.live import LiveSettings
 from node.base.config.project_names import names_of
 from node.base.home.paths import Home
 from node.base.operations.call import Call
 from node.base.wakeup import Wakeup
-from node.hooks.gate.projects import owners
+from node.hooks.gate.projects import owners, stored_by_name
+from node.hooks.gate.projects.clones import note_clones, read_clones
 from node.hooks.gate.projects.identity import identify, is_same
 from node.hooks.gate.projects.owners import (
     FILE_NAME,
@@ -39,12 +44,15 @@ from node.hooks.gate.repository import remembered_folders
 from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 from node.sessions.share.index_source import index_source
 from node.sessions.share.levels import LEVELS
+from node.sessions.share.stored_questions import TITLES, assign_stored, stored_questions
 from node.sessions.share.table import LESSONS, Share, ShareTable
 from node.sessions.status.summary import SessionBody
 from node.sessions.watcher import Watcher
 
 PAUSE_S = 1.0
 """Least time between two looks at the repositories."""
+NOTING_PAUSE_S = 5.0
+"""Least time between two looks at the sessions of other machines."""
 LOOK_S = 60.0
 """Longest time between two of them."""
 CHOICES_MAX = 3
@@ -54,7 +62,11 @@ _log = logging.getLogger(__name__)
 
 
 class Projects:
-    """The repositories behind the project names that have permissions on this machine."""
+    """The repositories behind the project names that have permissions on this machine.
+
+    Attributes:
+        has_unstated_lessons: Returns whether this machine has lessons of a project that state no repository.
+    """
 
     def __init__(self, home: Home, live: LiveSettings, watcher: Watcher, table: ShareTable) -> None:
         self.home, self._live, self._watcher, self._table = home, live, watcher, table
@@ -63,7 +75,34 @@ class Projects:
         self._looking = trio.Lock()
         self._due = Wakeup()
         live.on_reload(self._due.set)
-        table.has_namesake = self._has_namesake
+        self.has_unstated_lessons: Callable[[str], bool] = lambda name: False
+        self._with_lessons: frozenset[str] = frozenset()
+
+    def set_unstated_lessons(self, names: frozenset[str]) -> None:
+        """Take the projects with accepted lessons that state no repository."""
+        if names != self._with_lessons:
+            self._with_lessons = names
+            self._due.set()
+
+    def _stored(self) -> list[tuple[str, str]]:
+        """List name and subject of what is stored under a bare name."""
+        carry = Path(self.home.config_dir, "carry").glob("*/") if self._live.current.tasks_carry else ()
+        return [
+            *sorted((folder.name, stored_by_name.CARRY) for folder in carry),
+            *((name, stored_by_name.LESSONS) for name in sorted(self._with_lessons)),
+        ]
+
+    async def run_noting(self, replica: Replica, sessions: Callable[[], Iterable[SessionBody]]) -> None:
+        """Note the repositories of the sessions on all of the user's machines, until cancelled."""
+        async with replica.changes({SESSION}) as changes:
+            while True:
+                clones = read_clones(self.home.gate_dir)
+                seen = {(one.repository, one.project) for one in sessions() if one.repository and not one.task}
+                if new := sorted(pair for pair in seen if not clones.has(*pair)):
+                    await trio.to_thread.run_sync(note_clones, self.home.gate_dir, new)
+                    self._due.set()
+                await trio.sleep(NOTING_PAUSE_S)
+                await changes.receive()
 
     def _subjects(self) -> dict[str, set[str]]:
         """List the ``allow`` lines and the shares whose repository this machine chooses, by their project names."""
@@ -78,6 +117,7 @@ class Projects:
                 ],
             )
         found: dict[str, set[str]] = {_name_of(share): set() for share in self._shares()}
+        found |= {name: set() for name, _ in self._stored()}
         shares = [
             (_name_of(one), _subject_of(one))
             for one in self._shares()
@@ -97,7 +137,8 @@ class Projects:
             nursery.start_soon(self._wake_at, self._table.changes)
             known: object = None
             while True:
-                if (state := (self._subjects(), set(self._watcher.repositories().items()))) != known:
+                repositories = set(self._watcher.repositories().items()), read_clones(self.home.gate_dir).pairs
+                if (state := (self._subjects(), self._with_lessons, repositories)) != known:
                     known = state
                     await self.look()
                 await trio.sleep(PAUSE_S)
@@ -122,6 +163,8 @@ class Projects:
             try:
                 look = partial(_look, self.home, subjects, bound, list(self._watcher.repositories()))
                 self._names = await trio.to_thread.run_sync(look, abandon_on_cancel=True)
+                for stored in self._stored():  # Before a namesake can appear.
+                    await trio.to_thread.run_sync(stored_by_name.owner_of, self.home.gate_dir, *stored)
                 await self._table.set_repositories(
                     {share.key: found for share in self._shares() if (found := self._owner_of(share))}
                 )
@@ -163,12 +206,6 @@ class Projects:
             return True
         return any(self.covers(share, project, source.identity) for share in shares if share.project == project)
 
-    def _has_namesake(self, share: Share) -> bool:
-        """Return whether lessons under a share's name can come from another repository than its own."""
-        known = self._names.get(_name_of(share), Name({})).repositories().values()
-        owner = share.repository or self._owner_of(share)
-        return not all(is_same(one, owner) for one in known) if owner else len(known) > 1
-
     async def repository_at(self, folder: str | None, project: str) -> str:
         """Return the identity of the repository around a command's folder, if it has this name; else empty."""
         return await trio.to_thread.run_sync(lambda: identify(tree) if (tree := named_tree(folder, project)) else "")
@@ -187,17 +224,14 @@ class Projects:
             if only in ("", name)
             for one in _questions(name, known, _open(known, subjects.get(name, ())))
         ]
-        mixed = {
-            _name_of(one)
-            for one in self._shares()
-            if (one.has_lessons or one.see == LESSONS) and only in ("", _name_of(one)) and self._has_namesake(one)
-        }
-        rename = "Give the other one its own name, in its folder: git config hivemesh.project NAME"
-        return found + [
-            f"the lessons of {name} are not shared from this machine, because another repository has that name here. "
-            f"{rename}"
-            for name in sorted(mixed)
-        ]
+        stored = self._stored()
+        for share in self._shares():
+            if (share.has_lessons or share.see == LESSONS) and self.has_unstated_lessons(_name_of(share)):
+                stored.append((_name_of(share), stored_by_name.LESSONS))
+        for name, subject in dict.fromkeys(stored):
+            if only in ("", name):
+                found += stored_questions(self.home.gate_dir, name, subject, names.get(name, Name({})))
+        return found
 
     async def assign(self, call: Call) -> object:
         """Give the ``allow`` lines and shares of a name whose repository is not certain to the one around a folder."""
@@ -205,6 +239,11 @@ class Projects:
         tree = await trio.to_thread.run_sync(TreeFinder().nearest, resolved(folder))
         own = names_of(tree.project() or "")
         name = own[0] if typed is None else typed_project(typed)
+        if stored := [subject for subject in TITLES if call.flag(subject)]:
+            for subject in stored:
+                label = await trio.to_thread.run_sync(assign_stored, self.home.gate_dir, name, subject, folder)
+            await self.look()
+            return {"project": name, "repository": label, "lines": 0, "shares": 0, **dict.fromkeys(stored, True)}
         await self.look()
         known = (read_names(self.home.gate_dir) or {}).get(name, Name({}))
         place, identity = folder_of(tree), await trio.to_thread.run_sync(identify, tree)
@@ -230,6 +269,24 @@ class Projects:
         await self.look()
         shares = sum(one.startswith("share ") for one in moved)
         return {"project": name, "repository": place, "lines": len(moved) - shares, "shares": shares}
+
+
+def lessons_of_share(gate_dir: str, share: Share) -> Coverage | None:
+    """Return the repository whose lessons a project's share includes; None for another kind of share.
+
+    Lessons that state no repository leave only if no other has the name, or on a person's word.
+    """
+    if not (name := _name_of(share)) or share.lesson:
+        return None
+    if (names := read_names(gate_dir)) is None:
+        return Coverage(share.repository, False)
+    known = names.get(name, Name({}))
+    owner = share.repository or next(iter(known.owners.get(_subject_of(share), {}).values()), "")
+    found = list(stored_by_name.candidates(gate_dir, name, known, owner).values())
+    if len(found) <= 1:
+        return Coverage(owner or "".join(found), True)
+    is_chosen = stored_by_name.LESSONS not in known.guessed and known.is_for(stored_by_name.LESSONS, owner)
+    return Coverage(owner, is_chosen)
 
 
 def _name_of(share: Share) -> str:
@@ -302,7 +359,7 @@ def _look(home: Home, subjects: dict[str, set[str]], bound: dict[str, str], fold
             known.seen = {
                 folder: identity for folder, identity in known.seen.items() if name in names.get(folder, (name,))
             }
-            for subject in known.owners.keys() - {INDEX, LEARNED, *subjects.get(name, ())}:
+            for subject in known.owners.keys() - {INDEX, LEARNED, *TITLES, *subjects.get(name, ())}:
                 # A line may be about to be added, or to come back.
                 if subject.startswith("share ") or len(known.owners) > LINES_MAX:
                     del known.owners[subject]

@@ -20,6 +20,7 @@ from typing import Annotated
 
 import trio
 
+from hive.sharing.selection import Coverage
 from mesh.base.clock import version_ms
 from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted, encode
 from mesh.base.db import Database
@@ -127,7 +128,7 @@ class ShareTable:
         is_restored: Returns whether the node has detected a restore and not resumed yet.
 
     Attributes:
-        has_namesake: Returns whether another repository than a share's own has its project's name on this machine.
+        coverage: Returns the repository whose lessons a project's share includes; None for another kind of share.
 
     Raises:
         Damaged: The stored part of the table cannot be read.
@@ -138,7 +139,7 @@ class ShareTable:
         self._replica = replica
         self._sealer = sealer
         self.is_restored = is_restored
-        self.has_namesake: Callable[[Share], bool] = lambda share: False
+        self.coverage: Callable[[Share], Coverage | None] = lambda share: None
         self._writing = trio.Lock()
         self._changes = replica.changes(RECORD_KINDS)
         self._cached: dict[int, list[Entry]] = {}

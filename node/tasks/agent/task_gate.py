@@ -25,7 +25,8 @@ from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.storage.checksummed import with_checksum
 from node.hooks.gate.compiled import compile_rules
-from node.hooks.gate.projects.identity import identity_of_roots
+from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.projects.owners import is_for_another, read_names
 from node.hooks.mcp.tools import COMMAND_S, SETUP_S
 from node.hooks.protocol import AFTER_CALL, EVENTS, TRIGGERS_FILE
@@ -190,15 +191,13 @@ def with_present_rules(context: TaskContext, task: Task, compiled: Mapping[str, 
     ids = {f"rule {place}": f"rule {numbers[line]}" for place, line in enumerate(lines, 1)}
     kept = {name: value for name, value in compiled.items() if name not in lists}
     new = {name: [{**rule, "id": ids[rule["id"]]} for rule in present[name]] for name in lists if name in present}
-    return with_checksum({**kept, **new, "danger": settings.danger})
+    names = read_clones(settings.gate_dir).restricted_as(task.spec.project, identity_of_task(task.spec))
+    return with_checksum({**kept, **new, "names": list(names), "danger": settings.danger})
 
 
 def lines_for(settings: RunSettings, task: Task) -> list[str]:
     """List this machine's lines without the ``allow`` lines of another repository with the name of a task's project."""
-    names, identity = (
-        read_names(settings.gate_dir) if settings.gate_dir else {},
-        identity_of_roots(task.spec.repository),
-    )
+    names, identity = (read_names(settings.gate_dir) if settings.gate_dir else {}, identity_of_task(task.spec))
     return [
         line
         for line in settings.rules

@@ -60,6 +60,7 @@ from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import OfferSending
+from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.state_machine import apply_requester_event
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -208,6 +209,7 @@ class TaskSubmitter:
                 spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
             if run_request.terminal is not None:
                 spec = await self._for_terminal(spec, run_request)
+            spec = await with_identity(spec, run_request.cwd, context, run_request.node)
             spec = context.with_fleet_use(_for_agent(spec, run_request.agent), run_request.node)
             if (too_old := too_old_for_options(context, run_request.node, spec)) is not None:
                 raise Refused(too_old.detail, reason=too_old.reason)

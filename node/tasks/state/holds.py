@@ -6,12 +6,11 @@ learn of them.
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.db import Connection
-from node.base.config.project_names import former_name
 from node.base.messages.hold import FLEET, MACHINE, PROJECT, Hold, HoldEnd
 
 SCHEMA = """
@@ -54,12 +53,11 @@ def read_holds(connection: Connection) -> StoredHolds:
     )
 
 
-def hold_on(connection: Connection, project: str) -> Hold | None:
-    """Read the widest hold that keeps the tasks of a project from starting here."""
-    query = f"{_IN_FORCE} AND (scope IN (?, ?) OR (scope = ? AND target IN (?, ?))) ORDER BY scope, since_ms LIMIT 1"
-    return next(
-        map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, project, former_name(project))).fetchall()), None
-    )
+def hold_on(connection: Connection, names: Sequence[str]) -> Hold | None:
+    """Read the widest hold that keeps the tasks of a project with these names from starting here."""
+    is_of_project = f"scope = ? AND target IN ({', '.join('?' * len(names))})"
+    query = f"{_IN_FORCE} AND (scope IN (?, ?) OR ({is_of_project})) ORDER BY scope, since_ms LIMIT 1"
+    return next(map(_hold, connection.execute(query, (FLEET, MACHINE, PROJECT, *names)).fetchall()), None)
 
 
 def put_holds(

@@ -18,6 +18,7 @@ from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged
 from mesh.base.names import NodeId, TaskId
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
+from node.base.config.project_names import names_of
 from node.base.messages.agents import AgentReport
 from node.base.messages.hold import Hold, HoldEnd
 from node.base.messages.output import LeftOutput
@@ -202,12 +203,12 @@ def put_tasks(connection: Connection, tasks: Iterable[Task]) -> list[tuple[Task,
     return [(task, state) for task in tasks for state in put_task(connection, task)]
 
 
-def put_starting(connection: Connection, task: Task) -> Hold | list[tuple[Task, str]]:
+def put_starting(connection: Connection, task: Task, names: Sequence[str]) -> Hold | list[tuple[Task, str]]:
     """Write a task that moves to ``starting``, as :func:`put_tasks` does; under a hold, write nothing and
     return that.
     """
     connection.release_memory()  # Cached pages would hide a file that was damaged since.
-    hold = hold_on(connection, task.spec.project) if is_braked(task) and not passes_hold(task) else None
+    hold = hold_on(connection, names) if is_braked(task) and not passes_hold(task) else None
     return hold or put_tasks(connection, [task])
 
 
@@ -471,6 +472,8 @@ class TaskStore:
 
     Attributes:
         on_terminal: Called with each open terminal that was written.
+        note_project: Called with each task that enters a state, so that ``names_of`` knows its repository.
+        names_of: Lists the names under which a project can be on hold.
         damage: The error of the last start if that found the file damaged, which reads from the cache do not show.
     """
 
@@ -479,6 +482,8 @@ class TaskStore:
         self._database = database
         self._last_read: tuple[tuple[Key, int], Task | None] | None = None
         self.damage: Damaged | None = None
+        self.note_project: Callable[[Task], None] = lambda task: None
+        self.names_of: Callable[[str], Sequence[str]] = names_of
         self.on_terminal: Callable[[Task], None] = lambda task: None
 
     async def put(self, *tasks: Task) -> None:
@@ -495,8 +500,10 @@ class TaskStore:
         Raises:
             StorageFull, Damaged, OurFault: Nothing was written.
         """
+        self.note_project(task)
+        names = self.names_of(task.spec.project)
         try:
-            found = await self._database.write(lambda connection: put_starting(connection, task))
+            found = await self._database.write(lambda connection: put_starting(connection, task, names))
         except Damaged as damage:
             self.damage = damage
             raise
@@ -508,7 +515,7 @@ class TaskStore:
 
     def hold_on(self, project: str) -> Hold | None:
         """Read the widest hold that keeps the tasks of a project from starting here; raises Damaged or OurFault."""
-        return self._read_holds(lambda connection: hold_on(connection, project))
+        return self._read_holds(lambda connection: hold_on(connection, self.names_of(project)))
 
     def holds(self) -> StoredHolds:
         """Read all holds; raises Damaged or OurFault."""
@@ -531,6 +538,7 @@ class TaskStore:
 
     def _announce(self, tasks: Sequence[Task], entered: list[tuple[Task, str]]) -> None:
         for task, state in entered:
+            self.note_project(task)
             if task.spec.terminal is None:
                 self._entered(task, state)
         for task in tasks:

@@ -11,7 +11,7 @@ from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.history import ANSWERED_MS, ago
 from node.inbox.inbox import Inbox
-from node.tasks.policy import Allow, decide
+from node.tasks.policy import Allow, decide, deciding_line
 from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, waiting_body
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
@@ -59,9 +59,7 @@ class Approvals:
         context = self._context.in_cluster(task.spec.cluster)
         me, requester = context.directory.me, context.directory.member(task.key.requester)
         # `allow --always` writes a policy line just before its answer, which must not find the task started.
-        if requester is None or (
-            not task.spec.terminal and any(line.matches(requester, task.spec) for line in settings.policy)
-        ):
+        if requester is None or (not task.spec.terminal and deciding_line(settings, requester, task.spec) is not None):
             return False
         sandbox, by_agent = context.sandbox != "none", task.agent_depth > 0
         return decide(settings, me, requester, task.spec, sandbox=sandbox, by_agent=by_agent) == Allow(task.caps)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 
+from node.tasks.policy import deciding_line
 from node.tasks.state.approval_request import policy_line
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import PersonDecided, WorkerEvent
@@ -51,7 +52,8 @@ async def carry_out(context: TaskContext, advance: Advance, answer: TaskAnswer) 
     requester = context.directory.member(answer.key.requester)
     if answer.always and task is not None and requester is not None:
         policy = context.settings.policy
-        place = next((place for place, line in enumerate(policy) if line.matches(requester, task.spec)), len(policy))
+        deciding = deciding_line(context.settings, requester, task.spec)
+        place = policy.index(deciding) if deciding else len(policy)
         if place == len(policy) or policy[place].decision == "ask":
             network = task.caps.network_of(context.settings.network)
             line = policy_line(

@@ -47,6 +47,10 @@ from node.base.system.files import inner_place, opened_folder, read_inner, read_
 from node.base.system.open_at import open_file, open_folder, open_inner
 from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
+from node.hooks.gate.projects.clones import note_clones
+from node.hooks.gate.projects.identity import short_id
+from node.hooks.gate.projects.of_task import identity_of_task
+from node.hooks.gate.projects.stored_by_name import CARRY, is_stored_for
 from node.tasks.environment.installers import INSTALLERS, is_input
 from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.environment.tree_files import decode, read_linked, resolve
@@ -295,10 +299,15 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
     """Put the files of ``--with`` and ``tasks.carry`` into a task's tree, and work out its environment."""
     extra_patterns = await place_extra_files(context, task)
     carried: list[str] = []
+    withheld = ""
     if _gets_carried_files(context, task):
         with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
-            carried = await trio.to_thread.run_sync(carry_files, context.settings, project_folder(task), tree)
+            carried, withheld = await trio.to_thread.run_sync(
+                carry_files, context.settings, project_folder(task), identity_of_task(task.spec), tree
+            )
     project = await prepare_environment(context, task)
+    if withheld:
+        project.skipped.append(f"{withheld} (on {context.directory.me.name}). ")
     made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
     _exclude(
         context.folder_of(task.key),
@@ -433,13 +442,26 @@ def _exclude(folder: Path, patterns: Collection[str]) -> None:
         (folder / "repo" / "info" / "exclude").write_bytes(os.fsencode("".join(f"{line}\n" for line in patterns)))
 
 
-def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
-    """Copy a project's ``tasks.carry`` files that an open tree lacks into it, and return their names. It blocks.
+def carry_files(settings: RunSettings, project: str, identity: str, tree: int) -> tuple[list[str], str]:
+    """Copy a project's ``tasks.carry`` files that an open tree lacks into it. It blocks.
+
+    Returns:
+        Their names, and a note if they are withheld from this repository.
 
     Raises:
         Refused: A file exists and cannot be copied whole.
     """
     copied, folder = [], _carry_folder(settings, project)
+    if settings.gate_dir and settings.carry and folder.is_dir():
+        note_clones(settings.gate_dir, [(identity, project)])
+        if not is_stored_for(settings.gate_dir, folder.name, CARRY, identity):
+            fix = f"if they are for this one: hivemesh rule assign {short_id(identity)} --project {folder.name} --carry"
+            if not identity:
+                fix = "a shallow clone is recognised only if both machines are up to date: hivemesh machine update"
+            return (
+                [],
+                f"the files of tasks.carry were left out, as another repository is named {folder.name} too; {fix}",
+            )
     for name in settings.carry:
         try:
             os.lstat(folder / name)
@@ -455,7 +477,7 @@ def carry_files(settings: RunSettings, project: str, tree: int) -> list[str]:
             why = error.strerror or str(error)
             raise Refused(f"{folder / name} of tasks.carry cannot be copied: {why}", reason="setup") from error
         copied.append(name)
-    return copied
+    return copied, ""
 
 
 def _carry_folder(settings: RunSettings, project: str) -> Path:

@@ -25,6 +25,7 @@ from node.base.messages.tasks import SETUP_PATH
 from node.base.storage.checksummed import digest
 from node.base.system.disk import read_start
 from node.base.system.files import opened_folder
+from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 from node.hooks.undo.loss import Loss
 from node.hooks.undo.store import Copy
@@ -188,13 +189,16 @@ class Worktrees:
                 if not private.is_partial:
                     raise
                 steps = ["fetch"]
+            settings = self._settings()
+            identity = await trio.to_thread.run_sync(identify, source) if settings.carry else ""
             with opened_folder(Path(tree.top)) as at:
-                carried = carry_files(self._settings(), project, at)
+                carried, withheld = await trio.to_thread.run_sync(carry_files, settings, project, identity, at)
             if carried:
                 exclude(tree, await private.paths("ls-files", "-o", "-z", "--exclude-standard", "--", *carried))
         # The node's own setting, which turns hooks off, is among these.
         hooks = (await self._git.ask(tree.top, "config", "--type=path", "--get-all", "core.hooksPath")).split("\n")
-        return await trio.to_thread.run_sync(_store_steps, tree, source, steps, hooks, setup)
+        notes = await trio.to_thread.run_sync(_store_steps, tree, source, steps, hooks, setup)
+        return [*notes, withheld] if withheld else notes
 
     async def _undo(self, source: WorkTree, path: Path) -> None:
         with trio.CancelScope(shield=True), suppress(MeshError, OSError):

@@ -51,10 +51,7 @@ def test_a_share_shows_its_repository_and_its_clones_and_status_asks_if_it_has_n
     with pytest.raises(NodeError):
         ask(mini)
     assert questions(laptop, "wiki") == questions(mini, "wiki") == []
-    assert (
-        "lessons of wiki are not shared"
-        in laptop.run("share", "wiki", "--with", "ben", "--see", "detail", cwd=globex).err
-    )
+    laptop.run("share", "wiki", "--with", "ben", "--see", "detail", cwd=globex)
     until("Ben sees the other one", lambda: seen() == {sessions[2]})
 
     laptop.run("query", "index", str(make(laptop, "acme/plans")))

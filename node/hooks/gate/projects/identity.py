@@ -39,11 +39,37 @@ def differs(one: str, other: str) -> bool:
 
     Files that were copied to another machine and committed anew there are not known to be another project.
     """
-    if not one or not other or is_same(one, other):
+    if is_same_or_copy(one, other):
         return False
-    ours, theirs = ({mark[0]: mark for mark in identity.split()} for identity in (one, other))
-    is_copy = "t" in ours and ours["t"] == theirs.get("t") and ours.get("m") != theirs.get("m")
-    return not is_copy and any(kind in ours and kind in theirs for kind in "ro")
+    ours, theirs = ({mark[0] for mark in identity.split()} for identity in (one, other))
+    return bool(ours & theirs & set("ro"))
+
+
+def is_same_or_copy(one: str, other: str) -> bool:
+    """Do as :func:`is_same` does, but also accept the same first files on another machine, if neither has an origin."""
+    common = {mark[0] for mark in set(one.split()) & set(other.split())}
+    return bool(common & set("por")) or common == {"t"}
+
+
+def joined(*identities: str) -> str:
+    """Join the marks of a repository's clones."""
+    return " ".join(dict.fromkeys(" ".join(identities).split()))
+
+
+def valid_marks(text: str) -> str:
+    """Select the marks in a text from another machine, or from a person."""
+    words = (word for word in text.split() if len(word) == 1 + _HASH_CHARS)
+    return " ".join(word for word in words if word[0] in "portm" and not word[1:].strip("0123456789abcdef"))
+
+
+def portable(identity: str) -> str:
+    """Return the marks by which another machine knows a repository: one of the origin, one of the root commits."""
+    return " ".join(sorted({mark[0]: mark for mark in identity.split() if mark[0] in "or"}.values()))
+
+
+def short_id(identity: str) -> str:
+    """Return the mark by which a person names a repository that has no folder on this machine."""
+    return next((mark for kind in "orp" for mark in identity.split() if mark[0] == kind), "")
 
 
 def origin_of(identity: str) -> str:

@@ -21,6 +21,7 @@ from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.names import NodeId, typed_project
 from mesh.base.ports import Incoming
 from mesh.base.readonly_db import WholeFile
+from mesh.records.kinds import EXPULSION
 from node.base.features import Node
 from node.base.messages import publishing as wire
 from node.base.operations.call import Call
@@ -115,7 +116,7 @@ class Host:
         projects once this machine is none.
         """
         replica = self._node.replica
-        with replica.changes({MEMBER_CHANGED}) as changes:
+        with replica.changes({MEMBER_CHANGED, EXPULSION}) as changes:
             while True:
                 for one in self._register.publications().values():
                     source = replica.member(replica.members_now.current(one.node))

@@ -246,7 +246,7 @@ class Workspaces:
         assert spec.workspace is not None
         user = (task.key.requester, spec.workspace.name, spec.workspace.caller, task.agent_depth, bool(spec.agent))
         terms = (self._context.sandbox_of(task.caps), sorted(spec.env), bool(spec.setup), bool(spec.auto_setup))
-        whole = ascii((user, terms, spec.repository, spec.project, number)).encode()
+        whole = ascii((user, terms, spec.repository, spec.cache_name, number)).encode()
         if spec.access.as_me or spec.access.isolated:
             whole += b"as me" if spec.access.as_me else b"isolated"
         return base32(digest(whole, key=self._context.signing_key.seed, person=b"hivemesh-ws"))[:FOLDER_CHARS] + SUFFIX

@@ -39,13 +39,18 @@ class Learner:
 
     def restart(self):
         curator, folder = self.machine.curator, self.machine.folder
-        self.distiller = SessionDistiller(curator, folder / "sessions.db", f"{folder}/d.json", self.ask, self.may_ask)
+        self.distiller = SessionDistiller(
+            curator, folder / "sessions.db", str(folder), self.ask, self.may_ask, self.providers
+        )
         self.proposals, self.inbox = LessonProposals(curator, self, f"{folder}/p.json", self.may_ask), {}
 
     def may_ask(self):
         return self.answer is not None
 
-    async def ask(self, agent, project, prompt):
+    async def providers(self):
+        return {"claude", "codex"}
+
+    async def ask(self, agent, project, prompt, provider):
         self.prompts.append((agent, prompt))
         if isinstance(self.answer, Exception):
             raise self.answer
@@ -67,7 +72,8 @@ class Learner:
 
 
 @pytest.fixture
-def learner(tmp_path):
+def learner(tmp_path, monkeypatch):
+    monkeypatch.setattr("node.learning.distil.distiller.provider_of", lambda gate_dir, agent, session: agent)
     with open_machine(tmp_path) as machine:
         yield Learner(machine)
 
