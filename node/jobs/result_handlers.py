@@ -121,6 +121,7 @@ async def _apply(node: Node, jobs: FleetJobs, call: Call) -> object:
             yes_executes=call.flag("yes_executes"),
             agreed=() if call.agent else agreed_files(jobs, job),
         )
-        with trio.CancelScope(shield=True):
-            await jobs.note_applied(job.id, job.line)
+        if job.state == "ready" or not job.ended:
+            with trio.CancelScope(shield=True):
+                await jobs.note_applied(job.id, job.line)
         return shown(top, plan) | written.json() | {"cautions": cautions_of(job)}

@@ -11,7 +11,8 @@ from tests.browser.page import AXE, Page
 from tests.fakes.browser import Browser, needs_browser
 from tests.fakes.forges import open_github
 from tests.process.job_scenes import STUCK, job_at_gate, open_served_fleet
-from tests.process.jobs import Fleet, open_job_fleet
+from tests.process.jobs import WRITER, Fleet, done, open_job_fleet
+from tests.process.jobs.test_job_update import FILES, UPDATER, commit, ready_job
 from tests.process.jobs.test_pull_requests import Scene, settings_for
 
 pytestmark = needs_browser
@@ -80,3 +81,20 @@ def test_the_address_of_a_jobs_pull_request_is_written_out(browser: Browser, tmp
         page.go(f"jobs/{scene.job}")
         page.find(".detail .facts", opened["url"])
         page.leave(url)
+
+
+def test_a_red_merge_is_fixed_by_an_agent_whose_change_is_shown(browser: Browser, fleet: Fleet):
+    page, top = Page(browser), fleet.repository("moved", FILES)
+    job = ready_job(fleet, top)
+    commit(fleet, top, names="vat\n")
+    fleet.on(WRITER, UPDATER).play(f"WRITE uses vat\n{done()}")
+    browser.emulate(1440, 900)
+    page.log_in(fleet.home)
+    page.go(f"jobs/{job}")
+    page.click(".detail button.primary", "Accept")
+    page.confirm()
+    page.click(".detail button[aria-disabled=false]", "Have an agent fix it")
+    page.find(".code.added", "vat")
+    page.click(".detail button.primary", "Accept")
+    page.confirm()
+    page.find(".detail .badge", "accepted")

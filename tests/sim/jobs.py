@@ -433,7 +433,8 @@ class World:
         assert all(any(one in command for command in passed) for one in needed if one), (
             f"{step.plan.name} is merged unchecked"
         )
-        if self.job.is_planned and "verify" not in step.waived and not step.is_documents:
+        is_written = not step.is_documents and (step.update is None or step.commit != step.start)
+        if self.job.is_planned and "verify" not in step.waived and is_written:
             assert [one.passed for one in step.results if one.kind == "review"][-1], (
                 f"{step.plan.name} is merged without approval"
             )

@@ -38,9 +38,6 @@ _OF_STATE = ("planning: ", "waiting: ", "held: ")
 def wait_job(console: Console, named: str) -> int:
     """Follow a job until it ends or needs a person, report it, and return the exit code."""
     job = follow(console, named)
-    if lacks_profile(job):  # The answer that it has just got may still be on its way to the job.
-        time.sleep(PROFILE_LOOK_S)
-        job = follow(console, named)
     return report_end(job | {"needs_person": job["needs_person"] or lacks_profile(job)}, console)
 
 

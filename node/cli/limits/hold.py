@@ -99,12 +99,7 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
         unheard = unheard_note(
             [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]], "holds"
         )
-        console.text(
-            shown(unheard)
-            or (
-                "nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"
-            )
-        )
+        console.text(shown(unheard) or _without_holds(found))
     for one in found["paused"]:
         console.text(f"session {shown(one['session'][:8])} is paused by {shown(one['source'])}", indent=2)
     if found["waiting"]:
@@ -116,6 +111,12 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
         _print_quota(console, found)
     console.flush()
     _print_advice(console, found, word)
+
+
+def _without_holds(found: Any) -> str:
+    if agents := sorted({one["agent"] for one in found["quota"] if one["braked_until"]}):
+        return shown(f"no hold is set, but tasks of {' and '.join(agents)} wait for quota")
+    return "nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"
 
 
 def _subject(hold: Mapping[str, Any]) -> str:

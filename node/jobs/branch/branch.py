@@ -58,7 +58,7 @@ class JobBranch:
         """Carry out an action of the engine; repeating it gives the same result."""
         try:
             if isinstance(action, MoveLine):
-                if await self.refs.move_branch(action.old, action.new):
+                if await self.refs.move_branch(action.old, action.new, action.base):
                     return Done(id=action.id)
                 return Failed(
                     id=action.id,

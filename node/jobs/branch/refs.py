@@ -55,10 +55,13 @@ class JobRefs:
         """Keep commits from ``git gc``."""
         await self.change(f"update {self.prefix}keep/{commit} {commit}" for commit in dict.fromkeys(commits))
 
-    async def move_branch(self, old: str, new: str) -> bool:
+    async def move_branch(self, old: str, new: str, base: str = "") -> bool:
         """Move the job's branch by compare-and-set; False if it is neither at ``old`` nor at ``new``."""
+        orders = [f"update {self.prefix}line {new} {old}"]
+        if base:
+            orders.append(f"update {self.prefix}base {base}")
         try:
-            await self.change([f"update {self.prefix}line {new} {old}"])
+            await self.change(orders)
         except GitFailed:
             found = (await self.own("line")).get("line")
             if found == old:

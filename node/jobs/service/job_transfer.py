@@ -179,7 +179,7 @@ class Handover:
             if (job.id, job.base, job.head or base.head) != (id_, base.commit, base.head) or not is_commit_id(job.line):
                 raise Malformed(f"{member.name} has sent another job")
             await self._take_pack(receive_parts(channel), base, job.line, sent=base.commit)
-        await refs.change([f"update {refs.prefix}line {job.line}"])
+        await refs.change([f"update {refs.prefix}line {job.line}", f"update {refs.prefix}base {job.base}"])
         await self._keep(job, msgspec.structs.replace(origin, base=base), member)
         return job
 

@@ -216,10 +216,15 @@ class Rebase(_Action, frozen=True, kw_only=True):
 
 
 class MoveLine(_Action, frozen=True, kw_only=True):
-    """Move the job's ref by compare-and-set; ``Done``, also if it is at ``new`` already."""
+    """Move the job's ref by compare-and-set; ``Done``, also if it is at ``new`` already.
+
+    Attributes:
+        base: For an update, the job's new base.
+    """
 
     old: str
     new: str
+    base: str = ""
 
 
 class Ask(_Action, frozen=True, kw_only=True):

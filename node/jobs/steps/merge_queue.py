@@ -32,7 +32,9 @@ def advance(turn: Turn) -> None:
         _drop(turn, head)
     elif head is not None and head.state == "green":
         head.state = "moving"
-        turn.emit(MoveLine(id=turn.new_id(head.step, "move"), old=job.line, new=head.commit))
+        update = job.steps[head.step].update
+        base = update.base if update else ""
+        turn.emit(MoveLine(id=turn.new_id(head.step, "move"), old=job.line, new=head.commit, base=base))
     is_full = job.is_planned and len(job.train) >= CANDIDATES_MAX
     if job.queue and not is_full and all(one.state not in ("merging", "red") for one in job.train):
         _merge(turn, job.steps[job.queue.pop(0)])
@@ -98,6 +100,7 @@ def on_moved(turn: Turn, step: Step, event: Done | Failed) -> None:
         job.moved = turn.now
     if step.update is not None:
         job.base, job.head, job.looked_at = step.update.base, step.update.head, commit
+        job.green = [] if "check" in step.waived else [commit]
     if step.update is not None or not (commands.profile_of(job).affected or job.is_check_changed):
         # The candidate's check was the full one; it has passed, or a person has accepted it.
         job.checked, job.fixes = len(job.landings), 0

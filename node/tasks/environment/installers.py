@@ -27,6 +27,7 @@ class Installer:
         kept: Folders to cache, written as in ``tasks.keep``.
         env: Variables of the install and of the task's command; ``~/`` stands for the task's home.
         may_fail: It compiles the project, and a mistake there is for the task's command to report.
+        build: Command that compiles the dependencies for a job, whose tasks keep no workspace, into ``target``.
         get: Advice for a machine that lacks the program.
     """
 
@@ -40,6 +41,7 @@ class Installer:
     kept: tuple[str, ...] = ()
     env: Mapping[str, str] = field(default_factory=dict)
     may_fail: bool = False
+    build: str = ""
     get: str = ""
 
 
@@ -128,6 +130,7 @@ INSTALLERS: Mapping[str, Installer] = {
         "cargo fetch",
         again="",
         kept=("~/.cargo/registry", "~/.cargo/git"),
+        build="cargo test --no-run --quiet",
     ),
     "go": Installer("go", "go", ("go.sum",), ("go.mod",), "go mod download", "go mod download", kept=("~/go/pkg/mod",)),
     "maven": Installer(

@@ -308,6 +308,8 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
             for one in spec.auto_setup.installs
         )
         _add_installs(project, installs, path, context.directory.me.name)
+        if spec.step is not None:
+            _add_builds(project)
         if spec.access.as_me:  # The user's own store has most packages already.
             project.env = {name: value for name, value in project.env.items() if name not in PNPM_STORE}
         if not is_own:
@@ -421,6 +423,14 @@ def _add_installs(project: ProjectEnvironment, installs: Iterable[Install], path
         for used in _installers_of(install):
             project.keep += [name for name in used.kept if name not in project.keep]
             project.env |= used.env
+
+
+def _add_builds(project: ProjectEnvironment) -> None:
+    """Compile in a job's setup, so that the cache has the result. A mistake in the code is for the check to report."""
+    for at, install in enumerate(project.installs):
+        if (installer := INSTALLERS.get(install.tool)) and installer.build:
+            project.installs[at] = replace(install, command=f"{install.command} && ({installer.build} || true)")
+            project.keep.append(posixpath.join(install.folder, "target"))
 
 
 def _installers_of(install: Install) -> list[Installer]:

@@ -99,7 +99,7 @@ install() {
     left=yes
 }
 %s
-[ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' \) -prune \
+[ -z "$out" ] || [ -n "$left" ] || left=$(find . \( -name .git -o -name .venv -o -name node_modules -o -name __pycache__ -o -name '*.egg-info' -o -path '*/.husky/_' %s \) -prune \
     -o ! -type d -newer "$TMPDIR/there" -print 2>/dev/null | head -n 1)
 case $left in ./*) printf 'hivemesh: the install wrote %%s, which is not cached, so later tasks may repeat it\n' "${left#./}" >&2 ;; esac
 """  # noqa: E501
@@ -196,7 +196,9 @@ def setup_command(
     calls = "\n".join(
         shlex.join(("install", one.folder, one.command, str(one), "may fail" * one.may_fail)) for one in installs
     )
-    run = _RUN_INSTALLS % calls if installs else _RUN_SCRIPT
+    is_built = any(one.tool in INSTALLERS and INSTALLERS[one.tool].build for one in installs)
+    cached_output = "-o -name target" if is_built else ""
+    run = _RUN_INSTALLS % (calls, cached_output) if installs else _RUN_SCRIPT
     if not installs or any(one.tool not in INSTALLERS for one in installs):
         run = _WATCH_READS + run + _LIST_READS
     if watches_home:

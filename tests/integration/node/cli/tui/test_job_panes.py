@@ -1,5 +1,6 @@
 """The pane of a job, on the engine's own JSON; ``tests/process/jobs/test_job_screens.py`` has it with a real node."""
 
+from mesh.base.errors import Refused
 from node.base.home.paths import find_home
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.job import JobPane
@@ -77,3 +78,30 @@ async def test_a_gate_without_a_plan_to_approve_points_to_the_inbox(tmp_path):
     with FakeDaemon(home, {"job.show": job, "inbox": [item]}):
         async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
             await host.sees("The planner failed", "i answer")
+
+
+@in_asyncio
+async def test_a_red_merge_offers_an_update_whose_change_is_shown_before_the_merge(tmp_path):
+    home, job = find_home(str(tmp_path), {}), running_job()
+    job["actions"] = [one | {"refused": None} for one in job["actions"] if one["do"] == "accept"]
+
+    async def accept(call):
+        if call.flag("update"):
+            job.update(title="fitted", update={"step": "update-1", "state": "done", "files": ["a"]})
+            return job
+        if not job["update"]:
+            raise Refused("the check fails on the merge", reason="check_failed")
+        return {"state": "accepted", "branch": "main", "untested": ["your edits"]}
+
+    diff = {"diff": "diff --git a/a b/a\n--- a/a\n+++ b/a\n@@ -1 +1 @@\n-tax\n+vat\n", "cut": False}
+    with FakeDaemon(home, {"job.show": job, "job.accept": accept, "job.diff": diff}):
+        async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
+            await host.sees("A accept")
+            await host.press("A", "y")
+            await host.sees("the check fails on the merge", "u have an agent fix it")
+            await host.press("u")
+            await host.sees("fitted")
+            await host.press("A")
+            await host.sees("Changes of update-1", "vat")
+            await host.press("q", "A", "y")
+            await host.sees("untested: your edits")
