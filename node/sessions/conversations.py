@@ -6,7 +6,7 @@ from __future__ import annotations
 
 import heapq
 from collections.abc import Iterable, Iterator
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -21,7 +21,9 @@ from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
 from node.sessions.transcripts import opencode_db, store
 from node.sessions.transcripts.reader import ReadLines, each_row, last_rows
+from node.sessions.transcripts.stored_paths import revealed
 from node.sessions.transcripts.transcript_state import Redact
+from node.sessions.transcripts.workspace import read_identified_place
 from node.sessions.watcher import Watcher
 
 TAIL_BYTES_MAX = 16 << 20
@@ -79,6 +81,13 @@ class Conversations:
             one_line(title, 120) if title else None,
             min(row.last_ms, TIME_MS_MAX),
         )
+
+    async def identified(self, known: KnownSession) -> KnownSession:
+        """Add the identity of the repository in which a stored session began, if that is still there."""
+        position = store.main_position(self.database.reader, known.agent, known.session)
+        folder = (position and position.state.folder) or ""
+        place = await trio.to_thread.run_sync(lambda: read_identified_place(revealed(folder)), abandon_on_cancel=True)
+        return replace(known, repository=place.repository)
 
     def known_as(self, prefix: str) -> list[KnownSession]:
         """List the stored sessions whose id has a prefix; only the one whose id it is, if there is one."""

@@ -217,7 +217,7 @@ class SessionHandlers:
                 if trio.current_time() - missing_s >= MISSING_S:
                     row = last | _ENDED
                 if row and not obstacle and not self._is_busy(row):
-                    return row_for(call, row)
+                    return row_for(call, row, self.fleet.repositories(call))
                 last = row or last
                 if obstacle and obstacle != told:
                     await call.event({"kind": "note", "text": f"{obstacle}; still waiting"})
@@ -284,7 +284,11 @@ class SessionHandlers:
             target = self._find(call)
         except (NoSuchSession, _NoLongerThere) as unknown:
             target = await self._find_elsewhere(call, unknown)
-        call.check_read(target.project, "this session")
+        known = target.known
+        if call.agent and known and self._is_here(target):
+            known = await self.conversations.identified(known)
+        repository = known.repository if known else self.fleet.repositories(call).get(target.session, "")
+        call.check_read(target.project, "this session", repository)
         return target
 
     async def _find_elsewhere(self, call: Call, unknown: Usage) -> _Target:
@@ -346,7 +350,7 @@ class SessionHandlers:
 
     async def _answer(self, request: SessionRequest) -> Sequence[Struct]:
         if isinstance(request, AskKnown):
-            return self.conversations.known_as(request.prefix)
+            return [await self.conversations.identified(one) for one in self.conversations.known_as(request.prefix)]
         key = request.agent, request.session
         if isinstance(request, AskDiff):
             async with self._diffs:

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 EVENTS_MAX = 20
 """Recent events that ``session show`` lists; older ones are left out."""
@@ -179,6 +179,7 @@ class KnownSession:
     project: Annotated[str, Size(0, 64)] | None
     title: Annotated[str, Size(0, 120)] | None
     last_ms: Annotated[int, Range(0, TIME_MS_MAX)]
+    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 SessionRequest = AskRecent | AskTurns | AskState | AskDiff | AskKnown

@@ -105,7 +105,7 @@ class Contexts:
         )
         if holder is None:
             raise Usage(f"no session has the id or role {address}", hint="see hivemesh fleet")
-        call.check_read(holder.project, "this session")
+        call.check_read(holder.project, "this session", holder.repository)
         member = next((one for one in node.replica.members() if base32(one.node) == holder.node), None)
         found = (
             await self._here(holder.session)

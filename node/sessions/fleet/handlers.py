@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Iterable, Mapping
 from dataclasses import dataclass, field
 from itertools import chain
 
@@ -33,9 +33,10 @@ WATCH_S_MAX = 5.0
 """Longest time between two events of ``fleet --watch``, because the shown ages change."""
 
 
-def row_for(call: Call, row: FleetRow) -> FleetRow:
+def row_for(call: Call, row: FleetRow, repositories: Mapping[str, str]) -> FleetRow:
     """Return as much of a row as the caller may read; no session of another person is of an agent's own project."""
-    return row if call.may_read(None if "shared_by" in row else row["project"]) else names_and_status(row)
+    project = None if "shared_by" in row else row["project"]
+    return row if call.may_read(project, repositories.get(row["session"], "")) else names_and_status(row)
 
 
 @dataclass(slots=True)
@@ -72,6 +73,10 @@ class FleetHandlers:
         """Return the same sessions as their machines publish them."""
         remote = remote_bodies_untrusted(self.replica.entries(SESSION), self.replica.me.node, self.sealer)
         return [*(state.body for state in self.listed_here()), *(body for _, body, _ in remote)]
+
+    def repositories(self, call: Call) -> dict[str, str]:
+        """Return the identity of each session's repository, if a caller's rights depend on it."""
+        return {body.session: body.repository for body in self.bodies()} if call.agent else {}
 
     def listed_here(self) -> list[SessionState]:
         """Return the sessions of this machine."""
@@ -129,7 +134,8 @@ class FleetHandlers:
         rows = [*self.rows(), *shared]
         for extend in self.extensions:
             rows = extend(rows)
-        readable = (row_for(call, row) for row in rows)
+        repositories = self.repositories(call)
+        readable = (row_for(call, row, repositories) for row in rows)
         return [row for row in readable if wanted.selects(row, now_ms)]
 
     def _filter(self, call: Call) -> FleetFilter:

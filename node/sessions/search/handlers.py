@@ -113,7 +113,12 @@ def _request(call: Call) -> AskSearch:
 
 def _newest(got: Iterable[tuple[Member, Found]], call: Call, limit: int) -> list[dict[str, Any]]:
     """Merge the hits; a session that was moved is on two machines, and counts where it went on."""
-    hits = [(hit, machine) for machine, found in got for hit in found.hits if call.may_read(hit.session.project)]
+    hits = [
+        (hit, machine)
+        for machine, found in got
+        for hit in found.hits
+        if call.may_read(hit.session.project, hit.session.repository)
+    ]
     rows: dict[tuple[str, str], dict[str, Any]] = {}
     for hit, machine in sorted(hits, key=lambda one: (-one[0].at_ms, -one[0].session.last_ms)):
         rows.setdefault((hit.session.agent, hit.session.session), _row(hit, machine))

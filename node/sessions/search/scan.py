@@ -87,7 +87,8 @@ class Scanner:
             except _OutOfTime:
                 return Found(hits, replace(end, stopped_ms=min(row.last_ms, request.until_ms)))
             if found:
-                hit = Hit(replace(known(row), title=title), min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
+                session = await self.conversations.identified(replace(known(row), title=title))
+                hit = Hit(session, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text)
                 hits = sorted([*hits, hit], key=lambda one: -one.at_ms)[: request.limit]
         return Found(hits, end)
 

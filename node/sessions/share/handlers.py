@@ -28,6 +28,7 @@ from node.base.peers.purposes import PURPOSE_SHARE
 from node.base.peers.serving import serve
 from node.base.storage.restore_mark import ACCEPT_HINT
 from node.sessions.share.client import ShareClient, read_reply
+from node.sessions.share.index_source import index_source
 from node.sessions.share.lessons import run_version_watch
 from node.sessions.share.levels import LEVELS
 from node.sessions.share.projects import Projects
@@ -144,6 +145,8 @@ class ShareHandlers:
         me = self.replica.me
         machine = find_machine(call.text("node", bytes_max=256), [me, *self.replica.members()])
         if machine.node == me.node:
+            if call.agent and (source := await trio.to_thread.run_sync(index_source, self.projects.home, project)):
+                call.check_read(project, "this index", source.identity)
             return read_reply(await search_index(self.projects.home.index_dir, request), me, request)
         return await self.client.ask(machine, request)
 

@@ -80,7 +80,8 @@ class ScreenHandlers:
         call.check_read(terminal.project or None, "this terminal")
         for row in self.node.get(FLEET).rows() if call.agent and terminal.session else ():
             if row["session"] == terminal.session:
-                call.check_read(row["project"], "the session in this terminal")
+                repository = self.node.get(FLEET).repositories(call).get(row["session"], "")
+                call.check_read(row["project"], "the session in this terminal", repository)
         machine = replica.me if self.node.get(TERMINALS).is_here(terminal) else replica.member(terminal.node)
         if machine is None or not machine.is_in:
             raise Usage("the machine of this terminal is no longer in the mesh")
