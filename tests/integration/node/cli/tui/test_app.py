@@ -457,6 +457,15 @@ async def test_no_size_breaks_it(size: tuple[int, int]):
 
 
 @on_asyncio
+async def test_warnings_stand_in_the_bottom_line():
+    state = state_of(row("a"))
+    state.warnings = ["no rule holds in Codex"]
+    async with screen(state) as app:
+        app.client.answers["status"] = lambda _: {"warnings": ["one", "two"]}
+        await shows(app, " 2 warnings (p) ")
+
+
+@on_asyncio
 async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
     async with screen(state_of(row("a"))) as app:
         machines = [{"name": "mini", "state": "unheard", "too_old": True}]
