@@ -72,13 +72,15 @@ class Node:
         prefix: ``!``, ``time`` and ``coproc`` in front of it.
         redirects: Descriptor, operator and target; the target of a here-document is its body.
         operators: In a list, the operator after each child.
+        span: Start and end of a list's child in the text, without a comment.
     """
 
-    __slots__ = ("assignments", "children", "kind", "name", "operators", "prefix", "redirects", "words")
+    __slots__ = ("assignments", "children", "kind", "name", "operators", "prefix", "redirects", "span", "words")
 
     def __init__(self, kind: str, *children: Node, name: str = "") -> None:
         self.kind = kind
         self.name = name
+        self.span = (0, 0)
         self.children = list(children)
         self.operators: list[str] = []
         self.prefix: list[str] = []
@@ -124,6 +126,7 @@ class _Parser:
         self.budget = budget
         self.depth = depth
         self.substitutions = 0
+        self.gap = (0, 0)  # the latest spaces and comments
         self.masks: dict[str, bytes] = {}
         self.documents: list[tuple[str, Word]] = []
 
@@ -170,12 +173,14 @@ class _Parser:
             raise Unparsable(f"a {token} is missing")
 
     def _skip(self, *, lines: bool = False) -> None:
+        start = self.gap[0] if self.gap[1] == self.at else self.at
         while self._sees(" ", "\t", "\\\n", "#") or (lines and self._sees("\n")):
             self.budget.spend()
             if self._sees("#"):
                 self._until("\n")
             elif not self._run_of(" \t", 256) and self._take("\\\n", "\n") == "\n":
                 self._read_documents()
+        self.gap = (start, self.at)
 
     def _keyword(self) -> str:
         return self.text[self.at : min(self._next_of(_BREAKS), self.at + 9)]
@@ -209,7 +214,7 @@ class _Parser:
 
     def _command(self) -> Node:
         self._descend()
-        prefix = []
+        prefix, start = [], self.at
         while (keyword := self._keyword()) in ("!", "coproc") or (keyword == "time" and not self._sees("time -")):
             prefix.append(self._take(keyword))
             self._skip()
@@ -220,7 +225,7 @@ class _Parser:
             node = self._parenthesis() if self._sees("(") else self._simple()
         while self._redirect(node):
             pass
-        node.prefix = prefix
+        node.prefix, node.span = prefix, (start, self.gap[0])
         self.depth -= 1
         return node
 

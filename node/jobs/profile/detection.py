@@ -92,6 +92,8 @@ class Detection:
         old = [Check(self.used.profile.check, self.used.source)] * bool(self.used.profile.check)
         if "check" in self.used.edited:
             return old
+        if self.used.lost:
+            return list(self.candidates.checks)
         return [
             *self.candidates.checks,
             *(one for one in old if all(one.command != other.command for other in self.candidates.checks)),
@@ -150,6 +152,7 @@ class Detection:
             self.used.edited,
             self.prover.commands_of(self.setup),
             self.left_out,
+            lost="",
         )
         return await self.with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import os
 from collections.abc import AsyncIterator, Awaitable, Callable, Mapping
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
@@ -23,7 +24,8 @@ from node.jobs.plan.profile import AUTO, ModelRow, Profile
 from node.jobs.plan.profile_keys import KEYS, override, with_value
 from node.jobs.plan.profile_keys import key_of as key_named
 from node.jobs.profile.detect.candidates import Candidates, find_candidates_untrusted, one_tests_for, sample_for
-from node.jobs.profile.detect.files import Files, read_files
+from node.jobs.profile.detect.files import Files, is_ci_file, read_files
+from node.jobs.profile.detect.lost_meaning import lost_meaning
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import (
@@ -35,6 +37,7 @@ from node.jobs.profile.record import (
     card_text,
     changed_files,
     changed_keys,
+    lost_text,
     record_json,
     runs_script,
     state_of,
@@ -115,9 +118,20 @@ class Profiles:
         self._live: dict[str, _Live] = {}
 
     async def open_cards(self) -> None:
-        """Put the stored proposals into the inbox."""
-        for key in self._store.proposed():
-            await self._change(key, lambda record: record)
+        """Put the stored proposals, and the checks that have lost their meaning, into the inbox."""
+        for key, stored in self._store.records().items():
+            if stored.is_proposed or stored.used.lost:
+                await self._change(key, lambda record: record)
+            if await trio.to_thread.run_sync(os.path.isdir, stored.top):
+                await self._examine(key, Path(stored.top))
+
+    async def _examine(self, key: str, top: Path) -> None:
+        """Compare a check that an older version took from a CI file with that file, once."""
+        used = self._store.read(key).used
+        if used.lost is not None or not any(map(is_ci_file, used.source.split(" and "))):
+            return
+        lost = await trio.to_thread.run_sync(lambda: lost_meaning(used.profile.check, read_files(top)))
+        await self._change(key, partial(_with_lost, used, lost))
 
     async def find(self, cwd: Path) -> Repository:
         """Find the repository of a folder.
@@ -127,6 +141,7 @@ class Profiles:
         """
         repository = await self._around.find(cwd)
         await self._store.follow_first_commit(repository)
+        await self._examine(key_of(repository), repository.top)
         return repository
 
     def record(self, repository: Repository) -> Record:
@@ -179,7 +194,7 @@ class Profiles:
             return profile
         finally:
             live.waiting.remove(top)
-            if not live.waiting and not self._store.read(key).is_proposed:
+            if not (live.waiting or self._store.read(key).is_proposed or self._store.read(key).used.lost):
                 self._decisions.withdraw(f"profile/{key}")
 
     async def supply(
@@ -248,6 +263,8 @@ class Profiles:
 
         def take(version: Version, is_trusted: bool, record: Record) -> Record:
             version = _with_models(version, version.profile.models | record.used.profile.models)
+            if version.lost:  # This machine finds its own words for it.
+                version = replace(version, lost=None)
             return (
                 Record(
                     record.project, record.top, version if is_trusted else record.used, None if is_trusted else version
@@ -262,6 +279,7 @@ class Profiles:
             and (found := await self._around.copy(repository.repository_id))
         ):
             await self._change(repository, partial(take, *found))
+            await self._examine(key_of(repository), repository.top)
 
     def detect(self, repository: Repository, agreed: tuple[str, ...] = (), *, by_agent: bool = False) -> None:
         """Start a detection unless one runs."""
@@ -310,7 +328,7 @@ class Profiles:
             return (
                 replace(record, unproved=())
                 if record.unproved
-                else replace(record, used=replace(record.used, manifests=manifests), trouble="", tried={})
+                else replace(record, used=replace(record.used, manifests=manifests, lost=""), trouble="", tried={})
             )
 
         checked = (await self._change(repository, accept)).used.checked.get("check")
@@ -488,6 +506,17 @@ class Profiles:
             await self._decisions.ask_person(
                 Question(name, "problem", what, text, settle, ("detect", "reject"), record.project)
             )
+        elif record.used.lost:
+            what = f"The check of the jobs in {record.project} can miss failures"
+            text = (
+                f"  {record.used.profile.check}\n\nAn older HiveMesh misread the CI file: {lost_text(record.used)}.\n\n"
+                "Allow looks for the right check and proposes it. Deny keeps this one."
+            )
+            if record.trouble:
+                text += f"\n\nThe last detection failed: {record.trouble}."
+            await self._decisions.ask_person(
+                Question(name, "problem", what, text, settle, ("detect", "keep"), record.project)
+            )
         else:
             self._decisions.withdraw(name)
 
@@ -495,6 +524,9 @@ class Profiles:
         if option == "reject":
             await self.reject(key)
             return "the profile is rejected"
+        if option == "keep":
+            await self._change(key, partial(_with_lost, shown.used, ""))
+            return "the check stays"
         if not option:
             raise Usage("this item takes allow or deny", hint="to change a row: hivemesh job profile edit KEY VALUE")
         repository = await self.find(Path(shown.top))
@@ -581,6 +613,12 @@ class Profiles:
         with suppress(Refused):
             async with self._around.open_prover("profile-detect", repository) as prover:
                 await self._change(repository, partial(finish, await prover.prove("check", profile, is_agreed=True)))
+
+
+def _with_lost(seen: Version, lost: str, record: Record) -> Record:
+    if record.used.profile.check != seen.profile.check:
+        return record
+    return replace(record, used=replace(record.used, lost=lost))
 
 
 def _with_models(version: Version, rows: dict[str, ModelRow]) -> Version:

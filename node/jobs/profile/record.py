@@ -57,6 +57,8 @@ class Version(Struct, frozen=True, omit_defaults=True):
         edited: Keys that a person set; a detection keeps them.
         installs: What automatic setup ran when it was proved: commands, or the path of the setup script.
         left_out: Reasons by the linters, or the setup, that did not pass and are no part of it.
+        lost: The way in which its check differs from its lines in CI, or empty; None if an older version made it, and
+            it has not been examined.
     """
 
     profile: Profile = Profile()
@@ -68,6 +70,7 @@ class Version(Struct, frozen=True, omit_defaults=True):
     edited: tuple[str, ...] = ()
     installs: tuple[str, ...] = ()
     left_out: dict[str, str] = {}
+    lost: str | None = None
 
 
 class Record(Struct, frozen=True, omit_defaults=True):
@@ -130,7 +133,7 @@ def with_edit(version: Version, key: str, value: object, checked: Checked | None
     edited = tuple(name for name in KEYS if (bool(value) if name == key else name in version.edited))
     version = replace(version, profile=with_value(version.profile, key, value), edited=edited)
     if key == "check":
-        version = replace(version, source="you", copied_from="", left_out={})
+        version = replace(version, source="you", copied_from="", left_out={}, lost="")
     return with_proof(version, "test_one" if key == "test_passed" else key, checked, now_ms)
 
 
@@ -166,6 +169,11 @@ def _check_text(version: Version) -> str:
     return f"the check {where_text(checked)}{restricted}"
 
 
+def lost_text(version: Version) -> str:
+    """Say what is wrong with a check that has lost its meaning."""
+    return f"the check can pass although tests fail, because {version.lost}"
+
+
 def state_of(record: Record, manifests: Mapping[str, str], progress: str) -> tuple[str, str]:
     """Return the state and a sentence about it.
 
@@ -188,6 +196,8 @@ def state_of(record: Record, manifests: Mapping[str, str], progress: str) -> tup
     if not record.is_in_use:
         return "none", record.trouble or "this repository has no profile yet"
     more = f"; the last detection failed: {record.trouble}" if record.trouble else ""
+    if record.used.lost:
+        return "stale", f"{lost_text(record.used)}; jobs still use this profile{more}"
     if changed := changed_files(record.used, manifests):
         return (
             "stale",
@@ -218,6 +228,8 @@ def card_text(record: Record) -> str:
         lines += [f"  {where_text(proposal.checked.get(key))}"] * (
             KEYS[key].kind == "command" and bool(value_of(proposal.profile, key))
         )
+    if record.used.lost:
+        lines += ["", f"As it is now, {lost_text(record.used)}."]
     origin = f"Copied from {proposal.copied_from}." if proposal.copied_from else f"From {proposal.source}."
     failed = ["", "These were tried first, and did not pass:", *(f"  {command}" for command in record.tried)] * bool(
         record.tried

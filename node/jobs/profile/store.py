@@ -43,9 +43,9 @@ class ProfileStore:
         if self._file.damaged:
             _log.warning("%s is damaged; the profiles have to be detected again", path)
 
-    def proposed(self) -> list[str]:
-        """List the records that wait for a yes."""
-        return [key for key, record in self._file.state.items() if record.is_proposed]
+    def records(self) -> dict[str, Record]:
+        """Return all records by their keys."""
+        return dict(self._file.state)
 
     def read(self, key: str) -> Record:
         """Return a record; an empty one if there is none."""

@@ -4,21 +4,23 @@ from __future__ import annotations
 
 import posixpath
 import re
-import shlex
 from collections.abc import Iterator
 from itertools import chain
 from typing import NamedTuple
 
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import ITEMS_MAX
-from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, parse_ci_untrusted, text_of
-from node.jobs.profile.detect.files import JUSTFILES, MAKEFILES, WORKFLOWS, Files
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, text_of
+from node.jobs.profile.detect.files import INSTRUCTIONS, JUSTFILES, MAKEFILES, Files, is_ci_file
+from node.jobs.profile.detect.instructions import stated_tests
 from node.jobs.profile.detect.linters import find_linters, tools_of
 from node.tasks.environment.detect import parse_json, table
 from node.tasks.environment.installers import INSTALLERS, LOCKS
 
 FROM_CI_MAX = 3
 """Commands of CI files that are tried as the check; further ones are ignored."""
+STATED_MAX = 3
+"""Commands of the instructions for agents that are tried as the check; further ones are ignored."""
 CHECKS_MAX = 12
 """Commands that are tried as the check; further ones are ignored."""
 LINTERS_MAX = 8
@@ -90,16 +92,12 @@ def _text(files: Files, *paths: str) -> str:
 
 
 def _folder_of(command: str) -> str:
-    found = re.match(r"\(?cd ('[^']*'|\S+) &&", command)
+    found = re.match(r"[( ]*cd ('[^']*'|\S+) &&", command)
     return found[1].strip("'").removeprefix("./").rstrip("/") if found else ""
 
 
-def _in_folder(folder: str, command: str) -> str:
-    return f"cd {shlex.quote('./' * folder.startswith('-') + folder)} && {command}" if folder else command
-
-
 def _ci_paths(files: Files) -> list[str]:
-    return [path for path in files.contents if path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"]
+    return [path for path in files.contents if is_ci_file(path)]
 
 
 def _from_ci(files: Files) -> list[tuple[int, Check]]:
@@ -109,6 +107,14 @@ def _from_ci(files: Files) -> list[tuple[int, Check]]:
     for rank, command, path in sorted(found, key=lambda one: one[0]):
         ranks.setdefault(command, (rank, Check(command, path)))
     return list(ranks.values())
+
+
+def _from_instructions(files: Files, known: set[str]) -> list[Check]:
+    found: dict[str, Check] = {}
+    for path in INSTRUCTIONS:
+        for command in stated_tests(files.contents.get(path, b"")):
+            found.setdefault(command, Check(command, path))
+    return [check for command, check in found.items() if command not in known][:STATED_MAX]
 
 
 def _from_recipes(files: Files) -> Iterator[Check]:
@@ -253,7 +259,7 @@ def _linters(files: Files, from_ci: list[Check]) -> tuple[Check, ...]:
     """Choose one command for each tool and folder; that of the CI files if they have one."""
     ci, chosen, known = _text(files, *_ci_paths(files)), [], set[tuple[str, str]]()
     usual = (
-        Check(_in_folder(folder, command), posixpath.join(folder, source))
+        Check(in_folder(folder, command), posixpath.join(folder, source))
         for folder, project in (("", files), *files.below)
         for command, source in find_linters(project, _manager(project), ci)
     )
@@ -268,16 +274,19 @@ def _linters(files: Files, from_ci: list[Check]) -> tuple[Check, ...]:
 
 def find_candidates_untrusted(files: Files) -> Candidates:
     """Derive the candidates: what CI runs comes first, then the repository's own recipes, then the usual command of
-    each language, in the top folder and then in the projects below it.
+    each language, in the top folder and then in the projects below it, then what the instructions for agents say.
     """
     in_ci, projects = _from_ci(files), [("", files), *files.below]
     from_ci, usual, one_tests = [one for one in in_ci if one[0] != LINT][:FROM_CI_MAX], [], []
     for folder, project in projects:
         for own, tests in (_from_python(project, folder), _from_javascript(project), _from_compilers(project)):
-            usual += [Check(_in_folder(folder, one.command), posixpath.join(folder, one.source)) for one in own]
-            one_tests += [one._replace(command=_in_folder(folder, one.command)) for one in tests]
+            usual += [Check(in_folder(folder, one.command), posixpath.join(folder, one.source)) for one in own]
+            one_tests += [one._replace(command=in_folder(folder, one.command)) for one in tests]
     found = [check for rank, check in from_ci if rank == 0] + [*_from_recipes(files), *_from_scripts(files)]
     found += [check for rank, check in from_ci if rank == 1] + usual
+    # Instructions often name a quick part of the tests, so they come last; but they always have their turn.
+    stated = _from_instructions(files, {check.command for check in found[: CHECKS_MAX - STATED_MAX]})
+    found[CHECKS_MAX - STATED_MAX : CHECKS_MAX - STATED_MAX] = stated
     # A guess that passes would hide tests that fail, so it is tried only if nothing else is known.
     found = found or [check for _, check in from_ci]
     checks: dict[str, Check] = {}

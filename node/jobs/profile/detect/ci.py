@@ -1,7 +1,7 @@
 """Reads the commands that test from the CI files of GitHub Actions and GitLab.
 
-It reads YAML line by line and never resolves anchors, so its time is linear in the size of any input. A command that it
-misses or misreads costs little: each one is proved by running it.
+It reads YAML line by line and never resolves anchors, so its time is linear in the size of any input. A proof shows
+only that a command can pass, so each must keep its meaning (``ci_script``).
 """
 
 from __future__ import annotations
@@ -9,8 +9,12 @@ from __future__ import annotations
 import codecs
 import re
 import shlex
+import textwrap
 from collections.abc import Iterator
+from itertools import groupby, islice
 from typing import NamedTuple
+
+from node.jobs.profile.detect.ci_script import VARIABLES_MAX, Command, Shell, read_script, without_comment
 
 COMMAND_CHARS_MAX = 300
 """Characters of a command in a CI file; a longer one is no candidate."""
@@ -27,7 +31,10 @@ _REWRITES = re.compile(
     r"|(?<![\w.-])(ruff format|black|isort|cargo( \+\S+)? fmt|prettier)(?!.*(--check|--diff| -[cl]\b))"
 )
 _DEPTH_MAX = 16
-_JOINED_MAX = 4
+_JOINED_CHARS_MAX = 1_500
+_SCRIPTS_MAX = 500
+_PRELUDE_CHARS_MAX = 256 << 10
+_Keys = tuple[str | int, ...]
 _KEY = re.compile(r"""("[^"]*"|'[^']*'|[^\s"'\[{#][^:#]*(?::[^\s:#][^:#]*)*):(?:\s+|$)""")
 _BLOCK = re.compile(r"([|>])[+\-\d]{0,2}\s*(#.*)?")
 _QUOTED = re.compile(r"""'((?:[^']|'')*)'|"((?:[^"\\]|\\.)*)\"""")
@@ -52,7 +59,6 @@ _NO_WORK = re.compile(
     r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|tar|find|"
     r"npm config|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#"
 )
-_CONTROL = re.compile(r"(if|then|else|elif|fi|for|while|do|done|case|esac)\b|[{}]")
 _ABOUT_TESTS = re.compile(r"test|check|verify|\bci\b", re.IGNORECASE)
 _ELSEWHERE = re.compile(
     r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typ(ing|es|"
@@ -80,6 +86,20 @@ class CiCommand(NamedTuple):
     command: str
 
 
+class Script(NamedTuple):
+    """A step of GitHub Actions or a job of GitLab.
+
+    Attributes:
+        job: The keys of its job.
+        about: The names that tell what it is for.
+    """
+
+    job: tuple[str | int, ...]
+    about: str
+    text: str
+    shell: Shell
+
+
 def text_of(data: bytes) -> str:
     """Decode a file as editors save it."""
     return data.decode(
@@ -95,6 +115,12 @@ def _unquoted(text: str) -> str:
             else re.sub(r"\\(.)", lambda one: "\n" if one[1] == "n" else one[1], found[2])
         )
     return text.partition(" #")[0].strip()
+
+
+def _block(lines: list[str], *, is_folded: bool) -> str:
+    """Join the lines of a block. Folding keeps the breaks at an empty line and around a further indented one."""
+    text = textwrap.dedent("\n".join(lines)).strip("\n")
+    return re.sub(r"(?m)^(\S.*+)\n(?=\S)", r"\1 ", text) if is_folded else text
 
 
 def scalars(text: str) -> Iterator[Scalar]:
@@ -123,9 +149,9 @@ def scalars(text: str) -> Iterator[Scalar]:
         start, path = at, tuple(name for _, name in above)
         while at < len(lines) and (not lines[at].strip() or len(lines[at]) - len(lines[at].lstrip()) > above[-1][0]):
             at += 1
-        more = [line.strip() for line in lines[start:at] if line.strip()]
+        more = [line.strip() or "\n" for line in lines[start:at]]
         if block := _BLOCK.fullmatch(rest):
-            yield Scalar(path, ("\n" if block[1] == "|" else " ").join(more))
+            yield Scalar(path, _block(lines[start:at], is_folded=block[1] == ">"))
         elif rest.startswith("[") and rest.endswith("]"):
             yield from (
                 Scalar((*path, start), _unquoted(item.strip()))
@@ -140,36 +166,58 @@ def scalars(text: str) -> Iterator[Scalar]:
             )
 
 
-def _commands(script: str, folder: str, about: str) -> Iterator[CiCommand]:
-    """Yield the lines of a script that do work of their own and need nothing from the CI system."""
-    for line in (one.strip() for one in script.replace(" \\\n", " ").replace("\\\n", " ").split("\n")):
-        if _CONTROL.match(line):
-            return
-        if moved := re.fullmatch(r"cd ([\w./-]+)", line):
-            folder = f"{folder}/{moved[1]}" if folder else moved[1]
-        if (
-            not line
-            or len(line) + len(folder) > COMMAND_CHARS_MAX
-            or not (line + folder).isprintable()
-            or "$" in folder
-        ):
+def _rank(command: str) -> int:
+    if _RUNNER.search(command) or _SCRIPT.match(command):
+        return 0
+    return 1 if _RECIPE.search(command) else 2
+
+
+def _is_work(command: Command) -> bool:
+    text = command.written
+    return len(text) <= COMMAND_CHARS_MAX and text.isprintable() and not (_UNFIT.search(text) or _NO_WORK.match(text))
+
+
+def can_fail(line: list[Command]) -> bool:
+    """Check that a line has nothing behind ``||`` but another try of its tests."""
+    if not any(one.is_fallback for one in line):
+        return True
+    return not line[0].is_fallback and all(
+        _is_work(one) and one.folder == line[0].folder and (not one.is_fallback or _rank(one.written) == 0)
+        for one in line
+    )
+
+
+def _one_line(commands: list[Command]) -> str:
+    parts = []
+    for folder, group in groupby(commands, lambda one: one.folder):
+        first, *rest = group
+        text = first.standalone + "".join(f" {'||' if one.is_fallback else '&&'} {one.standalone}" for one in rest)
+        if folder != "." and any(one.is_fallback for one in rest):
+            text = f"({text})"
+        parts.append(in_folder(folder, text))
+    return all_of(parts)
+
+
+def in_folder(folder: str, command: str) -> str:
+    """Make a command run in a folder below the top."""
+    if folder in ("", "."):
+        return command
+    return f"cd {shlex.quote(f'./{folder}' if folder.startswith('-') else folder)} && {command}"
+
+
+def commands_of(script: str, shell: Shell, about: str) -> Iterator[CiCommand]:
+    """Yield the lines of a script that do work of their own, can fail, and need nothing from the CI system."""
+    for line in filter(can_fail, read_script(script, shell)):
+        kept = list(filter(_is_work, line))
+        work, command = [one.written for one in kept], _one_line(kept)
+        if not work or len(command) > _JOINED_CHARS_MAX or not command.isprintable():
             continue
-        parts = [
-            part
-            for part in map(str.strip, line.split("&&"))
-            if part.startswith("cd ") or not (_UNFIT.search(part) or _NO_WORK.match(part))
-        ]
-        if work := [part for part in parts if part and not part.startswith("cd ")]:
-            rank = min(
-                0 if _RUNNER.search(part) or _SCRIPT.match(part) else 1 if _RECIPE.search(part) else 2 for part in work
-            )
-            is_elsewhere = _ELSEWHERE.search(about) or _ELSEWHERE.search(line)
-            moves = [f"cd {shlex.quote(folder)}"] if folder not in ("", ".", "./") else []
-            command = " && ".join([*moves, *filter(None, parts)])
-            if all(map(is_linter, work)) and not any(re.search(r"\b(tox|nox)\b", part) for part in work):
-                yield CiCommand(LINT, command)
-            elif rank < 2 or not is_elsewhere:
-                yield CiCommand(2 if is_elsewhere else rank, command)
+        rank = min(map(_rank, work))
+        is_elsewhere = any(map(_ELSEWHERE.search, (about, *(one.written for one in line))))
+        if all(map(is_linter, work)) and not any(re.search(r"\b(tox|nox)\b", part) for part in work):
+            yield CiCommand(LINT, command)
+        elif rank < 2 or not is_elsewhere:
+            yield CiCommand(2 if is_elsewhere else rank, command)
 
 
 def is_linter(command: str) -> bool:
@@ -177,38 +225,96 @@ def is_linter(command: str) -> bool:
     return bool(LINTER.search(command)) and not (_REWRITES.search(command) or _UNFIT.search(command))
 
 
+class _Document:
+    """The texts of a CI file, by their keys."""
+
+    def __init__(self, data: bytes) -> None:
+        self.values: dict[_Keys, str] = {}
+        self._below: dict[_Keys, list[tuple[str, str]]] = {}
+        for keys, text in scalars(text_of(data)):
+            self.values[keys] = text
+            self._below.setdefault(keys[:-1], []).append((str(keys[-1]), text))
+
+    def first(self, name: str, *places: _Keys) -> str:
+        """Return a text or the lines of a list, from the first place that has the key."""
+        for keys in ((*place, name) for place in places):
+            if text := self.values.get(keys) or "\n".join(text for _, text in self._below.get(keys, ())):
+                return text
+        return ""
+
+    def shell(self, *tables: _Keys, pipefail: bool) -> Shell:
+        """Make a shell with the variables of some tables, of which the last counts most."""
+        shell = Shell(pipefail=pipefail)
+        for keys in tables:
+            for name, value in self._below.get(keys, [])[: 8 * VARIABLES_MAX]:
+                shell.export(name, None if value.startswith("*") or len(value) > COMMAND_CHARS_MAX else value)
+        return shell
+
+
+def _of_github(file: _Document) -> Iterator[Script]:
+    for keys, text in file.values.items():
+        if len(keys) != 5 or keys[::2] != ("jobs", "steps", "run"):
+            continue
+        job, step = keys[:2], keys[:4]
+        places = (step, (*job, "defaults", "run"), ("defaults", "run"))
+        program = file.first("shell", *places)[:COMMAND_CHARS_MAX]
+        if re.match("python|node|perl|ruby|julia|Rscript", program):
+            continue
+        # GitHub sets pipefail only where bash is named.
+        pipefail = program == "bash" or "pipefail" in program
+        shell = file.shell(("env",), (*job, "env"), (*step, "env"), pipefail=pipefail)
+        shell.enter(file.first("working-directory", *places)[: _JOINED_CHARS_MAX + 1])
+        names = (str(job[1]), file.first("runs-on", job), file.first("name", step))
+        yield Script(job, " ".join(name[:100] for name in names), text, shell)
+
+
+def _of_gitlab(file: _Document) -> Iterator[Script]:
+    chars_left = _PRELUDE_CHARS_MAX
+    for job in dict.fromkeys(keys[:1] for keys in file.values if keys[1:2] == ("script",)):
+        parents = [(name,) for name in file.first("extends", job).split()[:_DEPTH_MAX]]
+        shell = file.shell(*((*place, "variables") for place in ((), *parents, job)), pipefail=True)
+        prelude = file.first("before_script", job, *reversed(parents), ("default",), ())
+        if (chars_left := chars_left - len(prelude)) < 0:
+            return
+        read_script(prelude, shell)  # It runs in the same shell.
+        yield Script(job, f"{job[0]} {file.first('stage', job)[:100]}", file.first("script", job), shell)
+
+
+def scripts_of(data: bytes) -> list[Script]:
+    """List the scripts of a CI file, each with the shell in which it begins."""
+    file = _Document(data)
+    return [*islice(_of_github(file), _SCRIPTS_MAX), *islice(_of_gitlab(file), _SCRIPTS_MAX)]
+
+
 def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
     """List the commands of a CI file that may be its tests or its linters, in their order."""
-    found = list(scalars(text_of(data)))
-    values, scripts = dict(found), dict[tuple[tuple[str | int, ...], str, str], list[str]]()
-    for keys, text in found:
-        if keys[0] == "jobs" and len(keys) == 5 and keys[2] == "steps" and keys[4] == "run":
-            places = (keys[:4], (*keys[:2], "defaults", "run"), ("defaults", "run"))
-            folder = next((values[key] for place in places if (key := (*place, "working-directory")) in values), "")
-            about = " ".join(
-                text[:100]
-                for text in (str(keys[1]), values.get((*keys[:2], "runs-on"), ""), values.get((*keys[:4], "name"), ""))
-            )
-            scripts.setdefault((keys[:4], folder[: COMMAND_CHARS_MAX + 1], about), []).append(text)
-        elif keys[1:2] == ("script",):
-            scripts.setdefault((keys[:1], "", f"{keys[0]} {values.get((keys[0], 'stage'), '')[:100]}"), []).append(text)
-    name, by_job = path.rpartition("/")[2], dict[object, list[CiCommand]]()
-    for (keys, folder, about), lines in scripts.items():
+    name, by_job, scripts = path.rpartition("/")[2], dict[object, list[CiCommand]](), scripts_of(data)
+    for job, about, text, shell in scripts:
         may_be_tests = _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
-        by_job.setdefault(keys[:2], []).extend(
-            one for one in _commands("\n".join(lines), folder, f"{name} {about}") if one.rank != 2 or may_be_tests
+        by_job.setdefault(job, []).extend(
+            one for one in commands_of(text, shell, f"{name} {about}") if one.rank != 2 or may_be_tests
         )
     return [one for commands in by_job.values() for one in (*_joined(commands), *commands)]
 
 
 def _joined(commands: list[CiCommand]) -> list[CiCommand]:
-    """Return the tests of a job as one command, if it has a few."""
+    """Return the tests of a job as one command, if it has several and they fit into a profile."""
     tests = list(dict.fromkeys(one.command for one in commands if one.rank == 0))
-    return [CiCommand(0, all_of(tests))] if 1 < len(tests) <= _JOINED_MAX else []
+    if len(tests) < 2 or len(command := all_of(tests)) > _JOINED_CHARS_MAX:
+        return []
+    return [CiCommand(0, command)]
 
 
 def all_of(commands: list[str]) -> str:
     """Join commands to one that passes if each does."""
-    return " && ".join(
-        f"({command})" if len(commands) > 1 and re.search(r"\bcd |[;|]", command) else command for command in commands
-    )
+    if len(commands) == 1:
+        return commands[0]
+    parts = []
+    for command in map(without_comment, commands):
+        if not re.search(r"\bcd |[;|]", command):
+            parts.append(command)
+        elif command.startswith("("):
+            parts.append(f"( {command} )")  # `((` would begin arithmetic where sh is bash.
+        else:
+            parts.append(f"({command})")
+    return " && ".join(parts)

@@ -39,8 +39,9 @@ MANIFESTS = (
     ".hivemesh/setup",
 )
 WORKFLOWS = ".github/workflows"
-HINTS = (".pre-commit-config.yaml", "mypy.ini", ".mypy.ini")
-"""Files that only tell which linters there are; a change in them leaves a profile as it is."""
+INSTRUCTIONS = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md")
+HINTS = (".pre-commit-config.yaml", "mypy.ini", ".mypy.ini", *INSTRUCTIONS)
+"""Files that only name linters or a test command; a change in them leaves a profile as it is."""
 
 
 class Files(NamedTuple):
@@ -59,6 +60,11 @@ class Files(NamedTuple):
     def digests(self) -> dict[str, str]:
         """Return a hash of each content."""
         return {path: digest(data) for path, data in self.contents.items() if path not in HINTS}
+
+
+def is_ci_file(path: str) -> bool:
+    """Check for the path of a CI file."""
+    return path.startswith(WORKFLOWS) or path == ".gitlab-ci.yml"
 
 
 def _open(top: int, path: str, flags: int) -> int:
@@ -83,7 +89,7 @@ def _names(top: int, folder: str) -> list[str]:
 
 def _read(top: int, path: str) -> bytes | None:
     with suppress(OSError):
-        handle = _open(top, (resolve(top, path) or path) if path == SETUP_PATH else path, 0)
+        handle = _open(top, (resolve(top, path) or path) if path in (SETUP_PATH, *INSTRUCTIONS) else path, 0)
         try:
             return os.pread(handle, FILE_BYTES_MAX, 0) if stat.S_ISREG(os.fstat(handle).st_mode) else None
         finally:

@@ -34,7 +34,7 @@ def workflow(*steps: str, job: str = "build") -> dict[str, str]:
     [str.encode, lambda text: text.replace("\n", "\r\n").encode("utf-8-sig"), lambda text: text.encode("utf-16")],
 )
 def test_a_workflow_gives_the_tests_of_a_job_together_and_alone(encode):
-    server, web = "cd server && python -m pytest -q tests", "cd web && npm run test:unit"
+    server, web = "cd server && CI=1 python -m pytest -q tests", "cd web && npm run test:unit"
     assert parse_ci_untrusted("ci.yml", encode(WORKFLOW)) == [(0, f"({server}) && ({web})"), (0, server), (0, web)]
 
 

@@ -146,9 +146,9 @@ async def test_the_store_is_bounded_keeps_its_state_after_a_failed_write_and_sur
     profiles = store.ProfileStore(str(path := tmp_path / "profiles.json"))
     for key in "abac":
         await profiles.write(key, Record(key, unproved=("x",)))
-    assert store.ProfileStore(str(path)).proposed() == ["a", "c"]
+    assert list(store.ProfileStore(str(path)).records()) == ["a", "c"]
     path.write_text(path.read_text().replace('"x"', '"y"'))
-    assert store.ProfileStore(str(path)).proposed() == []
+    assert list(store.ProfileStore(str(path)).records()) == []
     path.unlink()
     path.mkdir()
     with pytest.raises(OurFault):
