@@ -49,4 +49,4 @@ def test_a_row_with_the_names_of_an_own_session_gets_neither_its_hint_nor_to_its
     row = shared_row_untrusted(SharedSession("cost", encode(BODY)), SENDER)
     assert (row["task"], row["title"]) == (None, "a title")
     assert "allow" not in str(screen_lines([row], {"s1": "hivemesh allow 1"}, 0, columns=80, colour=False))
-    assert row_for(SimpleNamespace(may_read=lambda project: project == "shop"), row)["title"] is None
+    assert row_for(SimpleNamespace(may_read=lambda project, _: project == "shop"), row, {})["title"] is None
