@@ -31,6 +31,16 @@ def add_setup_options(parser: argparse.ArgumentParser) -> None:
     setup.add_argument("--no-setup", action="store_true", help="install nothing, and do not run .hivemesh/setup")
 
 
+def add_auto_option(parser: argparse.ArgumentParser) -> None:
+    """Declare ``--auto`` for a command that starts an agent."""
+    parser.add_argument(
+        "--auto",
+        action="store_true",
+        help="in the sandbox, run commands without prompts, and use your permissions and the project's hooks and MCP "
+        "servers",
+    )
+
+
 def with_questions(
     start: Callable[[], _Result], args: dict[str, object], arguments: argparse.Namespace, console: Console
 ) -> _Result:
@@ -86,18 +96,22 @@ def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, obj
         console.warn(f"  {shown(one['path'])} ({_KINDS[one['kind']]}, {size(one['bytes'])}B)", quotes=True)
     for port in ports:
         console.warn(f"  port {port} of that machine")
+    console.warn("In a sandbox, your agents run commands without prompts, with your permissions")
+    console.warn("and the project's hooks and MCP servers (--auto). Your rules still hold.")
     console.warn("")
     console.warn("  y  yes, isolated where that machine has a sandbox")
     console.warn("  m  yes, and run my commands as me, as ssh would: with my home, services and")
     console.warn("     GPU there, and no sandbox. Agents never get that.")
+    console.warn("  p  as y, but agents keep their prompts: no --auto")
     console.warn("  n  no")
-    answer = console.read_answer("Do that from now on? [y/m/N]").strip().lower()
+    answer = console.read_answer("Do that from now on? [y/m/p/N]").strip().lower()
     console.note("the answer is kept for this clone; to change it: --ask-setup")
-    if answer not in ("y", "yes", "m", "me"):
+    if answer not in ("y", "yes", "m", "me", "p"):
         return {"must_not_install": True}
     return {
         "may_install": True,
         "always_as_me": answer in ("m", "me"),
+        "always_auto": answer != "p",
         "always_with": [one["path"] for one in offers["paths"]],
         "always_reach": ports,
     }

@@ -42,7 +42,7 @@ SUBMITTING = {
 WIDENING = {"as_me": "--as-me", "with": "--with", "reach": "--reach", "gpu": "--gpu"}
 """The same for those that give a task more of this machine or of its worker."""
 RUNNING = SUBMITTING | WIDENING
-STARTING_AGENT = {**SUBMITTING, "login": "--login", "options": "-- OPTION"}
+STARTING_AGENT = {**SUBMITTING, "auto": "--auto", "login": "--login", "options": "-- OPTION"}
 """The same for the commands that start an agent."""
 _APPLYING = {"yes_executes": "--yes-executes", "ignore_claims": "--ignore-claims"}
 

@@ -185,7 +185,8 @@ class TaskHandlers:
             call, cwd if call.flag("tree") else None, timeout, agent, takes_input=takes_input
         )
         may_send = call.flag("yes") or call.flag("may_send")
-        if call.flag("tree") and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
+        sends_files = call.flag("tree") or (agent is not None and bool(call.args.get("with")))
+        if sends_files and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
             _refuse_strangers_tree(member, Path(cwd), names_files=bool(call.args.get("with")))
         wanted = RunRequest(
             member.node,
@@ -224,7 +225,7 @@ class TaskHandlers:
                     "bytes": sum(one.size_bytes for one in begun.untracked),
                 }
             )
-        for note in begun.notes:
+        for note in (*begun.notes, *begun.left_out):
             await call.event({"kind": "note", "text": note})
         await self._tell_task(call, begun.task)
         if call.flag("detach"):
@@ -555,7 +556,7 @@ def busy(tasks: Tasks) -> Callable[[], int]:
 
 def _access(call: Call) -> Access:
     ports = checked_ports(call.texts("reach", count_max=ARGV_MAX))
-    return Access(call.flag("as_me"), call.flag("isolated"), call.flag("gpu"), ports)
+    return Access(call.flag("as_me"), call.flag("isolated"), call.flag("gpu"), ports, auto=call.flag("auto"))
 
 
 def _workspace(call: Call) -> str:
@@ -570,6 +571,7 @@ def auto_setup_choice(call: Call) -> AutoSetupChoice:
     options = CloneOptions(
         keep_dirty=True,
         as_me=call.flag("always_as_me"),
+        auto=call.flag("always_auto"),
         paths=tuple(map(os.fsencode, paths)),
         ports=checked_ports(call.texts("always_reach", count_max=ARGV_MAX)),
     )

@@ -93,6 +93,8 @@ def decide(
         denied := _check_cluster(me, requester, spec) or _check_choice(settings, me, requester, spec, by_agent)
     ) is not None:
         return denied
+    if (denied := _check_auto(me, requester, spec, sandbox=sandbox, by_agent=by_agent)) is not None:
+        return denied
     if (denied := _check_access(settings, me, requester, spec, by_agent)) is not None:
         return denied
     if (
@@ -143,6 +145,19 @@ def _check_choice(settings: RunSettings, me: Member, requester: Member, spec: Ta
             f"{requester.name} may not give options to an agent on {me.name}; to let it, type there: "
             f"{naming_command(requester)}",
         )
+    return None
+
+
+def _check_auto(me: Member, requester: Member, spec: TaskSpec, *, sandbox: bool, by_agent: bool) -> Deny | None:
+    """Keep an agent that runs commands, hooks and servers without prompts to the owner, and inside a sandbox."""
+    if not spec.access.wants_auto:
+        return None
+    if not requester.mine:
+        return Deny("other_person", f"{me.name} takes --auto only from the machines of its owner")
+    if by_agent:
+        return Deny("agent_caller", f"{me.name} takes --auto only from a person, not from an agent")
+    if spec.access.auto and not sandbox:
+        return Deny("sandbox", f"--auto needs a sandbox, and {me.name} has none; there: hivemesh doctor")
     return None
 
 

@@ -16,6 +16,7 @@ from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
 from node.base.git.repository import find_repository
+from node.base.messages.access import Access
 from node.base.messages.agents import LOGIN_REVISION
 from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
 from node.base.operations.best_row import best_row
@@ -88,7 +89,9 @@ class NewHandler:
             call.optional_text("agent") or self.default_agent(),
         )
         options = tuple(call.texts("options", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX))
-        is_for_agent = prompt or options or any(texts[name] for name in ("model", "effort", "login"))
+        is_for_agent = (
+            prompt or options or call.flag("auto") or any(texts[name] for name in ("model", "effort", "login"))
+        )
         if agent == SHELL and not call.optional_text("agent") and is_for_agent:
             agent = "claude"
         folder = os.fsencode(call.optional_text("dir", bytes_max=_TEXT_BYTES_MAX) or "")
@@ -133,6 +136,7 @@ class NewHandler:
                 reason="agent_caller",
                 hint=RUN_IT_YOURSELF,
             )
+        _check_auto(call, spec)
         if cwd and (spec.path or not spec.resume) and not spec.path.startswith(b"~"):
             spec = replace(spec, path=os.path.join(os.fsencode(cwd), spec.path))
         return await self.host.open_here(spec, size=tty_of(call))
@@ -157,6 +161,7 @@ class NewHandler:
             spec, own_tree=own_tree, path=spec.path if spec.path[:1] in (b"", b"/", b"~") else b"~/" + spec.path
         )
         check_terminal(spec)
+        _check_auto(call, spec)
         wanted = RunRequest(
             node,
             [spec.agent],
@@ -169,6 +174,7 @@ class NewHandler:
             tty=tty_of(call),
             terminal=spec,
             auto_setup=auto_setup_choice(call),
+            access=Access(auto=call.flag("auto")),
         )
         return await self._wait_opened(call, await self.tasks.start(wanted), name)
 
@@ -197,6 +203,11 @@ class NewHandler:
                 with trio.move_on_after(WITHDRAW_S, shield=True):
                     await self.tasks.cancel(task.key)
         if task.terminal is not None:
+            notes = begun.left_out
+            if task.spec.agent_config is not None and not task.caps.sandbox:
+                notes = (f"{machine} has no sandbox, so the agent has your settings and personal files of {machine}",)
+            for note in notes:
+                await call.event({"kind": "note", "text": note})
             if task.spec.tree is not None:
                 text = (
                     "the terminal has a copy of your work tree, with your changes as a commit on no branch. "
@@ -227,3 +238,12 @@ def _older_branch_choice(spec: TerminalSpec, revision: int) -> str:
     if revision == LOGIN_REVISION and spec.no_guess:
         return "if only a remote has this branch, it checks out that one; for a new one, add --from HEAD"
     return ""
+
+
+def _check_auto(call: Call, spec: TerminalSpec) -> None:
+    if call.flag("auto") and (spec.agent == SHELL or not spec.own_tree):
+        raise Refused(
+            "--auto needs an agent in a sandbox, which only a copy of this tree on another machine has",
+            reason="sandbox",
+            hint="leave out --auto",
+        )

@@ -1,8 +1,7 @@
 """Catalog of the supported coding agents: where they are installed, their command lines, settings and login files.
 
-An agent in a task never runs settings, hooks or MCP servers that the repository defines. Claude Code reads only the
-user's settings, which this module writes into the task's own home; Codex ignores those of a project that is not
-trusted. Both read the repository's written instructions (CLAUDE.md, AGENTS.md).
+An agent in a task loads no settings from the tree. Claude Code reads only the user's, in the task's own home, and Codex
+ignores those of a project that is not trusted. ``config.py`` says what is put into that home.
 """
 
 from __future__ import annotations
@@ -13,6 +12,7 @@ import re
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
+from node.base.agents.config import NOTHING_INSTALLED, Installation
 from node.base.messages.agents import AgentSpec
 
 CLAUDE, CODEX = "claude", "codex"
@@ -168,6 +168,7 @@ def command_of(
     resume: str = "",
     tools: TaskTools | None = None,
     after_call: _Hooks | None = None,
+    installed: Installation = NOTHING_INSTALLED,
 ) -> tuple[bytes, ...]:
     """Build the command line that runs an agent without a terminal, with JSON output and the prompt from standard
     input.
@@ -182,6 +183,7 @@ def command_of(
         resume: Id of the conversation to continue; empty starts a new one.
         tools: None if the task has none.
         after_call: Further hooks, by event.
+        installed: The configuration from home.
 
     Returns:
         The arguments. They contain neither the prompt nor secrets.
@@ -189,16 +191,22 @@ def command_of(
     hooks, server = {"PreToolUse": gate, **({"Stop": tools.stop} if tools else {})}, tools.server if tools else ()
     hooks |= after_call or {}
     words = (
-        _claude(spec, hooks, server, resume)
+        _claude(spec, hooks, server, resume, installed)
         if spec.agent == CLAUDE
-        else _codex(spec, env, cwd, hooks, tools, resume, sandboxed=sandboxed)
+        else _codex(spec, env, cwd, hooks, tools, resume, installed.options, sandboxed=sandboxed)
     )
     return tuple(word.encode() for word in (*program, *words))
 
 
-def _claude(spec: AgentSpec, hooks: _Hooks, server: Sequence[str], resume: str) -> list[str]:
+def _claude(spec: AgentSpec, hooks: _Hooks, server: Sequence[str], resume: str, installed: Installation) -> list[str]:
     servers = _PROMPT_SERVER | ({"hivemesh": {"command": server[0], "args": list(server[1:])}} if server else {})
-    settings = {"disableAllHooks": False, "hooks": {event: [{"hooks": [dict(hook)]}] for event, hook in hooks.items()}}
+    settings = {
+        **installed.fixed_settings,
+        "disableAllHooks": False,
+        "hooks": {event: [{"hooks": [dict(hook)]}] for event, hook in hooks.items()},
+    }
+    if server:
+        settings["permissions"] = {**settings.get("permissions", {}), "allow": ["mcp__hivemesh"]}
     words = [
         "-p",
         "--output-format",
@@ -216,7 +224,7 @@ def _claude(spec: AgentSpec, hooks: _Hooks, server: Sequence[str], resume: str) 
         "--permission-prompt-tool",
         "mcp__hivemesh_prompts__person",
     ]
-    words += ["--settings", json.dumps(settings | ({"permissions": {"allow": ["mcp__hivemesh"]}} if server else {}))]
+    words += [*installed.options, "--settings", json.dumps(settings, ensure_ascii=False)]
     words += ["--model", spec.model] if spec.model else []
     words += ["--effort", spec.effort] if spec.effort else []
     words += ["--max-budget-usd", f"{spec.budget_cents / 100:.2f}"] if spec.budget_cents else []
@@ -230,6 +238,7 @@ def _codex(
     hooks: _Hooks,
     tools: TaskTools | None,
     resume: str,
+    options: Sequence[str],
     *,
     sandboxed: bool,
 ) -> list[str]:
@@ -243,7 +252,7 @@ def _codex(
     # Without --cd a resumed conversation runs its commands in the directory of the earlier task, which is gone.
     words += ["--cd", cwd, "-c", 'approval_policy="never"']
     words += ["-c", "check_for_update_on_startup=false", "-c", "analytics.enabled=false"]
-    words += ["-c", "features.hooks=true", "-c", codex_hooks(hooks)]
+    words += ["-c", "features.hooks=true", "-c", codex_hooks(hooks), *options]
     if tools and (server := tools.server):
         command, arguments = (json.dumps(value, ensure_ascii=False) for value in (server[0], server[1:]))
         words += [
@@ -305,13 +314,12 @@ def key_of(agent: str, own: Mapping[str, str]) -> dict[str, str]:
     return held | ({known.address: own[known.address]} if held and own.get(known.address) else {})
 
 
-def home_files(spec: AgentSpec, memories: Sequence[str], wait_s: float, trees: Sequence[str] = ()) -> dict[str, bytes]:
-    """Create the files that an agent needs in the task's home: settings, the hook for permission requests, and
-    CLAUDE.md.
+def home_files(spec: AgentSpec, installed: Installation, wait_s: float, trees: Sequence[str] = ()) -> dict[str, bytes]:
+    """Create the files that an agent needs in the task's home: settings, and the hook for permission requests.
 
     Args:
         spec: The agent's task.
-        memories: Paths of the repository's instruction files.
+        installed: The configuration from home.
         wait_s: Time to wait for the answer to a permission request, in seconds.
         trees: Further paths of the tree, which the agent may use without asking.
 
@@ -327,22 +335,14 @@ def home_files(spec: AgentSpec, memories: Sequence[str], wait_s: float, trees: S
         "command": f'exec /bin/sh "$HOME/{QUESTIONS}/ask" {int(wait_s)}',
         "timeout": int(wait_s * 2),
     }
+    allow = [*spec.rules, *installed.user_settings.get("permissions", {}).get("allow", ())]
     settings = {
-        "permissions": {"allow": list(spec.rules), "additionalDirectories": list(trees)},
+        **installed.user_settings,
+        "permissions": {"allow": allow, "additionalDirectories": list(trees)},
         "hooks": {"PermissionRequest": [{"matcher": "", "hooks": [asks]}]},
     }
-    found = {
+    return {
         f"{folder}/settings.json": json.dumps(settings).encode(),
         f"{QUESTIONS}/ask": HOOK.encode(),
         f"{QUESTIONS}/server": SERVER.encode(),
     }
-    if memories:
-        # Without project settings Claude Code does not read the project's CLAUDE.md, so the user's CLAUDE.md includes
-        # it.
-        found[f"{folder}/CLAUDE.md"] = memory_file(memories)
-    return found
-
-
-def memory_file(paths: Sequence[str]) -> bytes:
-    """Return a CLAUDE.md that includes other files."""
-    return "".join(f"@{path.replace(' ', chr(92) + ' ')}\n" for path in paths).encode()

@@ -25,6 +25,8 @@ class Access:
         gpu: Its sandbox shows the GPU.
         ports: Ports of the worker's loopback that its sandbox has too.
         optional_ports: Ports from a clone's stored answer. The task runs without those that it cannot have at once.
+        auto: Its agent runs commands without prompts, and has its permissions and the project's hooks and servers.
+        optional_auto: The same from a clone's stored answer. Without a sandbox the task runs without it.
     """
 
     as_me: bool = False
@@ -32,6 +34,13 @@ class Access:
     gpu: bool = False
     ports: Ports = ()
     optional_ports: Ports = ()
+    auto: bool = False
+    optional_auto: bool = False
+
+    @property
+    def wants_auto(self) -> bool:
+        """True if ``--auto`` is given or stored."""
+        return self.auto or self.optional_auto
 
     @property
     def shell_option(self) -> str:

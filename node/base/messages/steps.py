@@ -132,7 +132,12 @@ class StepReport:
 class WantStepFiles:
     """Request for the files of an offered step, before its tree. It also shows that the worker knows the terms of
     steps.
+
+    Attributes:
+        of_agent: The request is for the configuration of any task's agent, which comes first.
     """
+
+    of_agent: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -13,6 +13,7 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.base.messages.access import DEFAULT_ACCESS, Access
+from node.base.messages.agent_config import ConfigOffer
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.extra_files import ExtraFiles
@@ -165,6 +166,7 @@ class TaskSpec:
         access: Its access to the worker.
         git_state: Hexadecimal id of the state commit for ``--keep-dirty``, or empty.
         extra_files: The files of ``--with``, or None.
+        agent_config: Announces instructions and settings for its agent; None if there are none.
         identity: Marks of the repository, for a worker of the same owner; see :mod:`node.hooks.gate.projects.identity`.
     """
 
@@ -192,6 +194,7 @@ class TaskSpec:
     access: Access = field(default=DEFAULT_ACCESS, metadata=LATER)
     git_state: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
     extra_files: ExtraFiles | None = field(default=None, metadata=LATER)
+    agent_config: ConfigOffer | None = field(default=None, metadata=LATER)
     identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
     @property

@@ -12,7 +12,7 @@ from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve,
 from node.cli.names.targets import Target
 from node.cli.sessions.say import drop_message, list_messages, say_to_session
 from node.cli.tasks.run import add_options, add_workspace_options, begin, start, variables_of
-from node.cli.tree_questions import ask_until_started
+from node.cli.tree_questions import add_auto_option, ask_until_started
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -49,6 +49,7 @@ def register(name: str, parser: ArgumentParser) -> None:
     parser.add_argument("--effort", metavar="E", help="reasoning effort, as the agent names it")
     parser.add_argument("--login", metavar="NAME", help="login on MACHINE, such as work for its ~/.claude-work")
     parser.add_argument("--budget-usd", metavar="5", help="end the agent at this cost (claude)")
+    add_auto_option(parser)
     _add_allow(parser)
     add_options(parser)
     parser.set_defaults(act=_delegate)

@@ -226,7 +226,7 @@ def _end_and_apply(task: Any, console: Console, patterns: list[str]) -> int:
 
 def _access_arguments(arguments: argparse.Namespace, console: Console) -> dict[str, object]:
     """Return the given options that say what a task gets of both machines."""
-    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty")
+    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty", "auto")
     given = {name: value for name in names if (value := getattr(arguments, name, None))}
     if "as_me" in given and "isolated" in given:
         raise Usage("--as-me and --isolated are opposites", hint="leave out one of them")

@@ -17,7 +17,7 @@ from node.cli.names.any_name import with_any_name
 from node.cli.names.resolve import session_named
 from node.cli.parser import ArgumentParser
 from node.cli.terminals import MAY_ASK
-from node.cli.tree_questions import add_setup_options, with_questions
+from node.cli.tree_questions import add_auto_option, add_setup_options, with_questions
 
 START_S = 3.0
 """Seconds for which an agent that has got options is watched, unless it shows a session or a dialog earlier."""
@@ -46,6 +46,7 @@ def register(name: str, parser: ArgumentParser) -> None:
     parser.add_argument(
         "--from", metavar="REV", dest="start", help="commit at which a new branch begins; default: HEAD"
     )
+    add_auto_option(parser)
     add_setup_options(parser)
     parser.add_argument("--model", metavar="M", help="model of the agent")
     parser.add_argument("--effort", metavar="E", help="reasoning effort of the agent")
@@ -144,6 +145,8 @@ def _open(arguments: argparse.Namespace, console: Console) -> Any:
     args |= {"options": arguments.tail} if arguments.tail else {}
     if arguments.worktree and arguments.is_old_spelling:
         args["no_guess"] = True
+    if arguments.auto:
+        args["auto"] = True
     if size := next((os.get_terminal_size(fd) for fd in (1, 2, 0) if os.isatty(fd)), None):
         args |= {"cols": min(size.columns, 1000), "rows": min(size.lines, 1000)}
 

@@ -28,6 +28,8 @@ from node.base.agents.catalog import (
     home_files,
     key_of,
 )
+from node.base.agents.claude.install import UNPROMPTED
+from node.base.agents.config import NOTHING_INSTALLED, Installation
 from node.base.agents.credentials import (
     KEY_HELPER,
     KEYCHAIN,
@@ -48,6 +50,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.messages.agents import AgentSpec
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.processes import DARWIN
+from node.tasks.agent.config import install_config
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
 from node.tasks.agent.logins import login_folder, login_variables, with_login
 from node.tasks.agent.task_gate import TaskGate, build_task_gate, has_tools
@@ -58,8 +61,6 @@ from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
-INSTRUCTION_FILES = ("CLAUDE.md", "AGENTS.md")
-"""Names of instruction files for agents in a repository; in each directory only the first one found is used."""
 HEAD_BYTES = 8192
 """Number of bytes of a program that are read to find its interpreter, or the program that a shim starts."""
 VERSION_MANAGERS = ("mise", "volta-shim")
@@ -82,10 +83,9 @@ the reason.
 """
 RENEW_S = 20.0
 """Time an agent's program has to renew its login before it is stopped."""
-STEP_RULES = ("Bash", "Edit", "Write", "Read", "WebFetch", "WebSearch")
-"""Tools that a job's agent uses without a prompt if its sandbox, or its gate for reading, limits them."""
 HERE = "this machine"
 READER_NOTE = " Your shell sees only programs that read, so `which` does not show what this machine has installed."
+GIVEN_NOTE = "HiveMesh: your user sent these files along. If the text above names them by other paths, use these:"
 CALLER_NOTE = (
     'HiveMesh: another agent submitted this task. To ask it, use the tool publish with to="caller" and '
     'kind="question"; read_inbox then waits for its answer.'
@@ -116,6 +116,7 @@ class AgentSetup:
         binds: Further paths of this machine that are visible in the sandbox.
         secrets: Strings that are masked in the output.
         credentials: Encoded configuration of the credential proxy; empty if the task does not use it.
+        notes: Lines for the user before the command's output.
     """
 
     argv: tuple[bytes, ...]
@@ -124,6 +125,7 @@ class AgentSetup:
     binds: tuple[Bind, ...] = ()
     secrets: tuple[bytes, ...] = ()
     credentials: bytes = b""
+    notes: tuple[str, ...] = ()
 
 
 def find_program(name: str, own: Mapping[str, str]) -> AgentProgram | None:
@@ -454,7 +456,11 @@ def prepare_agent(
             "the agent is no longer installed",
         )
         raise Refused(sentence, reason=reason)
-    spec = dataclasses.replace(spec, model=spec.model or login.model)
+    trees = [] if context.has_mounts else link_earlier_trees(context, task)
+    config = install_config(context, task, login, cwd, [str(inside), *trees], inside_home)
+    spec = dataclasses.replace(spec, model=spec.model or config.model, effort=spec.effort or config.effort)
+    if config.given:
+        spec = dataclasses.replace(spec, prompt="\n".join((spec.prompt, "", GIVEN_NOTE, *config.given)))
     secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
     credentials = b""
     if not context.is_mine(task.key.requester) or (
@@ -466,20 +472,18 @@ def prepare_agent(
         login = dataclasses.replace(login, env={**login.env, KNOWN[spec.agent].address: proxy.inside})
     before = earlier_task(context, task)
     resume = restore_conversation(context, before, Path(env["HOME"])) if before else ""
-    trees = [] if context.has_mounts else link_earlier_trees(context, task)
     if (step := task.spec.step) is not None:
-        rules = STEP_RULES if context.sandbox != "none" or step.read_only else ()
+        rules = UNPROMPTED if context.sandbox != "none" or step.read_only else ()
         hidden = READER_NOTE * (step.read_only and context.sandbox != "none")
         spec, trees = (
             dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.{hidden}", rules=rules),
             [*trees, inside_home],
         )
-    memories = instruction_files(context.folder_of(task.key) / "tree", cwd, inside)
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
     files, gate = (
-        home_files(spec, memories, wait_s, trees),
+        home_files(spec, config.installation, wait_s, trees),
         build_task_gate(context, task, spec.agent, inside_home, start, wait_s),
     )
     if has_tools(context, task) and spec.caller:
@@ -495,6 +499,7 @@ def prepare_agent(
         sandboxed=context.sandbox != "none",
         resume=resume,
         own_tmp=context.has_mounts,
+        installed=config.installation,
     )
     if step is not None and spec.agent == CODEX and context.sandbox == "none":
         # In its own sandbox Codex could write neither its letters nor a commit.
@@ -507,7 +512,9 @@ def prepare_agent(
                 *found.argv[at:],
             ),
         )
-    return dataclasses.replace(found, secrets=secrets, credentials=credentials)
+    return dataclasses.replace(
+        found, binds=(*found.binds, *config.binds), secrets=secrets, credentials=credentials, notes=config.notes
+    )
 
 
 def has_credential_proxy(context: TaskContext, task: Task) -> bool:
@@ -529,6 +536,7 @@ def build_agent_setup(
     sandboxed: bool,
     resume: str = "",
     own_tmp: bool = False,
+    installed: Installation = NOTHING_INSTALLED,
 ) -> AgentSetup:
     """Write the files into a task's home and build the agent's command.
 
@@ -543,6 +551,7 @@ def build_agent_setup(
         sandboxed: Whether the task runs in a sandbox.
         resume: Id of the conversation to continue, which is in the home already; empty starts a new one.
         own_tmp: The task has a ``/tmp`` of its own.
+        installed: The configuration from home.
 
     Returns:
         The agent's setup.
@@ -568,34 +577,12 @@ def build_agent_setup(
             resume=resume,
             tools=gate.tools,
             after_call=gate.after_call,
+            installed=installed,
         ),
         stdin=spec.prompt.encode(),
         env=more,
         binds=(*(Bind(path) for path in program.needs), *gate.binds),
     )
-
-
-def instruction_files(tree: Path, cwd: Path, inside: Path) -> list[str]:
-    """List the instruction files for agents, from the top of the tree down to the directory in which the agent starts.
-
-    Args:
-        tree: The tree.
-        cwd: Directory in which the agent starts.
-        inside: Path of the tree for the agent; the returned paths begin with it.
-    """
-    folders = [folder for folder in (cwd, *cwd.parents) if folder == tree or tree in folder.parents]
-    found = (
-        next(
-            (
-                folder / name
-                for name in INSTRUCTION_FILES
-                if (folder / name).is_file() and not (folder / name).is_symlink()
-            ),
-            None,
-        )
-        for folder in reversed(folders)
-    )
-    return [str(inside / path.relative_to(tree)) for path in found if path is not None]
 
 
 def _write(home: Path, files: Mapping[str, bytes], folder: str) -> None:

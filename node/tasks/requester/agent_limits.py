@@ -67,7 +67,8 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
     if agent is None:
         yield dataclasses.replace(task, agent_depth=0, agent_caller=b"")
         return
-    if option := "--with" if task.spec.extra_files else task.spec.access.shell_option:
+    has_files = task.spec.extra_files or (task.spec.agent_config and task.spec.agent_config.attached)
+    if option := "--with" if has_files else task.spec.access.shell_option:
         raise Refused(f"only a person can start a task with {option}", reason="agent_caller", hint=RUN_IT_YOURSELF)
     parent, caller = _own_task(context, agent), caller_id(context, agent)
     async with context.locks.hold(Key(REQUESTED, context.me, caller, 1)):
@@ -89,7 +90,7 @@ async def limited_task(context: TaskContext, task: Task, agent: CallingAgent | N
                 hint="wait for one, or cancel one: hivemesh task list",
             )
         timeout_s = min(task.spec.timeout_s, TIMEOUT_S, _time_left_s(context, parent) if parent else TIMEOUT_S)
-        access = dataclasses.replace(task.spec.access, optional_ports=())
+        access = dataclasses.replace(task.spec.access, optional_ports=(), auto=False, optional_auto=False)
         spec = dataclasses.replace(task.spec, timeout_s=timeout_s, access=access)
         if spec.agent is not None:
             shares = await _budget_left_cents(context, parent), session_share_cents(context, agent)

@@ -7,11 +7,11 @@ author.
 from __future__ import annotations
 
 import os
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated
 
-from mesh.base.codec import Count, Size, decode_untrusted, encode
+from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
 from mesh.base.crypto import digest
 from mesh.base.ports import Member
 from node.base.git.repository import Repository
@@ -38,6 +38,7 @@ class CloneOptions:
     as_me: bool = False
     paths: Annotated[tuple[Annotated[bytes, Size(0, ANSWER_PATHS_BYTES_MAX)], ...], Count(ANSWER_PATHS_MAX)] = ()
     ports: Ports = ()
+    auto: bool = field(default=False, metadata=LATER)
 
     def usable_paths(self, top: Path) -> tuple[list[str], tuple[str, ...]]:
         """List the paths that a work tree has now, as absolute ones, with a note about those that became links.
@@ -58,6 +59,7 @@ class CloneOptions:
     def flags(self) -> list[str]:
         """Name the options as they would be typed."""
         given = {"--as-me": self.as_me, "--keep-dirty": self.keep_dirty, "--with": self.paths, "--reach": self.ports}
+        given["--auto"] = self.auto
         return [flag for flag, value in given.items() if value]
 
 

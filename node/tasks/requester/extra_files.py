@@ -17,6 +17,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from mesh.base.printable import escaped_exactly
+from node.base.agents.config import is_plain_path
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.plain_folder import commit_folder, list_unignored, make_private_repository
@@ -24,6 +25,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
+from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import store_files
@@ -68,6 +70,40 @@ def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[st
     if len(names) > EXTRA_PATHS_MAX:
         raise Usage(f"--with takes at most {EXTRA_PATHS_MAX} paths", hint="name a folder that contains them")
     return names
+
+
+def split_attached(
+    context: TaskContext, top: Path | None, cwd: Path, typed: Sequence[str]
+) -> tuple[tuple[str, ...], list[ConfigFile]]:
+    """Read the files of an agent's ``--with`` that lie neither in nor beside the tree; returns the other paths first.
+
+    Raises:
+        Usage, Refused: They are too many or too large, or cannot be read.
+    """
+    others, left_bytes = [], ATTACHED_BYTES_MAX
+    attached: dict[str, ConfigFile] = {}
+    for one in dict.fromkeys(typed):
+        place = Path(os.path.normpath(cwd.resolve() / one))
+        if not os.path.isfile(place) or (
+            top and any(folder.resolve() in (top, top.parent) for folder in place.parents)
+        ):
+            others.append(one)
+            continue
+        shown = escaped_exactly(shlex.quote(one))
+        _check_content(context, place, shown)
+        if not is_plain_path(name := place.name):
+            raise Usage(f"--with {shown}: its name is not plain text", hint="rename it")
+        with _explained(), place.open("rb") as file:
+            data = file.read(left_bytes + 1)
+        left_bytes -= len(data)
+        if left_bytes < 0 or len(attached) == EXTRA_PATHS_MAX:
+            limit = f"{EXTRA_PATHS_MAX} files with {ATTACHED_BYTES_MAX >> 20} MiB"
+            message = f"--with sends at most {limit} from outside the tree, and with {shown} it is more"
+            raise Refused(message, reason="limit", hint="move it into an ignored folder of the tree")
+        while name.casefold() in attached:
+            name = f"{len(attached) + 1}-{name}"
+        attached[name.casefold()] = ConfigFile(name, data)
+    return tuple(others), list(attached.values())
 
 
 async def prepare_extra_files(

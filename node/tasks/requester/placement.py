@@ -302,7 +302,7 @@ class Placement:
         if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
             why_not = "too old for --login"
         if request.access != DEFAULT_ACCESS:
-            new_option = request.access.shell_option or "--isolated"
+            new_option = request.access.shell_option or ("--auto" if request.access.auto else "--isolated")
         if not why_not and new_option and (member.revision or 0) < ACCESS_REVISION:
             why_not = f"too old for {new_option}"
         capacity = None

@@ -26,6 +26,7 @@ from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
+from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import find_installs
 from node.tasks.requester.retry import check_variables_given
@@ -165,7 +166,8 @@ async def _continue(
             origin=origin,
         )
         new_task, _ = with_workspace(context, new_task, follow_up.workspace, is_agreed=spec.workspace is not None)
-        async with limited_task(context, new_task, follow_up.calling_agent) as task:
+        async with limited_task(context, new_task, follow_up.calling_agent) as limited:
+            task = await with_earlier_config(context, limited, before)
             await context.store.put(task)
     except BaseException:
         with trio.CancelScope(shield=True):

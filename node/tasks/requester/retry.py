@@ -16,6 +16,7 @@ from node.base.messages.tasks import ATTEMPT_MAX, INPUT_KINDS, STATES, Hop, Task
 from node.base.operations.caller import CallingAgent
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
+from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import TaskSubmitter, make_folder
@@ -85,7 +86,8 @@ async def retry_task(
         folder = context.folder_of(fresh_key)
         make_folder(folder)
         try:
-            async with limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as fresh:
+            async with limited_task(context, _new_attempt(context, task, fresh_key), calling_agent) as limited:
+                fresh = await with_earlier_config(context, limited, task, is_retry=True)
                 changed = (
                     []
                     if task.final

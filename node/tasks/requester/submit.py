@@ -21,6 +21,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import UntrackedFile
 from node.base.messages.access import DEFAULT_ACCESS, Access
+from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.extra_files import ExtraFiles
@@ -36,15 +37,28 @@ from node.base.messages.tasks import (
     TaskSpec,
     TtySpec,
 )
-from node.base.messages.terminals import TerminalSpec
+from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.operations.caller import CallingAgent
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
+from node.tasks.requester.agent_config import with_agent_config
 from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
-from node.tasks.requester.clone_answer import applicable_options, store_answer, stored_answer, stored_options
-from node.tasks.requester.extra_files import checked_names, git_for, open_plain_folder, prepare_extra_files
+from node.tasks.requester.clone_answer import (
+    CloneOptions,
+    applicable_options,
+    store_answer,
+    stored_answer,
+    stored_options,
+)
+from node.tasks.requester.extra_files import (
+    checked_names,
+    git_for,
+    open_plain_folder,
+    prepare_extra_files,
+    split_attached,
+)
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
@@ -137,11 +151,13 @@ class SubmittedTask:
     Attributes:
         untracked: Untracked files that are sent with it.
         notes: Notes for the user, one line each.
+        left_out: The line, if any, that names what its agent has at home and not in the task.
     """
 
     task: Task
     untracked: tuple[UntrackedFile, ...]
     notes: tuple[str, ...]
+    left_out: tuple[str, ...] = ()
 
 
 class TaskSubmitter:
@@ -184,6 +200,7 @@ class TaskSubmitter:
         timeout_s = checked_seconds(run_request.timeout_s, context.settings.timeout_s)
         self.check_can_submit(run_request.node, run_request.cluster)
         repository = await self._find_repository(run_request)
+        run_request, attached = await self._split_attached(run_request, repository)
         run_request, answer_notes = await self._with_answer(run_request, repository)
         as_me = run_request.access.as_me
         check_variables(run_request.env, as_me=as_me)
@@ -225,7 +242,9 @@ class TaskSubmitter:
                 is_apart=self._lacks_stored_access(run_request, repository),
             )
             async with limited_task(context, new_task, run_request.calling_agent) as limited:
-                task = self._offered_at_once(limited)
+                commit = snapshot.commit if snapshot and run_request.ref else ""
+                task, left_out = await with_agent_config(context, limited, repository, commit, attached)
+                task = self._offered_at_once(task)
                 await context.store.put(task)
         except BaseException:
             with trio.CancelScope(shield=True):
@@ -234,13 +253,13 @@ class TaskSubmitter:
         context.env_values.put(key, run_request.env)
         await self._tracker.track(key)
         notes = (*snapshot.notes, *extra_notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
-        if run_request.agent is not None and not snapshot and not artifacts:
+        if run_request.agent is not None and not (snapshot or artifacts or attached):
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
         if snapshot and _misleads_about_changes(run_request, snapshot):
             notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
         if task.agent_depth:
             notes = (*notes, limits_note(task))
-        return SubmittedTask(task, snapshot.untracked if snapshot else (), notes)
+        return SubmittedTask(task, snapshot.untracked if snapshot else (), notes, left_out)
 
     async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
         """Give the specification of an earlier task the files of its work tree as they are now.
@@ -306,6 +325,17 @@ class TaskSubmitter:
             return await open_plain_folder(self._context, request.cwd, request.with_paths)
         return repository
 
+    async def _split_attached(
+        self, request: RunRequest, repository: Repository | None
+    ) -> tuple[RunRequest, list[ConfigFile]]:
+        if request.agent is None or request.cwd is None or not request.with_paths:
+            return request, []
+        top = repository.top if repository else None
+        paths, files = await trio.to_thread.run_sync(
+            split_attached, self._context, top, request.cwd, request.with_paths
+        )
+        return dataclasses.replace(request, with_paths=paths), files
+
     async def _extra_files(
         self, request: RunRequest, snapshot: Snapshot | None, folder: Path
     ) -> tuple[ExtraFiles | None, list[str]]:
@@ -330,10 +360,11 @@ class TaskSubmitter:
             return request, ()
         if choice.asks_again or choice.answer is not None:
             await store_answer(context.store, repository, choice.answer, choice.options)
-        if request.terminal is not None:
-            return request, ()
+        stored, terminal = stored_options(context.store, repository), request.terminal
+        has_agent = request.agent is not None or (terminal is not None and terminal.agent != SHELL)
+        auto = stored.auto and has_agent and not request.access.auto
         options, notes = applicable_options(
-            stored_options(context.store, repository),
+            CloneOptions(auto=auto) if terminal else dataclasses.replace(stored, auto=auto),
             context.directory.member(request.node) or context.directory.me,
             by_agent=request.calling_agent is not None,
             is_command=request.agent is None and not request.access.as_me,
@@ -345,7 +376,9 @@ class TaskSubmitter:
         paths, link_notes = options.usable_paths(repository.top)
         request = dataclasses.replace(
             request,
-            access=dataclasses.replace(request.access, as_me=as_me, optional_ports=() if as_me else options.ports),
+            access=dataclasses.replace(
+                request.access, as_me=as_me, optional_ports=() if as_me else options.ports, optional_auto=options.auto
+            ),
             with_paths=(*request.with_paths, *paths),
             keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
         )

@@ -50,6 +50,7 @@ from node.base.peers.on_demand import LOOK_S
 from node.base.peers.purposes import PURPOSE_CANCEL, PURPOSE_FOLLOW, PURPOSE_OFFER
 from node.base.supervisor import contained
 from node.base.system.open_at import open_folder
+from node.tasks.agent.config import CONFIG
 from node.tasks.executor.output_log import LogWriter
 from node.tasks.requester.auto_setup import too_old
 from node.tasks.requester.import_result import import_result
@@ -454,6 +455,9 @@ class TaskTracker:
         self._unsent.discard(task.key)
         async with self._connected(task.key), closing(channel):
             reply = await receive_message(channel)
+            if reply == WantStepFiles(of_agent=True):
+                await step_files.send(channel, step_files.load(self._context, task, CONFIG))
+                reply = await receive_message(channel)
             if isinstance(reply, WantStepFiles):
                 await step_files.send(channel, step_files.load(self._context, task, step_files.FILES))
                 reply = await receive_message(channel)

@@ -19,6 +19,8 @@ def needed_revisions(spec: TaskSpec) -> dict[str, int]:
     rows = (
         (spec.access.shell_option, spec.access.shell_option, ACCESS_REVISION),
         (spec.access.isolated, "--isolated", ACCESS_REVISION),
+        (spec.access.auto, "--auto", ACCESS_REVISION),
+        (spec.agent_config and spec.agent_config.attached, "--with", ACCESS_REVISION),
         (spec.git_state, "--keep-dirty", ACCESS_REVISION),
         (spec.extra_files, "--with", ACCESS_REVISION),
         (choice_in(spec), choice_in(spec), LOGIN_REVISION),

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from mesh.base.errors import Usage
 from mesh.base.quantities import plain_usd
 from node.base.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
+from node.base.agents.config import EFFORT, MODEL
 from node.base.config.policy_rules import TaskCaps
 from node.base.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
 from node.base.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
@@ -18,11 +19,9 @@ from node.base.operations.protocol import PROMPT_BYTES_MAX
 
 RULES_BYTES_MAX = 4 * 1024
 """Total size of the `--allow` rules of one agent task; more are refused."""
-_MODEL = re.compile(r"[A-Za-z0-9][A-Za-z0-9._:/@\[\]-]{0,99}")
 _RULE = re.compile(r"([A-Z][A-Za-z]*|mcp__[A-Za-z0-9_.*-]+)(\(.+\))?")
 """A permission rule of Claude Code: a tool, and in parentheses the uses that it allows. Other texts never match a tool.
 """
-_EFFORT = re.compile(r"[a-z]{1,32}")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,9 +61,9 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
     if agent_request.agent not in AGENTS:
         raise Usage(f"there is no agent {agent_request.agent[:40]!r}", hint=f"--agent {' or '.join(AGENTS)}")
     check_prompt(agent_request.prompt)
-    if agent_request.model and not _MODEL.fullmatch(agent_request.model):
+    if agent_request.model and not MODEL.fullmatch(agent_request.model):
         raise Usage(f"{agent_request.model[:40]!r} is not a valid model name", hint="--model opus, for example")
-    if agent_request.effort and not _EFFORT.fullmatch(agent_request.effort):
+    if agent_request.effort and not EFFORT.fullmatch(agent_request.effort):
         raise Usage(f"{agent_request.effort[:40]!r} is not a valid effort", hint="--effort high, for example")
     if not _is_login(agent_request.login):
         raise Usage(
@@ -163,7 +162,7 @@ def is_valid_spec(spec: TaskSpec) -> bool:
             and bool(spec.argv[0])
             and not any(b"\0" in argument for argument in spec.argv)
         )
-    words = (not agent.model or _MODEL.fullmatch(agent.model), not agent.effort or _EFFORT.fullmatch(agent.effort))
+    words = (not agent.model or MODEL.fullmatch(agent.model), not agent.effort or EFFORT.fullmatch(agent.effort))
     return (
         spec.kind == KIND_AGENT
         and not spec.argv

@@ -179,6 +179,10 @@ def _limits(task: Task, sandbox: str) -> str:
         sandbox_text = "AS YOU, WITHOUT A SANDBOX"
     if ports := sorted({*access.ports, *access.optional_ports}):
         sandbox_text += f", with the local port {', '.join(map(str, ports))}"
+    if access.wants_auto and sandbox != "none":
+        sandbox_text += ", with --auto"
+    if task.spec.agent_config is not None and task.spec.agent_config.attached:
+        sandbox_text += f", with the files {escaped_exactly(shlex.join(task.spec.agent_config.attached))}"
     if access.gpu:
         sandbox_text += ", with the GPU"
     if task.spec.terminal is not None and not task.agent_depth:

@@ -1,6 +1,7 @@
 """Input files and report of a step: files in the task's directory on both sides, and their transfer.
 
 The input files go to the worker before the tree, and the report comes back before the task's end is taken over.
+The configuration of any task's agent travels like the input files.
 """
 
 from __future__ import annotations
@@ -16,6 +17,7 @@ from mesh.base.disk import sync_to_disk
 from mesh.base.errors import OurFault, PeerFault, Unreachable
 from mesh.base.ports import Channel
 from node.base.agents.catalog import QUESTIONS
+from node.base.messages.agent_config import CONFIG_BYTES_MAX
 from node.base.messages.steps import (
     CHUNK_BYTES_MAX,
     FILES_BYTES_MAX,
@@ -28,6 +30,7 @@ from node.base.messages.tasks import TASK_MESSAGES, TaskSpec, has_setup
 from node.base.peers.channels import receive_message
 from node.base.system.files import inner_place
 from node.base.system.open_at import open_file, read_file
+from node.tasks.agent.config import CONFIG
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -36,7 +39,7 @@ FILES, REPORT = "parcel", "report"
 """Names of the two files."""
 CHUNK_WAIT_S = 60.0
 """Longest wait for the next part; after it the transfer is given up."""
-_BYTES_MAX = {FILES: FILES_BYTES_MAX, REPORT: REPORT_BYTES_MAX}
+_BYTES_MAX = {FILES: FILES_BYTES_MAX, REPORT: REPORT_BYTES_MAX, CONFIG: CONFIG_BYTES_MAX}
 _NAME = re.compile(r"[^./\0][^/\0]*(/[^./\0][^/\0]*)?")
 
 
@@ -154,7 +157,7 @@ def unpack(context: TaskContext, task: Task) -> None:
     remove(context, task)
 
 
-def remove(context: TaskContext, task: Task) -> None:
-    """Delete the input files of a task, if it has any."""
+def remove(context: TaskContext, task: Task, name: str = FILES) -> None:
+    """Delete the input files or the configuration of a task, if it has any."""
     with context.opened(task) as at, suppress(OSError):
-        os.unlink(FILES, dir_fd=at)
+        os.unlink(name, dir_fd=at)

@@ -178,7 +178,7 @@ def build_job_spec(
         before=before,
         after=after,
         after_s=COLLECT_S_MAX,
-        notice="".join(f"hivemesh: {note}\n" for note in granted.notes).encode(),
+        notice="".join(f"hivemesh: {note}\n" for note in (*granted.notes, *agent_setup.notes)).encode(),
     )
     job = with_hidden_login(context, task, job)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))

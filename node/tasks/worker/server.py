@@ -37,6 +37,7 @@ from node.base.messages.tasks import (
     TaskUnknown,
 )
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
+from node.tasks.agent.config import CONFIG, read_config_untrusted
 from node.tasks.agent.setup import check_agent
 from node.tasks.launcher.executor_handle import prepare_folder
 from node.tasks.policy import Ask, Deny, Verdict, check_requester, decide
@@ -350,10 +351,16 @@ class TaskServer:
         await self._queue.discard(task.key, is_final=False)
         async with (
             nullcontext()
-            if task.spec.tree is None or self._context.is_mine(task.key.requester)
+            if not (task.spec.tree or task.spec.agent_config) or self._context.is_mine(task.key.requester)
             else self._trees_of_others
         ):
             prepare_folder(folder)
+            if (announced := task.spec.agent_config) is not None:
+                await channel.send(TASK_MESSAGES.encode(WantStepFiles(of_agent=True)))
+                data = await step_files.receive(channel, CONFIG)
+                if tuple(one.name for one in read_config_untrusted(data).attached) != announced.attached:
+                    raise Malformed("the task came with files that its offer does not name")
+                await step_files.store(self._context, task, CONFIG, data)
             if task.spec.step is not None:
                 await channel.send(TASK_MESSAGES.encode(WantStepFiles()))
                 data = await step_files.receive(channel, step_files.FILES)

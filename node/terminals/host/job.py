@@ -44,9 +44,9 @@ the user's agent.
 """
 
 
-def _say_notes(project: ProjectEnvironment) -> list[str]:
+def _say_notes(project: ProjectEnvironment, more: Sequence[str] = ()) -> list[str]:
     """Return the words before a terminal's program that print the notes about its environment, if there are any."""
-    notes = one_line("".join((*project.skipped, *project.versions)), 1_000)
+    notes = one_line("".join((*project.skipped, *project.versions, *more)), 1_000)
     return ["/bin/sh", "-c", 'printf "hivemesh: %s\\n" "$0"; exec "$@"', notes] if notes else []
 
 
@@ -148,9 +148,13 @@ class TerminalJobs:
         if task.spec.terminal.agent != SHELL:
             found = prepare_sandboxed_agent(context, task, self.session_to_resume(task), cwd, tree, home)
         found = replace(
-            found, argv=(*map(os.fsencode, _say_notes(load_environment(context.folder_of(task.key)))), *found.argv)
+            found,
+            argv=(
+                *map(os.fsencode, _say_notes(load_environment(context.folder_of(task.key)), found.notes)),
+                *found.argv,
+            ),
         )
-        return replace(found, env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
+        return replace(found, notes=(), env={**found.env, "SHELL": shell, **terminal_variables(task.text_id)})
 
     def _as_user(
         self, task: Task, setup: SetupState | None, prefix: Sequence[str], resume_options: ResumeOptions

@@ -1,27 +1,27 @@
 """Prepares an interactive agent in a sandbox: its home with this machine's login, and hooks that report to a socket of
 its own.
 
-As in a delegated task, the settings, hooks and MCP servers that the tree defines are not used, and its written
-instructions are.
+As in a delegated task, it gets the instructions and settings that came with the terminal, and none from the tree.
 """
 
 from __future__ import annotations
 
 import json
 import os
-from collections.abc import Mapping
-from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of, memory_file
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of
+from node.base.agents.claude.install import SETTINGS_FILE
+from node.base.agents.config import Installation
 from node.base.agents.credentials import Login, with_placeholder_keys
 from node.base.home.lock import write_note
-from node.base.system.files import inner_place, opened_folder
+from node.base.messages.agent_config import ConfigFile
 from node.hooks.command import hooks_of
 from node.hooks.gate.compiled import compile_rules, read_compiled
-from node.tasks.agent.setup import AgentSetup, has_credential_proxy, instruction_files, lack_of, login_here, program_of
+from node.tasks.agent.config import install_config, write_home
+from node.tasks.agent.setup import AgentSetup, has_credential_proxy, lack_of, login_here, program_of
 from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, with_present_rules
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
@@ -67,14 +67,17 @@ def prepare_sandboxed_agent(
             "the agent is no longer installed",
         )
         raise Refused(sentence, reason=reason)
+    config = install_config(context, task, login, cwd, [str(tree)], home)
+    installed, login = config.installation, replace(login, model=config.model)
+    spec = replace(spec, effort=spec.effort or config.effort)
     credentials = b""
     if known.address in login.env and has_credential_proxy(context, task):
         login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
         proxy = ProxyCredentials(address, keys, 0)
         credentials, login = encode_credentials(proxy), replace(login, env={**login.env, known.address: proxy.inside})
     start = str(tree / cwd.relative_to(folder / "tree"))
-    memories = instruction_files(folder / "tree", cwd, tree)
-    _write_home(folder / "home", _claude_files(login, start, memories) if spec.agent == CLAUDE else _codex_files(login))
+    files = _claude_files(login, start, installed) if spec.agent == CLAUDE else _codex_files(login)
+    write_home(folder / "home", (ConfigFile(name, data) for name, data in files.items()))
     _write_hooks(context, task, start)
     hooks = hooks_of(
         spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py"
@@ -85,20 +88,27 @@ def prepare_sandboxed_agent(
             os.path.lexists(one / known.folder) for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree")
         )
         options = _codex_options(login, tree, start, has_settings=has_settings, has_options=bool(spec.options))
-    arguments = agent_arguments(spec, resume, hooks, options, first=state.attempt == 1)
+    arguments = agent_arguments(
+        spec, resume, {**installed.fixed_settings, **hooks}, [*installed.options, *options], first=state.attempt == 1
+    )
     hooks_folder = str(folder / HOOKS_FOLDER)
     binds = (
         *map(Bind, program.needs),
+        *config.binds,
         Bind(hooks_folder, INSIDE_HOOKS),
         *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"),
     )
     env = {**environment_of(spec.agent, "/tmp"), **login.env}
     return AgentSetup(
-        tuple(map(os.fsencode, (*program.words, *arguments))), env=env, binds=binds, credentials=credentials
+        tuple(map(os.fsencode, (*program.words, *arguments))),
+        env=env,
+        binds=binds,
+        credentials=credentials,
+        notes=config.notes,
     )
 
 
-def _claude_files(login: Login, start: str, memories: list[str]) -> dict[str, bytes]:
+def _claude_files(login: Login, start: str, installed: Installation) -> dict[str, bytes]:
     approved = [key[-_KEY_END_CHARS:] for key in [login.env.get("ANTHROPIC_API_KEY", "")] if key]
     state = {
         "hasCompletedOnboarding": True,
@@ -106,7 +116,8 @@ def _claude_files(login: Login, start: str, memories: list[str]) -> dict[str, by
         "projects": {start: {"hasTrustDialogAccepted": True}},
     }
     known = KNOWN[CLAUDE]
-    files = {".claude.json": json.dumps(state).encode(), f"{known.folder}/CLAUDE.md": memory_file(memories)}
+    settings = {**installed.user_settings, "model": login.model} if login.model else installed.user_settings
+    files = {".claude.json": json.dumps(state).encode(), SETTINGS_FILE: json.dumps(settings).encode()}
     return files | ({f"{known.folder}/{known.login}": login.file} if login.file else {})
 
 
@@ -137,18 +148,6 @@ def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool, 
     if has_options:  # Codex refuses an option that is given twice, but lets one override a setting.
         modes = ["-c", 'sandbox_mode="danger-full-access"', "-c", 'approval_policy="on-request"']
     return [*modes, *(word for one in settings for word in ("-c", one))]
-
-
-def _write_home(home: Path, files: Mapping[str, bytes]) -> None:
-    """Replace files in a home in which the sandbox may have left links."""
-    with opened_folder(home) as at:
-        for name, data in files.items():
-            with inner_place(at, name.encode(), make=True) as (inside, last):
-                with suppress(FileNotFoundError):
-                    os.unlink(last, dir_fd=inside)
-                fd = os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
-            with os.fdopen(fd, "wb") as file:
-                file.write(data)
 
 
 def _write_hooks(context: TaskContext, task: Task, start: str) -> None:

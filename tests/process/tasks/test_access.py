@@ -69,7 +69,7 @@ class Scene:
         with open_windows() as windows:
             words = ["env", "-C", str(shop), *self.laptop.words("run", "mini", "--", "pwd")]
             window = windows.open(words, self.laptop.environ, typed=True)
-            window.wait("[y/m/N]")
+            window.wait("[y/m/p/N]")
             window.send(key + b"\r")
             window.wait("exit=0")
             return window.screen("-J")

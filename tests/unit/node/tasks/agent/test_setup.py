@@ -10,9 +10,10 @@ import pytest
 
 from mesh.base.errors import OurFault
 from node.base.agents.catalog import command_of, home_files
+from node.base.agents.config import NOTHING_INSTALLED
 from node.base.agents.credentials import Login
 from node.base.messages.agents import AgentSpec
-from node.tasks.agent.setup import build_agent_setup, find_program, instruction_files, login_of, why_unavailable
+from node.tasks.agent.setup import build_agent_setup, find_program, login_of, why_unavailable
 from node.tasks.agent.task_gate import TaskGate
 from tests.unit.node.base.agents.test_credentials import NOW_MS, claude
 
@@ -111,7 +112,7 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     spec = AgentSpec("claude", "--help\nfix it", "opus", "high", 250, ("Bash(make *)",))
     program = find_program("claude", own)
     assert program is not None
-    files = home_files(spec, ["/tree/shop/CLAUDE.md", "/tree/shop/a b/AGENTS.md"], 60)
+    files = home_files(spec, NOTHING_INSTALLED, 60)
     found = build_agent_setup(
         spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", gate=GATE, sandboxed=True
     )
@@ -121,7 +122,6 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     assert b"\0".join(words).endswith(b"--model\0opus\0--effort\0high\0--max-budget-usd\0002.50")
     assert words[words.index(b"--setting-sources") + 1] == b"user", "what a repository brings of settings never runs"
     assert json.loads((home / ".claude/settings.json").read_bytes())["permissions"]["allow"] == ["Bash(make *)"]
-    assert (home / ".claude/CLAUDE.md").read_text() == "@/tree/shop/CLAUDE.md\n@/tree/shop/a\\ b/AGENTS.md\n"
     login = home / ".claude/.credentials.json"
     assert b"RENEWS" not in login.read_bytes()
     assert login.stat().st_mode & 0o777 == 0o600
@@ -145,25 +145,13 @@ def test_links_in_a_home_are_not_followed(tmp_path: Path, own: dict[str, str], n
             spec,
             program,
             Login(),
-            home_files(spec, [], 60),
+            home_files(spec, NOTHING_INSTALLED, 60),
             {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"},
             "/tree/shop",
             gate=GATE,
             sandboxed=True,
         )
     assert os.listdir(own["HOME"]) == []
-
-
-def test_instruction_files_are_found_from_the_top_down(tmp_path: Path):
-    tree = tmp_path / "task/tree"
-    put(tree / "CLAUDE.md")
-    put(tree / "a b/AGENTS.md")
-    (tree / "a b/CLAUDE.md").symlink_to("/etc/passwd")
-    assert instruction_files(tree, tree / "a b", Path("/tree/shop")) == [
-        "/tree/shop/CLAUDE.md",
-        "/tree/shop/a b/AGENTS.md",
-    ]
-    assert instruction_files(tree, tree, Path("/tree/shop")) == ["/tree/shop/CLAUDE.md"]
 
 
 def test_codex_uses_its_own_sandbox_only_outside_of_ours():

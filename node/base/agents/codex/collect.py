@@ -1,0 +1,140 @@
+"""Collects the instructions and settings that Codex would load at home."""
+
+from __future__ import annotations
+
+import posixpath
+from typing import Any
+
+from node.base.agents.codex.install import INSTRUCTIONS, PLAIN_SETTINGS, ROLE_KEYS, SKILL_ROOTS, SYSTEM_PROMPT
+from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
+from node.base.agents.config import SKILL_FILE, Collector, decoded, is_within, listed, table, texts, typed
+from node.base.messages.agent_config import AgentConfig, ConfigFile
+
+_NAMES = ("AGENTS.override.md", "AGENTS.md")
+_PROJECT_DOC_BYTES = 32 << 10
+"""Codex's default for ``project_doc_max_bytes``."""
+_HANDLED = (
+    *PLAIN_SETTINGS,
+    *("model", "model_reasoning_effort", "model_instructions_file", "profile", "profiles", "hooks", "mcp_servers"),
+    *("plugins", "skills", "project_doc_fallback_filenames", "project_doc_max_bytes"),
+    # These concern the screen, the login, the installation, or the sandbox in whose place HiveMesh's stands.
+    *("tui", "notice", "notify", "history", "analytics", "feedback", "projects", "marketplaces", "file_opener"),
+    *("model_provider", "model_providers", "openai_base_url", "cli_auth_credentials_store", "approval_policy"),
+    *("check_for_update_on_startup", "suppress_unstable_features_warning", "sandbox_mode", "sandbox_workspace_write"),
+)
+
+
+def _folders(found: Collector) -> list[str]:
+    """List the folders with settings: the person's, and then the project's. A later one wins."""
+    return [found.origin.folder, *(f"{level}/.codex" for level in found.origin.levels)]
+
+
+def _rules(found: Collector, decision: str) -> list[str]:
+    lines = []
+    for folder in ("/etc/codex", *_folders(found)):
+        for path in (f"{folder}/rules/{name}" for name in found.names_in(f"{folder}/rules") if name.endswith(".rules")):
+            rules, is_complete = read_rules(decoded(found.read(path) or b""))
+            lines += rules[decision]
+            if not is_complete:
+                found.leave_out("the computed or invalid rules of", found.shown(path))
+    return lines
+
+
+def denials(found: Collector) -> list[str]:
+    """List the rules of the project and the person that forbid a command."""
+    return _rules(found, FORBIDDEN)
+
+
+def collect(found: Collector) -> AgentConfig:
+    """Gather everything but the denials."""
+    folders = _folders(found)
+    layers = [found.settings(f"{folder}/config.toml") for folder in folders]
+    personal, *project = layers
+    personal |= table(table(personal.get("profiles")).get(str(personal.get("profile"))))
+    merged = {key: value for layer in layers for key, value in layer.items()}
+    _add_instructions(found, merged)
+    _add_system_prompt(found, dict(zip(folders, layers, strict=True)))
+    _add_roles_and_prompts(found, folders)
+    settings = typed(merged, PLAIN_SETTINGS)
+    settings["disabled_skills"] = _add_skills(found, listed(table(personal.get("skills")).get("config")))
+    settings[ALLOW] = found.with_auto("allow rules", _rules(found, ALLOW))
+    settings[PROMPT] = found.with_auto("prompt rules", _rules(found, PROMPT))
+    own_hooks, *hooks = (found.settings(f"{folder}/hooks.json") for folder in folders)
+    settings["hooks"] = found.hooks((personal, own_hooks), (*project, *hooks))
+    servers = {name: one for layer in project for name, one in table(layer.get("mcp_servers")).items()}
+    # An entry without either only changes one of the person's servers, and alone it would keep Codex from starting.
+    whole = {name: one for name, one in servers.items() if table(one).keys() & {"command", "url"}}
+    settings["servers"] = found.servers(table(personal.get("mcp_servers")), whole)
+    found.leave_plugins(name for name, one in table(merged.get("plugins")).items() if table(one).get("enabled", True))
+    found.leave_settings(merged, _HANDLED)
+    has_own_server = personal.get("model_provider", "openai") != "openai" or "openai_base_url" in personal
+    model, effort = merged.get("model"), merged.get("model_reasoning_effort")
+    return found.finish(settings, model, effort, has_own_server=has_own_server)
+
+
+def _first_text(found: Collector, folder: str, names: tuple[str, ...]) -> str:
+    return next(filter(None, (found.text(f"{folder}/{name}") for name in names)), "")
+
+
+def _add_instructions(found: Collector, settings: dict[str, Any]) -> None:
+    """Join the person's and the project's instructions as Codex does, with its limit."""
+    left_bytes = settings.get("project_doc_max_bytes")
+    if not isinstance(left_bytes, int):
+        left_bytes = _PROJECT_DOC_BYTES
+    parts = []
+    for level in found.origin.levels:
+        # The project must not fetch an ignored file, such as .env, by calling it instructions.
+        more = texts(settings.get("project_doc_fallback_filenames"))
+        more = [
+            one for one in more if "/" not in one and (one.endswith(".md") or found.files.is_sent(f"{level}/{one}"))
+        ]
+        if data := _first_text(found, level, (*_NAMES, *more)).encode()[: max(0, left_bytes)]:
+            parts.append(decoded(data))
+            left_bytes -= len(data)
+    both = _first_text(found, found.origin.folder, _NAMES).strip(), "\n\n".join(parts)
+    if text := "\n\n--- project-doc ---\n\n".join(filter(None, both)):
+        found.add("AGENTS.md", ConfigFile(INSTRUCTIONS, text.encode()))
+
+
+def _add_system_prompt(found: Collector, layers: dict[str, dict[str, Any]]) -> None:
+    for folder, layer in layers.items():
+        if isinstance(name := layer.get("model_instructions_file"), str):
+            absolute = found.origin.home + name[1:] if name.startswith("~/") else name
+            path = posixpath.normpath(posixpath.join(folder, absolute))
+            may_read = found.origin.is_own and (folder == found.origin.folder or found.files.is_sent(path))
+            if may_read and (text := found.text(path)):
+                found.add(path, ConfigFile(SYSTEM_PROMPT, text.encode()))
+            else:
+                found.leave_out("the settings", "model_instructions_file")
+
+
+def _add_roles_and_prompts(found: Collector, folders: list[str]) -> None:
+    roles = {}
+    for path in (f"{one}/agents/{name}" for one in folders for name in found.walk(f"{one}/agents", ".toml")):
+        if found.may_take("subagents and commands") and (role := found.settings(path)):
+            name = str(role.get("name", found.shown(path)))
+            roles[name] = path
+            for key in sorted(role.keys() - ROLE_KEYS.keys()):
+                found.leave_out(f"{key} of", name)
+    for number, path in enumerate(roles.values()):
+        found.add(path, ConfigFile(f".codex/agents/{number}.toml", found.text(path).encode()))
+    for name in found.walk(prompts := f"{found.origin.folder}/prompts", ".md"):
+        if text := found.text(f"{prompts}/{name}"):
+            found.add(f"{prompts}/{name}", ConfigFile(f".codex/prompts/{name}", text.encode()))
+
+
+def _add_skills(found: Collector, choices: list[Any]) -> list[dict[str, str]]:
+    """Take the skills that Codex does not find in the task's tree, and return those that the person has disabled."""
+    origin = found.origin
+    roots = {f"{origin.folder}/skills": ".codex/skills", f"{origin.home}/.agents/skills": ".agents/skills"}
+    for number, root in enumerate(f"{level}/{root}" for level in origin.levels for root in SKILL_ROOTS):
+        roots.setdefault(root, f".codex/skills/project-{number}")
+    disabled = [one for one in map(table, choices) if one.get("enabled") is False]
+    paths = [str(one["path"]) for one in disabled if "path" in one]
+    for root, place in roots.items():
+        for name in found.skills_in(root):
+            is_in_tree = found.files.is_sent(f"{root}/{name}") and not origin.is_review
+            if not is_in_tree and f"{root}/{name}/{SKILL_FILE}" not in paths:
+                found.add_skill(f"{root}/{name}", f"{place}/{name}")
+    named = [{"name": str(one["name"])} for one in disabled if "name" in one]
+    return named + [{"path": found.shown(path)} for path in paths if is_within(path, origin.top)]

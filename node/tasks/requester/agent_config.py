@@ -1,0 +1,262 @@
+"""Collects the instructions and settings that go with an agent's task, and the line that names what stays behind."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, replace
+from functools import partial
+from io import BytesIO
+from pathlib import Path
+
+import trio
+
+from mesh.base.codec import encode
+from mesh.base.errors import OurFault, Refused
+from mesh.base.printable import escaped_exactly, one_line
+from node.base.agents.config import Collector, Origin, Unusable
+from node.base.git.command import Git, GitFailed
+from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import LISTED_BYTES_MAX, explain
+from node.base.git.unpack import list_tree
+from node.base.messages.access import ACCESS_REVISION
+from node.base.messages.agent_config import (
+    INSTRUCTIONS_BYTES_MAX,
+    PERMISSIONS_BYTES_MAX,
+    SETTINGS_BYTES_MAX,
+    AgentConfig,
+    ConfigFile,
+    ConfigOffer,
+)
+from node.base.messages.extra_files import some_paths
+from node.base.messages.tasks import is_from_plain_folder
+from node.tasks.agent.config import CONFIG, load_config
+from node.tasks.agent.config_files import ProjectFiles
+from node.tasks.agent.logins import login_folder
+from node.tasks.requester.extra_files import git_for
+from node.tasks.requester.worker_version import revision_of
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+from node.tasks.state.terminal_spec import agent_of
+from node.tasks.step import step_files
+
+KINDS_NAMED_MAX = 24
+"""Kinds of things that the line about what was left out names; further ones are counted."""
+_ALL = "your deny permissions, personal instructions, skills and settings"
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigSource:
+    """The place and the terms for which an agent's configuration is collected.
+
+    Attributes:
+        repository: The work tree; None for a task without one.
+        folder: Folder in which the agent starts, from its top.
+        commit: Commit that has the project's files, in ``git_dir``; empty for the work tree.
+        is_own, is_auto, is_review: See :class:`Origin`.
+        by_agent: An agent asks, which may have made the ignored links of the tree.
+    """
+
+    repository: Repository | None
+    folder: bytes = b""
+    commit: str = ""
+    git_dir: Path | None = None
+    is_own: bool = True
+    is_auto: bool = False
+    is_review: bool = False
+    by_agent: bool = False
+
+
+async def with_agent_config(
+    context: TaskContext,
+    task: Task,
+    repository: Repository | None,
+    commit: str = "",
+    attached: Sequence[ConfigFile] = (),
+) -> tuple[Task, tuple[str, ...]]:
+    """Store the configuration for a new task, if it has an agent with a home of its own.
+
+    Args:
+        context: Shared dependencies of the task code.
+        task: A task that is not recorded yet, with its folder, its tree and the limits of a calling agent.
+        repository: Its work tree, or None.
+        commit: Commit from which the project's files come; empty for the work tree.
+        attached: Files from outside the tree.
+
+    Returns:
+        The task that announces it, and at most one note for the user.
+
+    Raises:
+        Refused: The settings exceed a limit, or the worker is too old for attached files.
+        OurFault: The disk cannot be written.
+    """
+    spec, worker = task.spec, context.directory.member(task.worker) or context.directory.me
+    if not agent_of(spec) or (spec.terminal is not None and spec.tree is None):
+        return task, ()
+    revision = revision_of(context, task.worker)
+    if revision is not None and revision < ACCESS_REVISION:
+        if attached:
+            message = f"{worker.name} runs a version that would ignore --with"
+            raise Refused(message, reason="version", hint="update hivemesh there")
+        return _announcing(task, None), (f"left out, because {worker.name} runs an older version: {_ALL}",)
+    config, line = await collect_config(context, agent_of(spec), _source_of(context, task, repository, commit))
+    if revision is None:
+        line = "; ".join(filter(None, (line, f"left out if {worker.name} runs a version before 0.4.0: {_ALL}")))
+    return await _store(context, task, replace(config, attached=tuple(attached))), (line,) if line else ()
+
+
+async def with_earlier_config(context: TaskContext, task: Task, before: Task, *, is_retry: bool = False) -> Task:
+    """Store the configuration for a follow-up, from the present work tree, or for a retry; raises as above.
+
+    A retry, a task of a commit and one on another person's machine keep what they had, and get new denials too.
+    """
+    if not agent_of(task.spec):
+        return task
+    repository, top = None, Path(os.fsdecode(task.origin))
+    if task.origin and await trio.Path(top).is_dir():
+        repository = await find_repository(context.own_git_of(task), top)
+    if repository is not None and is_from_plain_folder(before.spec):
+        repository = replace(repository, repository_id=before.spec.repository)
+    if before.spec.agent_config is None:
+        return (await with_agent_config(context, task, repository, task.spec.tree or ""))[0]
+    earlier, source = load_config(context, before), _source_of(context, task, repository, "")
+    config, _ = await collect_config(context, agent_of(task.spec), source)
+    if is_retry or earlier.is_of_commit or not source.is_own:
+        config = replace(earlier, deny=_joined(earlier.deny, config.deny))
+    return await _store(context, task, replace(config, attached=earlier.attached))
+
+
+def _source_of(context: TaskContext, task: Task, repository: Repository | None, commit: str) -> ConfigSource:
+    return ConfigSource(
+        repository,
+        task.spec.folder,
+        commit,
+        context.folder_of(task.key) / "sent",
+        is_own=context.is_mine(task.worker),
+        is_auto=task.spec.access.wants_auto,
+        is_review=task.spec.step is not None and task.spec.step.read_only,
+        by_agent=task.agent_depth > 0,
+    )
+
+
+def _announcing(task: Task, offer: ConfigOffer | None) -> Task:
+    return replace(task, spec=replace(task.spec, agent_config=offer))
+
+
+async def _store(context: TaskContext, task: Task, config: AgentConfig) -> Task:
+    for what, size_bytes, bytes_max in (
+        ("deny permissions", len("".join(config.deny).encode(errors="replace")), PERMISSIONS_BYTES_MAX),
+        ("settings", len(config.settings), SETTINGS_BYTES_MAX),
+    ):
+        if size_bytes > bytes_max:
+            message = f"the agent's {what} take more than the {bytes_max >> 10} KiB that a task can have"
+            raise Refused(message, reason="limit", hint="remove some from your settings or the project's")
+    try:
+        await step_files.store(context, task, CONFIG, encode(config))
+    except OSError as error:
+        raise OurFault(f"the agent's settings cannot be stored: {error.strerror}", hint="check the disk") from error
+    return _announcing(task, ConfigOffer(tuple(one.name for one in config.attached)))
+
+
+async def collect_config(context: TaskContext, agent: str, source: ConfigSource) -> tuple[AgentConfig, str]:
+    """Collect an agent's configuration; also returns the line about what stays behind, or an empty one.
+
+    Raises:
+        Refused: The files cannot be read.
+    """
+    origin = Origin(
+        str(await trio.Path(context.shell.home).resolve()),
+        str(await trio.Path(login_folder(context, agent, "")).resolve()),
+        environment=context.environment,
+        is_own=source.is_own,
+        is_auto=source.is_auto,
+        is_review=source.is_review,
+    )
+    listed, blobs = [], None
+    try:
+        if (repository := source.repository) is not None:
+            top, common = repository.top, repository.objects.parent
+            main_top = str(common.parent) if common.name == ".git" and common.parent != top else ""
+            origin = replace(origin, top=str(top), start=str(top / os.fsdecode(source.folder)), main_top=main_top)
+            words = ["ls-files", "-z", "--cached", "--others", "--exclude-standard"]
+            output = await git_for(context, repository).run(words, cwd=top, stdout_bytes_max=LISTED_BYTES_MAX)
+            listed = os.fsdecode(output).split("\0")[:-1]
+            if source.commit:
+                git, git_dir = context.isolated_git, source.git_dir or repository.git_dir
+                blobs = _Blobs(git, git_dir, await list_tree(git, git_dir, source.commit, ["."]))
+        return await trio.to_thread.run_sync(_collect, agent, origin, listed, blobs, source.by_agent)
+    except GitFailed as failed:
+        raise explain(failed) from failed
+    except OSError as error:
+        name = escaped_exactly(os.fsdecode(error.filename or "a file"))
+        raise Refused(f"{name} cannot be read for the agent: {error.strerror}", reason="path") from error
+
+
+def _collect(
+    agent: str, origin: Origin, listed: list[str], blobs: _Blobs | None, by_agent: bool
+) -> tuple[AgentConfig, str]:
+    from node.base.agents.configs import CONFIG_FORMATS
+
+    kind = CONFIG_FORMATS[agent]
+    found = Collector(ProjectFiles(origin.top, listed, follows_own_links=not by_agent), origin)
+    deny = tuple(kind.denials(found))  # Those of the work tree hold for every commit.
+    if blobs is not None:
+        found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
+        deny = _joined(kind.denials(found), deny)
+    config = replace(kind.collect(found), deny=deny, is_of_commit=blobs is not None)
+    return config, left_out_line(found, may_add_auto=origin.is_own and not by_agent)
+
+
+def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:
+    """Join two lists of denials. The present ones come last, where no exception among the others cancels them."""
+    known = set(present)
+    return (*(rule for rule in earlier if rule not in known), *present)
+
+
+def left_out_line(found: Collector, *, may_add_auto: bool) -> str:
+    """Name what an agent has at home and lacks in its task; empty if there is nothing."""
+    parts = [one_line(f"{kind} {some_paths(names)}".strip(), 300) for kind, names in found.left_out.items()]
+    if len(parts) > KINDS_NAMED_MAX:
+        parts[KINDS_NAMED_MAX:] = [f"{len(parts) - KINDS_NAMED_MAX} more"]
+    if found.needs_auto:
+        parts.append(", ".join(found.needs_auto) + (" (--auto adds these)" if may_add_auto else ""))
+    where = "" if found.origin.is_own else " on another person's machine"
+    return f"left out{where}: {'; '.join(parts)}" if parts else ""
+
+
+@dataclass(slots=True)
+class _Blobs:
+    """Reads the files of a commit from a thread; those of a skill with one git command."""
+
+    git: Git
+    git_dir: Path
+    entries: Mapping[str, str]
+    known: dict[str, bytes] = field(default_factory=dict)
+
+    def read(self, path: str) -> bytes:
+        if path not in self.known:
+            root, skills, rest = path.partition("/skills/")
+            skill = f"{root}{skills}{rest.partition('/')[0]}/"
+            self._fetch([path, *(one for one in self.entries if skills and one.startswith(skill) and one != path)])
+        return self.known[path]
+
+    def _fetch(self, paths: list[str]) -> None:
+        run = partial(
+            self.git.run,
+            ["cat-file", "--batch=%(objectsize)"],
+            cwd=self.git_dir,
+            env={"GIT_DIR": str(self.git_dir)},
+            feed="".join(f"{self.entries[path].split()[-1]}\n" for path in paths).encode(),
+            stdout_bytes_max=INSTRUCTIONS_BYTES_MAX,
+        )
+        try:
+            output = BytesIO(trio.from_thread.run(run))
+        except Refused as refused:
+            raise Unusable("the oversized") from refused
+        self.known = {}
+        for path in paths:
+            size = output.readline().strip()
+            if size.isdigit():
+                self.known[path] = output.read(int(size) + 1)[:-1]
+        if paths[0] not in self.known:
+            raise Unusable("the unreadable")
