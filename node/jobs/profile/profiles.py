@@ -159,6 +159,11 @@ class Profiles:
             "inbox": self._decisions.id_of(f"profile/{key}")
         }
 
+    async def warnings(self, top: Path) -> list[str]:
+        """List what somebody who starts a job should know about the profile in use. Raises as :meth:`find`."""
+        used = self.record(await self.find(top)).used
+        return [f"warning: {lost_text(used)}; to fix it: hivemesh job profile detect"] if used.lost else []
+
     async def for_task_file(self, top: Path, overrides: Mapping[str, object]) -> Profile:
         """Return the profile in use, else an empty one, with all models and a plan's overrides.
 

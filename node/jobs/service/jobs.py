@@ -219,6 +219,7 @@ class Jobs:
             try:
                 caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
                 address = request.agent.address if request.agent else ""
+                warnings = await self.ports.profiles.warnings(Path(base.top))
                 found = await self.create(
                     id_,
                     request.brief(),
@@ -238,7 +239,7 @@ class Jobs:
         limits = (
             [f"limits of this job, because an agent started it: ${found['budget_usd']:.2f}"] if request.agent else []
         )
-        return found | {"notes": [*notes, *limits]}
+        return found | {"notes": [*notes, *limits, *warnings]}
 
     def _within_session_limit(self, request: StartRequest) -> StartRequest:
         if request.agent is None or (cents := session_share_cents(self.ports.context, request.agent)) is None:

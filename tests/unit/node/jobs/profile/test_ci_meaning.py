@@ -142,6 +142,7 @@ async def test_such_a_profile_is_offered_again(tmp_path, nursery, answer):
     [item] = around.items.values()
     repository = await profiles.find(tmp_path)
     assert "a comment hides" in (await profiles.show(repository))["why"]
+    assert "a comment hides" in (await profiles.warnings(tmp_path))[0]
     await item.settle(answer, "")
     if answer == "detect":
         await profiles.follow(repository, ignore)
