@@ -9,6 +9,7 @@ from __future__ import annotations
 
 import os
 import re
+import time
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, replace
@@ -104,13 +105,15 @@ class SharedHome:
             for key, at_ms in new.items():
                 since_ms, owner = folder.owners(key)[-1]
                 if not since_ms or (owner != folder.me and at_ms >= since_ms):
-                    self._append(folder, key, now_ms)
+                    self._append(folder, key)
 
-    def _append(self, folder: SharedFolder, key: Key, now_ms: int) -> None:
+    def _append(self, folder: SharedFolder, key: Key) -> None:
         file = folder.file_of(key)
         try:
             file.parent.mkdir(mode=0o700, exist_ok=True)
             with file.open("a") as lines:
+                # As late as possible: a reply after this time must not be read anywhere before the line.
+                now_ms = time.time_ns() // 1_000_000
                 lines.write(f"{now_ms} {folder.me}\n")
         except OSError as error:
             self.trouble = f"sessions are listed under another machine: {file.parent}: {error.strerror}"

@@ -269,6 +269,7 @@ class RecordingClient(NodeClient):
             "task": lambda args: state.all_tasks().get(args["task"]) or task("gone", "done"),
             "tasks": lambda _: state.tasks,
             "peers": lambda _: state.peers,
+            "status": lambda _: {"warnings": state.warnings},
             "hold.status": lambda _: {"holds": state.holds},
         }
 
