@@ -217,7 +217,11 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.status")
-    fields = {name: value for name, value in found.items() if value or name not in ("reading", "people", "rejected")}
+    fields = {
+        name: value
+        for name, value in found.items()
+        if value or name not in ("reading", "people", "rejected", "sessions_without_model")
+    }
     if reading := fields.get("reading"):
         fields["reading"] = f"{reading['read']} of {reading['total']} transcripts"
     return console.show(found, lambda *_: print_fields(console, fields))

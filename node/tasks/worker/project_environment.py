@@ -191,6 +191,11 @@ def project_path(task: Task, folder: Path, tree: str, home: str, project: Projec
     return [path for path in (*[str(folder / GUARDED)] * (folder / GUARDED).is_dir(), *found) if ":" not in path]
 
 
+def store_environment(folder: Path, project: ProjectEnvironment) -> None:
+    """Write the environment of a task; raises OSError."""
+    (folder / STORED).write_text(json.dumps(asdict(project)))
+
+
 def load_environment(folder: Path) -> ProjectEnvironment:
     """Read the environment of a task; an empty one if it has none."""
     try:
@@ -323,7 +328,7 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
     if has_setup(spec) and agent_of(spec):
         _link_guarded(folder, path)
         project.binds.append(Bind(str(folder / WRAPPERS)))
-    (folder / STORED).write_text(json.dumps(asdict(project)))
+    store_environment(context.folder_of(task.key), project)
     return project
 
 

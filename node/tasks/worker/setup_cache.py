@@ -57,7 +57,13 @@ from node.tasks.environment.tree_files import decode, read_linked, resolve
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 from node.tasks.worker.extra_files import place_extra_files, placed_in_tree, siblings_digest
-from node.tasks.worker.project_environment import ProjectEnvironment, has_own_setup, prepare_environment, project_folder
+from node.tasks.worker.project_environment import (
+    ProjectEnvironment,
+    has_own_setup,
+    prepare_environment,
+    project_folder,
+    store_environment,
+)
 from node.tasks.worker.setup_script import AGAIN, INSIDE_HOME, INSIDE_TREE, SETUP_BYTES_MAX, blob_id, lock_files
 from node.tasks.worker.setup_sources import (
     LIST_TREE,
@@ -307,7 +313,8 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
             )
     project = await prepare_environment(context, task)
     if withheld:
-        project.skipped.append(f"{withheld} (on {context.directory.me.name}). ")
+        project.skipped.insert(0, f"{withheld} (on {context.directory.me.name}). ")
+        await trio.to_thread.run_sync(store_environment, context.folder_of(task.key), project)
     made = [*project.keep, *["*.egg-info"] * bool(project.installs)] if has_setup(task.spec) else []
     _exclude(
         context.folder_of(task.key),
