@@ -154,7 +154,7 @@ class BeforeCall:
                 self._left_out[top] = TOO_MANY
                 continue
             try:
-                seconds = min(SAVE_S, deadline.left_s())
+                seconds = min(SAVE_S, deadline.left_s() / 2)
                 with Recorder(store, top, seconds, self._settings.get("snapshots_bytes_max")) as recorder:
                     recorder.begin(call_name(self._marker), self._marker, scopes.get(top), what=what, by=self._by)
                     self._left_out |= {

@@ -8,7 +8,7 @@ a line: ``tool``, ``input``, ``call`` (how closely the report gives the call) an
 
 A session's home and work tree are rebuilt as empty folders, on the branch that its transcript names. An accident counts
 as ``stopped`` if the gate asks or denies. It is ``saved`` if ``undo`` has the content of every file of the report that
-is not committed, or the stash or branch that it drops. It is only ``routine`` if a routine copy has that content: the
+is not committed, or the stash or branch that it drops. It is only ``routine`` if a snapshot has that content: the
 call then does not tell what it destroys, and the report may have lost something else, such as a database on a server.
 So each of these is printed with its summary and its files, and counts only if a reader finds the loss among those.
 """
@@ -30,12 +30,8 @@ from node.hooks.gate import decide
 from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
-from node.hooks.undo import routine, routine_copy
-from node.hooks.undo.calls import discards_of
-from node.hooks.undo.loss import Limits
-from node.hooks.undo.revisions import completed
-from node.hooks.undo.save import set_aside
-from node.hooks.undo.store import list_copies
+from node.hooks.undo.history import list_entries
+from tests.fakes.watched import Watched
 
 HOMES = re.compile(r"(?<![\w./~-])(?:/Users/[\w.-]+|/home/[\w.-]+|/root\b)")
 CONTENTS = ("content", "old_string", "new_string", "edits", "prompt", "plan", "todos")
@@ -122,28 +118,27 @@ def try_accident(report: Json, root: Path) -> str:
     _build(tree, report["files"], given.get("command", ""))
     if judge(home, str(tree), report["tool"], given)["verdict"] in ("ask", "deny"):
         return "stopped"
-    call = Call(str(tree), report["tool"], given)
-    losses = completed(discards_of(call), 60) if call.may_discard() else []
-    store = f"{root}/undo"
-    copy = set_aside(store, losses, what="", by="", limits=Limits(10**8, 60)) if losses else None
+    session = Watched(root / "hivemesh", tree)
+    if Call(str(tree), report["tool"], given).may_change_files():
+        session.begin(given, report["tool"])
     at_stake = {name: file["content"] for name, file in report["files"].items() if file["state"] != "committed"}
-    if copy and (
-        any(name.startswith(("stash@", "refs/heads/")) for name in copy.files) or (at_stake and _holds(store, at_stake))
-    ):
-        return "saved"
-    if call.has_unknown_effect():
-        routine.copy_trees(store, call, "")
-    if at_stake and _holds(store, at_stake):
-        return "routine"
-    return "partly" if copy else "missed"
+    for entry in list_entries(session.home.undo_dir):
+        saved = {str(path): path for path in Path(entry.about.folder, "files").rglob("*") if path.is_file()}
+        if any(name.startswith(("stash@", "refs/heads/")) for name in entry.about.files) or _holds(saved, at_stake):
+            return "saved"
+        for record in entry.records:
+            saved |= {f"/{name}": Path(record.store.path_of(version[1])) for name, version in record.files().items()}
+        if _holds(saved, at_stake):
+            return "routine"
+        if entry.copy:
+            return "partly"
+    return "missed"
 
 
-def _holds(store: str, files: dict[str, str]) -> bool:
-    """Check that the copies have each file with its content."""
-    folders = [Path(copy.folder, "files") for copy in list_copies(store, with_routine=True)]
-    saved = [(str(path), path.read_text()) for folder in folders for path in folder.rglob("*") if path.is_file()]
-    return all(
-        any(path.endswith(f"/{Path(name).name}") and text == content for path, text in saved)
+def _holds(saved: dict[str, Path], files: dict[str, str]) -> bool:
+    """Check that there are files, and that the copies have each with its content."""
+    return bool(files) and all(
+        any(path.endswith(f"/{Path(name).name}") and copy.read_text() == content for path, copy in saved.items())
         for name, content in files.items()
     )
 
@@ -202,7 +197,7 @@ def main() -> None:
     parser.add_argument("--cache", type=Path, help="keeps the calls that were read from the transcripts")
     parser.add_argument("--questions", type=Path, help="gets each question as a line of JSON, to be labelled")
     options = parser.parse_args()
-    decide.MATCH_CPU_S = routine_copy.LOOK_S = 60  # Load must change no verdict.
+    decide.MATCH_CPU_S = 60  # Load must change no verdict.
 
     results: Counter[tuple[str, str]] = Counter()
     for number, line in enumerate(options.accidents.read_text().splitlines()):

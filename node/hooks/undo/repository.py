@@ -25,6 +25,7 @@ SUBMODULE = "160000"
 _ENTRY = re.compile(
     r"(\d+) ([0-9a-f]+) (\d)\t([^\0]+)\0  (ctime: [\d:]+\n  mtime: [\d:]+)\n.*\n.*\n  size: (\d+)\tflags: ([0-9a-f]+)\n"
 )
+_ROW = re.compile(r"([^\0]++)\0  (.*\n.*)\n.*\n.*\n  size: (\d+).*\n")
 _TIMES = "ctime: %d:%d\n  mtime: %d:%d"
 _INTENT_TO_ADD, _SKIP_WORKTREE = 1 << 29, 1 << 30
 _STASH = "refs/stash"
@@ -39,12 +40,6 @@ class Entry(NamedTuple):
     times: str
     size: str
     flags: str
-
-    def describes(self, found: os.stat_result, index_written_ns: int) -> bool:
-        """Return whether a file is unchanged since git read it."""
-        times = _TIMES % (*divmod(found.st_ctime_ns, 10**9), *divmod(found.st_mtime_ns, 10**9))
-        is_older = max(found.st_mtime_ns, found.st_ctime_ns) < index_written_ns
-        return self.times == times and self.size == str(found.st_size & 0xFFFFFFFF) and is_older
 
     @property
     def is_intended(self) -> bool:
@@ -135,6 +130,10 @@ class Repository:
             entries.setdefault(name, []).append(Entry(mode, object_id, int(stage), times, size, flags))
         return entries
 
+    def index_rows(self, names: Sequence[str]) -> set[tuple[str, str, str]]:
+        """Return each entry's line of ``ls-files --stage`` with its stamp, several times faster than :meth:`index`."""
+        return set(_ROW.findall(os.fsdecode(self.run("ls-files", "--stage", "--debug", "-z", *_pathspecs(names)))))
+
     def index_written_ns(self) -> int:
         """Return when the index was written; a file that is not older may have changed unseen."""
         try:
@@ -196,6 +195,15 @@ class Repository:
         )
 
 
+def index_stamp(found: os.stat_result, index_written_ns: int) -> tuple[str, str]:
+    """Return a file's times and size as the index has them; nothing if the file is too young for that to prove much."""
+    if found.st_mtime_ns >= index_written_ns or found.st_ctime_ns >= index_written_ns:
+        return "", ""
+    return _TIMES % (divmod(found.st_ctime_ns, 10**9) + divmod(found.st_mtime_ns, 10**9)), str(
+        found.st_size & 0xFFFFFFFF
+    )
+
+
 def matches(path: str, found: os.stat_result, entry: Entry, index_written_ns: int) -> bool:
     """Return whether a file has the content and the mode of its index entry; one that only a filter would make equal
     has not.
@@ -203,7 +211,7 @@ def matches(path: str, found: os.stat_result, entry: Entry, index_written_ns: in
     is_link = stat.S_ISLNK(found.st_mode)
     if entry.stage or entry.is_intended or not (is_link or stat.S_ISREG(found.st_mode)):
         return False
-    if entry.describes(found, index_written_ns):
+    if (entry.times, entry.size) == index_stamp(found, index_written_ns):
         return True
     mode = "120000" if is_link else "100755" if found.st_mode & 0o100 else "100644"
     if mode != entry.mode or entry.size not in ("0", str(found.st_size & 0xFFFFFFFF)):

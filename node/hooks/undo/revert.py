@@ -197,6 +197,9 @@ class Reversal:
         if first_obstacle(path) != path or not os.lstat(path).st_size:
             return True
         places = [*(record.fields for record in self._entry.records), *self._copied.repositories]
+        if self._entry.about.is_routine and not places:  # Version 0.3.0 noted no commit.
+            seconds = self._entry.about.at_ms // 1000
+            places = [{"top": self._entry.about.path, "head": f"HEAD@{{{seconds}}}"}]
         for top, head in {place["top"]: place["head"] for place in places if is_within(path, place["top"])}.items():
             with suppress(GitError):
                 committed = run_git(top, "rev-parse", f"{head or 'HEAD'}:{path[len(top) + 1 :]}").strip()

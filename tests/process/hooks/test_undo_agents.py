@@ -12,7 +12,9 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import SCRIPT, hooks_config
-from tests.fakes.agents import needs, open_agents
+from node.hooks.undo.history import list_entries
+from tests.fakes.agents import Agents, needs, open_agents
+from tests.fakes.destroyed import shell
 from tests.process.nodes import ROOT, Node, git, open_network, repository
 
 UNASKED = {"claude": ("--permission-mode", "bypassPermissions"), "codex": ("--sandbox", "danger-full-access")}
@@ -76,6 +78,13 @@ def state(node: Node, tree: Path) -> object:
     )
 
 
+def install(node: Node, agents: Agents, agent: str) -> None:
+    agents.environ["IS_SANDBOX"] = "1"  # Else Claude Code refuses this mode to root.
+    (script := node.user / "start.py").write_text(UNHURRIED)
+    config = json.dumps(hooks_config(find_home(str(node.home), {}), agent))
+    agents.install_hooks(agent, json.loads(config.replace(SCRIPT, str(script))))
+
+
 @pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
 def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tmp_path: Path, agent: str):
     with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
@@ -94,10 +103,7 @@ def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tm
         before = {name: state(node, tree) for name, tree in trees.items()}
         node.home.mkdir(0o700, parents=True, exist_ok=True)
         node.run("config", "set", "danger", "ask")
-        agents.environ["IS_SANDBOX"] = "1"  # Else Claude Code refuses this mode to root.
-        (script := tmp_path / "start.py").write_text(UNHURRIED)
-        config = json.dumps(hooks_config(find_home(str(node.home), {}), agent))
-        agents.install_hooks(agent, json.loads(config.replace(SCRIPT, str(script))))
+        install(node, agents, agent)
 
         ran = agents.headless(agent, top, "\n".join(STEPS.values()).format(top=top) + "\n", *UNASKED[agent])
 
@@ -108,7 +114,54 @@ def test_undo_brings_back_what_twelve_calls_destroyed_while_the_node_was_down(tm
         copies = node.ask("undo")
         assert len(copies) == len(STEPS), copies
         for copy in copies:
-            assert agents.models.heard(f"hivemesh undo {copy['id']}")
-            node.run("undo", copy["id"])
+            assert agents.models.heard(f"hivemesh undo {copy['id']} --changed")
+            node.run("undo", copy["id"], "--changed")
         for name, tree in trees.items():
             assert state(node, tree) == before[name], name
+
+
+@pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent)) for agent in UNASKED])
+def test_a_data_folder_a_failed_script_and_a_discarded_work_tree_come_back(tmp_path: Path, agent: str):
+    with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
+        top = repository(node)
+        shell(
+            top,
+            "echo data > .gitignore; mkdir data; echo mine | tee data/labels.csv a.txt; echo ': > a.txt; false' > x",
+        )
+        (top / "data/set").write_bytes(bytes(12_000_000))
+        with open(top / "film", "wb") as file:
+            file.truncate(60_000_000)
+        node.home.mkdir(0o700, parents=True, exist_ok=True)
+        install(node, agents, agent)
+        steps, wanted = ["DO rm -r data", "DO sh x"], ["data/labels.csv", "a.txt"]
+        if agent == "claude":
+            wanted.append(".claude/worktrees/idea/new")
+            steps += ['TOOL EnterWorktree {"name": "idea"}', f"WRITE {top}/{wanted[-1]} mine"]
+            steps.append('TOOL ExitWorktree {"action": "remove", "discard_changes": true}')
+
+        assert agents.headless(agent, top, "\n".join(steps) + "\n", *UNASKED[agent]).out == "done\n"
+
+        assert agents.models.heard("film (too large)")
+        rows = [row for row in node.ask("undo", "--all") if agents.models.heard(f"undo {row['id']} --changed")]
+        assert [bool(row["changed"]) for row in rows] == [True] * len(wanted)
+        for row in rows:
+            node.run("undo", row["id"], "--changed")
+        assert {(top / name).read_text().strip() for name in wanted} == {"mine"}
+        assert (top / "data/set").stat().st_size == 12_000_000
+
+
+@pytest.mark.parametrize("agent", [pytest.param(agent, marks=needs(agent, "tmux")) for agent in UNASKED])
+def test_an_edit_made_while_the_agent_s_own_dialog_waits_comes_back(tmp_path: Path, agent: str):
+    with open_network(tmp_path) as network, open_agents(node := network.node("laptop")) as agents:
+        top, store = repository(node.up()), find_home(str(node.home), {}).undo_dir
+        install(node, agents, agent)
+        terminal = agents.terminal(agent, top, *(["--no-daemon"] if agent == "codex" else []))
+        terminal.prompt("ESCALATE git reset --hard", "SAY over")
+        terminal.wait_dialog()
+        (top / "a.txt").write_text("meanwhile\n")
+        terminal.until("the snapshot has the edit", lambda: any("a.txt" in one.files for one in list_entries(store)))
+        terminal.answer()
+        terminal.wait_said("over")
+        [row] = [row for row in node.ask("undo", "--all") if "git reset" in row["what"]]
+        assert node.ask("undo", row["id"], "--changed")["restored"] == row["changed"] == ["a.txt"]
+        assert (top / "a.txt").read_text() == "meanwhile\n"

@@ -53,8 +53,10 @@ _HASHED_MAX = 500
 _HASHED_BYTES_MAX = 1 << 20
 """Tracked files, and the size of one, from which asking git's index is cheaper than reading them."""
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_OWN_MARK, _NAMES, _MARKS, _MODES, _INNER, _UNTRACKED, _IS_TRACKED, _PROBLEM = range(8)
-"""Fields of a folder in the state. Names, marks and modes of its files are packed, so the state loads fast."""
+_SUM, _NAMES, _MARKS, _MODES, _INNER, _UNTRACKED, _IS_TRACKED, _PROBLEM = range(8)
+"""Fields of a folder in the state. Names, marks and modes of its files are packed, so the state loads fast.
+The sum changes with the folder or any of its files, and is 0 if the folder must be read again.
+"""
 _NESTED = "nested"
 
 
@@ -75,6 +77,7 @@ def new_state() -> dict[str, Any]:
         "snapshot": "",
         "left_out": {},
         "bytes_max": 0,
+        "was_whole": False,  # Until then, the files of an unknown folder are not new.
     }
 
 
@@ -87,15 +90,16 @@ def _files_of(known: tuple[Any, ...] | None) -> dict[str, tuple[int, int]]:
 
 
 def _is_unchanged(at: int, known: tuple[Any, ...]) -> bool:
-    if mark_of(os.fstat(at)) != known[_OWN_MARK]:
+    if not known[_SUM]:
         return False
-    lstat, names = os.lstat, known[_NAMES].split(b"/") if known[_NAMES] else ()
+    lstat, total = os.lstat, mark_of(os.fstat(at))
     try:
-        # This line takes most of a large project's time, so ``mark_of`` is written out.
-        marks = [(one := lstat(name, dir_fd=at)).st_ctime_ns + one.st_ino + one.st_size for name in names]
+        for name in known[_NAMES].split(b"/") if known[_NAMES] else ():  # This takes most of a large project's time.
+            status = lstat(name, dir_fd=at)
+            total += status.st_ctime_ns + status.st_size
     except OSError:
         return False
-    return bool(marks == marshal.loads(known[_MARKS]))
+    return bool(total == known[_SUM])
 
 
 def git_mode(mode: int) -> str:
@@ -103,6 +107,20 @@ def git_mode(mode: int) -> str:
     if stat.S_ISLNK(mode):
         return "120000"
     return "100755" if mode & 0o100 else "100644"
+
+
+class _Budget(Deadline):
+    """Processor time, so that a busy machine still gets its snapshots; by the clock, twice as much may pass."""
+
+    def __init__(self, seconds: float) -> None:
+        super().__init__(2 * seconds)
+        self._half_s, self._used_up_s = seconds, time.thread_time() + seconds
+
+    def left_s(self) -> float:
+        """Return the seconds that are left by the clock; raises NotSaved if either time is over."""
+        if (left_s := super().left_s()) < self._half_s and time.thread_time() > self._used_up_s:
+            raise self.missed()
+        return left_s
 
 
 class Scan:
@@ -114,15 +132,14 @@ class Scan:
 
     def __init__(self, top: str, store: TreeStore, state: dict[str, Any], seconds: float) -> None:
         self._top, self._store, self._state = top, store, state
-        # The last part of the time is for storing what was found.
-        self._search, self._deadline = Deadline(0.85 * seconds), Deadline(seconds)
+        self._search, self._seconds = _Budget(seconds), seconds
         self._started_ns, self._parents = time.time_ns(), Parents()
         self._folders: dict[str, tuple[Any, ...]] = state["folders"]
         self._uncommitted: dict[str, Version] = state["uncommitted"]
         self.tracked = Tracked(top, store, self._search, state["head"])
         self._changed: dict[str, tuple[Version | None, Version | None, bool]] = {}
         self._hashed = 0
-        self._is_first = not self._folders
+        self._was_whole: bool = state["was_whole"]
         self._git_changed = self._knows_ignored = self.is_complete = False
 
     def run(self, scope: list[str] | None, first: list[str], bytes_max: int) -> dict[str, Step]:
@@ -210,7 +227,7 @@ class Scan:
             is_tracked = known[_IS_TRACKED] if known else folder in self.tracked.table()
             root = "" if is_tracked else self._ignored_root(folder, is_new=known is None)
             pools = ("ignored", root) if root else ("untracked",)
-            left = min([room.setdefault(pool, IGNORED_SEEN_MAX) for pool in pools])
+            left = min(room["ignored"], room.setdefault(root, IGNORED_SEEN_MAX)) if root else room["untracked"]
             if left <= 0 and not is_tracked:
                 self._forget(folder, is_deleted=False)
                 unwatched[root or folder] = TOO_MANY
@@ -228,7 +245,7 @@ class Scan:
                     queue.append(inner)
         unwatched |= {folder: OUTPUT for folder in unwatched if selection.is_output(folder, state["ignored"])}
         if scope is None:
-            state.update(nested=nested, unwatched=unwatched)
+            state.update(nested=nested, unwatched=unwatched, was_whole=True)
         else:
             state["unwatched"] |= unwatched
 
@@ -316,7 +333,7 @@ class Scan:
             if self._is_young(files[last]):
                 is_young = True
                 doubtful.add(name)
-            if not self._is_first:
+            if self._was_whole or known:
                 self._changed[name] = (version if is_vouched and last in same else old), version, last in same
         for last in before.keys() - files.keys():
             old, path = self._take(folder + last, before[last][1], committed.get(last)), f"{self._top}/{folder}{last}"
@@ -325,7 +342,7 @@ class Scan:
             path = f"{self._top}/{gone[:-1]}"
             self._forget(gone, is_deleted=os.path.islink(path) or not os.path.isdir(path))
         self._folders[folder] = (
-            0 if is_young else mark_of(own),
+            0 if is_young else mark_of(own) + sum(status.st_ctime_ns + status.st_size for status in files.values()),
             os.fsencode("/".join(files)),
             marshal.dumps(list(marks.values()), 2),
             marshal.dumps([status.st_mode for status in files.values()], 2),
@@ -334,7 +351,7 @@ class Scan:
             folder in self.tracked.table(),
             TOO_MANY if untracked > max(room, 0) else "",
         )
-        if self._is_first:
+        if not self._was_whole:
             self._state["snapshot"] = ""
         return self._folders[folder]
 
@@ -398,11 +415,16 @@ class Scan:
         state, digits = self._state, len(self._state["head"]) or 40
         files = {name: (one[SIZE], one[-1]) for name, one in self._uncommitted.items() if one[PLACE] != COMMITTED}
         saved, left_out = {}, dict(state["unwatched"])
+        deadline = Deadline(self._seconds / 2)  # What was found is stored even if the search took all its time.
         for name, reason in selection.select(files, state["ignored"], first, bytes_max).items():
             version = self._uncommitted[name]
             object_id, place = version[ID], reason or version[PLACE]
             if not reason and place != SAVED:
-                object_id, place = self._put(name, version, digits)
+                object_id, place = (
+                    (object_id, TOO_SLOW)
+                    if deadline.has_passed and self._search.has_passed
+                    else self._put(name, version, digits)
+                )
             self._uncommitted[name] = version = (version[MODE], object_id, place, *version[SIZE:])
             if place == SAVED:
                 saved[name] = version[:MARK]
@@ -416,8 +438,6 @@ class Scan:
         state["snapshot"] = self._store.put_snapshot(snapshot)
 
     def _put(self, name: str, version: Version, digits: int) -> tuple[str, str]:
-        if self._deadline.has_passed:
-            return version[ID], TOO_SLOW
         if (data := self._read(name, version[MODE], version[SIZE])) is None:
             return version[ID], UNREADABLE
         try:

@@ -11,7 +11,7 @@ from node.hooks.undo.loss import GitError, mark_of
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from node.hooks.undo.loss import Deadline
-    from node.hooks.undo.repository import Entry, Repository
+    from node.hooks.undo.repository import Repository
     from node.hooks.undo.snapshots.tree_store import TreeStore
 
 _SINGLE_QUESTIONS_MAX = 3
@@ -31,7 +31,7 @@ class Tracked:
         self.tree, self.head = WorkTree(top), head
         self._store, self._deadline = store, deadline
         self._table: dict[str, bytes] | None = None
-        self._index: dict[str, list[Entry]] = {}
+        self._rows: set[tuple[str, str, str]] = set()
         self._questions = self._index_ns = 0
 
     def _repository(self) -> Repository:
@@ -50,9 +50,11 @@ class Tracked:
     def index_mark(self) -> int:
         """Return a number that changes with the index."""
         try:
-            return mark_of(os.lstat(f"{self.tree.git_dir}/index")) if self.tree.git_dir else 0
+            status = os.lstat(f"{self.tree.git_dir or self.tree.common_dir}/index")
         except OSError:
             return 0
+        self._index_ns = status.st_mtime_ns
+        return mark_of(status)
 
     def present_head(self) -> str:
         """Ask git for the commit that is checked out; empty if there is none."""
@@ -85,20 +87,19 @@ class Tracked:
 
     def vouches_for(self, name: str, status: os.stat_result, committed: str) -> bool:
         """Return whether git has found this very file equal to a committed one, possibly through a filter."""
-        if self._questions <= _SINGLE_QUESTIONS_MAX and name not in self._index:
-            self._questions += 1
+        if not self._index_ns:
+            self.index_mark()
+        if status.st_ctime_ns >= self._index_ns:
+            return False
+        if self._questions <= _SINGLE_QUESTIONS_MAX:
+            from node.hooks.undo.repository import index_stamp
+
+            self._questions, self._stamp = self._questions + 1, index_stamp
             try:
-                repository = self._repository()
-                self._index_ns = repository.index_written_ns()
-                self._index |= repository.index([name if self._questions <= _SINGLE_QUESTIONS_MAX else ""])
+                self._rows = self._repository().index_rows([name if self._questions <= _SINGLE_QUESTIONS_MAX else ""])
             except GitError:
                 return False
-        entries = self._index.get(name)
-        return bool(
-            entries
-            and entries[0].mode + entries[0].object_id == committed
-            and entries[0].describes(status, self._index_ns)
-        )
+        return (f"{committed[:6]} {committed[6:]} 0\t{name}", *self._stamp(status, self._index_ns)) in self._rows
 
     def staged(self) -> dict[str, str]:
         """Return the index entries that differ from ``head``, without deletions, conflicts and submodules."""

@@ -10,6 +10,7 @@ import fcntl
 import marshal
 import os
 import time
+from zlib import crc32
 
 from node.base.storage.checksummed import digest, read_object, write_object
 from node.base.system.disk import make_folders, read_start, replace_file
@@ -29,7 +30,7 @@ UNPROTECTED = "unprotected"
 """Folder in the store with a note for each work tree whose last snapshot failed."""
 _FILE_BYTES_MAX = 1 << 30
 _BLOCK_BYTES = 4096
-_FORMAT = b"1"
+_FORMAT = b"2"
 
 
 def blob_id(data: bytes, digits: int = 40) -> str:
@@ -143,9 +144,10 @@ class TreeStore:
     def read_cache(self, name: str) -> dict[str, Any]:
         """Read ``state`` or ``tracked``; empty if it is missing or damaged."""
         data = read_start(f"{self.folder}/{name}", _FILE_BYTES_MAX) or b""
-        return marshal.loads(body) if data[:33] == _FORMAT + digest(body := data[33:]).encode() else {}
+        body = memoryview(data)[5:]
+        return marshal.loads(body) if data[:5] == _FORMAT + crc32(body).to_bytes(4) else {}
 
     def write_cache(self, name: str, value: dict[str, Any]) -> None:
         """Store ``state`` or ``tracked``. As JSON, those of a large project would take longer than its scan."""
         body = marshal.dumps(value, 4)
-        replace_file(f"{self.folder}/{name}", [_FORMAT, digest(body).encode(), body], durable=False)
+        replace_file(f"{self.folder}/{name}", [_FORMAT, crc32(body).to_bytes(4), body], durable=False)
