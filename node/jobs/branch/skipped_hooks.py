@@ -13,9 +13,9 @@ _HOOKS = ("pre-commit", "commit-msg", "pre-merge-commit")
 async def find_skipped(git: Git, repository: Repository) -> tuple[list[str], bool]:
     """Return the user's hooks that could have refused a commit, and whether git is set to sign commits."""
     settings = await read_config(git, repository.top, r"^(core\.hookspath|commit\.gpgsign)$")
-    # The last value is our own, which disables hooks.
+    # The last value of each is our own, which switches it off.
     paths = [value for name, value in settings if name == "core.hookspath"][:-1]
-    signs = [value.lower() for name, value in settings if name == "commit.gpgsign"]
+    signs = [value.lower() for name, value in settings if name == "commit.gpgsign"][:-1]
     return _hooks_in(repository, paths), bool(signs) and signs[-1] not in ("false", "no", "off", "0")
 
 

@@ -170,11 +170,8 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
     if task.spec.access.isolated or (step is not None and not step.shares_setup):
         own = _entry_of(shared, mirror.name, key, str(task.spec.tree))
-    entries = [
-        own,
-        shared,
-        *(_entry_of(shared, mirror.name, key, commit) for commit in (step.setups_of if step else ())),
-    ]
+    of_job = (_entry_of(shared, mirror.name, key, commit) for commit in (step.setups_of if step else ()))
+    entries = [own, *of_job, shared]
     entry = next((one for one in entries if (one / "files").is_dir()), shared)
     if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
         for one in set(entries):

@@ -131,6 +131,7 @@ def test_a_job_starts_from_the_tree_of_its_profiles_proof_and_the_yes_covers_its
     for text in (json.dumps(item), profile(fleet, "show", top)["why"]):
         assert "nothing makes .venv/ready" in text
     until("the job tells them too", lambda: "nothing makes .venv/ready" in fleet.show(job)["reason"])
+    assert "needs you" in fleet.home.run("wait", job, code=5).err
     (top / ".hivemesh").mkdir()
     (top / ".hivemesh/setup").write_text("mkdir .venv && touch .venv/ready\n")
     assert profile(fleet, "detect", top)["installs"] == [".hivemesh/setup"]

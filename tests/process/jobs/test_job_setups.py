@@ -3,6 +3,11 @@
 from __future__ import annotations
 
 import json
+import os
+import pwd
+import shutil
+
+import pytest
 
 from tests.process.jobs import REVIEWER, WRITER, done, open_job_fleet, verdict
 
@@ -39,3 +44,27 @@ def test_three_steps_with_a_retry_on_two_machines_install_at_most_five_times(tmp
         assert fleet.models.counts["install"] <= 5
         # The plan that the person approved has named this file.
         assert fleet.home.ask("job", "accept", job, cwd=top)["runs_later"] == ["setup.py"]
+
+
+@pytest.mark.skipif(shutil.which("cargo") is None, reason="needs cargo")
+def test_a_rust_check_has_its_dependencies_compiled_and_its_own_code_fresh(tmp_path):
+    package = '[package]\nname = "{}"\nversion = "1.0.0"\nedition = "2021"\n'
+    files = {
+        ".gitignore": "target\nCargo.lock\n",
+        ".cargo/config.toml": '[source.crates-io]\nreplace-with = "own"\n[source.own]\ndirectory = "vendor"\n',
+        "Cargo.toml": package.format("shop") + '[dependencies]\ntax = "1"\n',
+        "src/lib.rs": "#[test]\nfn before() {}\n",
+        "vendor/tax/Cargo.toml": package.format("tax"),
+        "vendor/tax/.cargo-checksum.json": '{"files": {}}',
+        "vendor/tax/src/lib.rs": "",
+    }
+    user = pwd.getpwuid(os.getuid()).pw_dir
+    with open_job_fleet(tmp_path) as fleet:
+        fleet.home.end()
+        fleet.home.environ |= {"RUSTUP_HOME": f"{user}/.rustup", "CARGO_HOME": f"{user}/.cargo"}
+        fleet.home.up()
+        plan = "[profile]\nsetup = 'auto'\n[[task]]\nname = 'a'\nrun = 'sed -i s/before/after/ src/lib.rs'\n"
+        shown = fleet.run(f"{plan}verify = 'cargo test -v --lib 2>&1'\n", cwd=fleet.repository("rust", files))
+        assert shown["state"] == "ready", shown["log"]
+        log = fleet.home.run("logs", shown["steps"][0]["checks"][0]["task"])
+        assert ("Fresh tax" in log.out, "after ... ok" in log.out, "no-run" in log.err) == (True, True, False), log

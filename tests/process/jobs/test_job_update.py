@@ -61,6 +61,7 @@ def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_
     assert "<<<<<<<" in fleet.prompts(WRITER, UPDATER)[0].results[0]
     assert len(fleet.prompts(REVIEWER)) == 2
     fleet.home.end()
+    assert "laptop did not answer" in fleet.nodes[1].run("show", job[:12], code=2).err
     fleet.home.up()
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["uses"]
     found = fleet.home.ask("job", "accept", job, cwd=top)
