@@ -127,9 +127,10 @@ class Offer:
 
 @dataclass(frozen=True, slots=True)
 class Want:
-    """Acceptance of an offer, with commits that need not be sent."""
+    """Acceptance of an offer, with commits that need not be sent; ``takes_plan`` covers the to-do list too."""
 
     known: Commits = ()
+    takes_plan: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -83,7 +83,8 @@ def _notice(record: Record) -> str:
     folder = record.folder.decode(errors="replace")
     text = (
         f"HiveMesh has moved this session from another machine. It now works in {folder}; "
-        "absolute paths in earlier messages may be those of the other machine."
+        "absolute paths in earlier messages may be those of the other machine. "
+        "Files that git ignores, scratch files and others outside the project have stayed there."
     )
     return text if record.arrived_ms else ""
 

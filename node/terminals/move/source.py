@@ -25,6 +25,7 @@ from node.base.messages.move import Arrived, Done, Marked, Offer, Part, Release,
 from node.base.messages.terminals import NAME_BYTES_MAX, SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_CHUNK_BYTES_MAX, PackChunk
 from node.hooks.gate.work_tree import WorkTree
+from node.hooks.undo.build_output import is_tool_folder
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.requester.received_objects import copy_missing
@@ -36,6 +37,7 @@ from node.terminals.move.context import MoveContext, Tell, sandboxed
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import REPLY_S, WORK_S, Exchange, open_exchange
 from node.terminals.move.scratch import on_disk, open_scratch
+from node.terminals.move.session_files import may_travel, written_and_unsent
 from node.terminals.move.snapshots import extended, keep
 from node.terminals.move.transcripts import FILES_MAX, TOOL_RESULTS, Stamp, stamp
 from node.terminals.terminal import Terminal
@@ -46,6 +48,8 @@ SETTLE_MS = 1_000
 """Time after the end of a turn in which an agent begins the next one if a prompt was queued."""
 LISTED_MAX = 5
 """Untracked or ignored files that a move names; further ones are only counted."""
+WRITTEN_MAX = 30
+"""The same for the files that the agent wrote and that are not sent."""
 _IN_TURN = ("working", "stuck", "needs_you")
 _PIECE_BYTES = 16 * PACK_CHUNK_BYTES_MAX
 
@@ -314,7 +318,7 @@ class Source:
             files = await self._files(key)
             before = stamp(files)
             snapshot = await self._snapshot(order, record, scratch)
-            for note in (*_notes(snapshot, record), *await self._staying(snapshot)):
+            for note in (*_notes(snapshot, record), *await self._staying(snapshot, record, files)):
                 await tell(note)
             if snapshot is not None:
                 record = replace(record, snapshots=extended(record.snapshots, [snapshot.commit]))
@@ -326,15 +330,16 @@ class Source:
             offer = await self._offer(order, record, snapshot, scratch)
             async with open_exchange(context, NodeId(order.target), offer, bulk=True) as exchange:
                 want = await exchange.reply(Want, WORK_S, tell)
+                sent = await self._with_plan(key, files, want, tell)
                 try:
                     if snapshot is not None:
                         await self._send_pack(exchange, snapshot, scratch, want)
-                    for name, path in files.items():
+                    for name, path in sent.items():
                         await exchange.send(Part(name))
                         await _send(
                             exchange,
                             _pieces(path)
-                            if name.startswith(TOOL_RESULTS)
+                            if name.startswith(TOOL_RESULTS) or name not in files
                             else context.agent_folders(key[0]).read(path),
                         )
                     await exchange.send(Done())
@@ -358,10 +363,32 @@ class Source:
         context.journal.record("session.moved", agent=key[0], session=key[1], to=context.name(order.target))
         return record
 
-    async def _staying(self, snapshot: Snapshot | None) -> list[str]:
-        """Name what a repository has beside the tree that is sent."""
+    async def _with_plan(self, key: Key, files: dict[str, Path], want: Want, tell: Tell) -> dict[str, Path]:
+        """Add the plan and the to-do list to a conversation's files, and name the agent's other files."""
+        folders = self.context.agent_folders(key[0])
+
+        def add() -> dict[str, Path]:
+            return files | {name: path for name, path in folders.plan_and_todos(key[1]).items() if may_travel(path)}
+
+        sent = await trio.to_thread.run_sync(add) if want.takes_plan else files
+        for about, path in await trio.to_thread.run_sync(folders.staying, key[1], sent):
+            await tell(f"stays behind ({about}): {escaped_exactly(str(path))}")
+        return sent
+
+    async def _staying(self, snapshot: Snapshot | None, record: Record, files: dict[str, Path]) -> list[str]:
+        """Name what the session wrote, and what its repository has, beside the tree that is sent."""
+        folders, folder = self.context.agent_folders(record.agent), Path(os.fsdecode(record.folder))
+
+        def name_written(top: Path | None, ignored: list[str]) -> list[str]:
+            names = written_and_unsent(folders.written(files.values()), folder, top, ignored, folders.folders)
+            lines = [f"stays behind (written by the agent): {escaped_exactly(one)}" for one in names[:WRITTEN_MAX]]
+            if len(names) > WRITTEN_MAX:
+                lines[-1] += f" and {len(names) - WRITTEN_MAX} more"
+            return lines
+
         if snapshot is None:
-            return []
+            return await trio.to_thread.run_sync(name_written, None, [])
+        top = snapshot.repository.top.resolve()
         run = partial(self.context.tasks.own_git.run, cwd=snapshot.repository.top)
         try:
             ignored = await run(
@@ -374,8 +401,10 @@ class Source:
         names = sorted(
             filter(None, os.fsdecode(ignored).split("\0")), key=lambda name: (name.endswith("/"), name.count("/"))
         )
-        found = {"ignored files": names, "stashes": os.fsdecode(stashes).split()}
-        return [f"{kind} that stay behind: {_listed(names)}" for kind, names in found.items() if names]
+        written = await trio.to_thread.run_sync(name_written, top, names)
+        own = await trio.to_thread.run_sync(lambda: [one for one in names if not is_tool_folder(str(top / one))])
+        found = {"ignored files": own, "stashes": os.fsdecode(stashes).split()}
+        return written + [f"{kind} that stay behind: {_listed(names)}" for kind, names in found.items() if names]
 
     async def _keep(self, record: Record, snapshot: Snapshot | None, scratch: Path) -> None:
         if snapshot is not None:

@@ -18,6 +18,8 @@ from node.base.agents.transcript import fit
 from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marked, Offer, Part, Want
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
+from node.hooks.undo.loss import Loss
+from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.move import state
 from node.terminals.move.context import MoveContext
@@ -25,6 +27,7 @@ from node.terminals.move.receive_tree import TreeReceiver, check_space, check_tr
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import WORK_S, Exchange
 from node.terminals.move.scratch import open_scratch
+from node.terminals.move.session_files import list_outdated
 from node.terminals.move.transcripts import MAIN, check_name_untrusted, check_size, fork_id, is_uuid
 from node.terminals.terminal import free_name
 
@@ -127,7 +130,10 @@ class Target:
         order, key, git = expected.order, expected.key, context.tasks.own_git
         async with open_scratch(context.scratch) as scratch:
             await exchange.send(
-                Want(await list_known(git, await find_base(git, self._record(expected, offer), offer.tree)))
+                Want(
+                    await list_known(git, await find_base(git, self._record(expected, offer), offer.tree)),
+                    takes_plan=True,
+                )
             )
             files = await self._download(exchange, order.agent, scratch)
             await self._wait_unloaded(key, exchange)
@@ -142,6 +148,7 @@ class Target:
                     else {}
                 )
                 await trio.to_thread.run_sync(folders.check_free, key[1], [new_ids.get(name, name) for name in files])
+                await self._keep_outdated(key, files, exchange)
                 begin = partial(state.receive, move=order.move, source=source)
                 record = await context.records.advance(record, begin) if record.folder else record
                 receiver = TreeReceiver(context, order, offer, scratch, partial(_tell_quietly, exchange))
@@ -155,6 +162,15 @@ class Target:
                     )
                     await context.records.advance(record, partial(state.store, move=order.move))
         return Done()
+
+    async def _keep_outdated(self, key: Key, files: dict[str, Path], exchange: Exchange) -> None:
+        """Set aside the plan and the to-dos that a returning session replaces."""
+        context, folders = self.context, self.context.agent_folders(key[0])
+        paths = await trio.to_thread.run_sync(lambda: list_outdated(folders.plan_and_todos(key[1]), files))
+        loss = Loss(map(str, paths), ignored=())
+        if paths and (copy := await keep_only_copies(context.tasks.undo_dir, loss, "hivemesh session move")):
+            here = context.name(context.me)
+            await _tell_quietly(exchange, f"its earlier plan or to-do list is kept on {here}: hivemesh undo {copy.id}")
 
     def _record(self, expected: _Expected, offer: Offer) -> Record:
         order = expected.order

@@ -99,8 +99,10 @@ class ClaudeRows:
     its parent.
     """
 
-    def __init__(self, session: str, folder: str) -> None:
+    def __init__(self, session: str, folder: str, slug: str = "") -> None:
         self._own = {"sessionId": session, "cwd": folder}
+        if slug:
+            self._own["slug"] = slug
         self._known: set[object] = set()
         self._dropped: dict[str, str | None] = {}
         self._tail = self._shared = ""
@@ -243,11 +245,16 @@ class RowFilter:
         folder: Its working folder here.
         thread: Id of the session or sub-agent to which a file of Codex belongs.
         provider: The model provider that Codex uses here; it resumes no thread of an unknown one.
+        slug: The name by which Claude Code finds the session's plan here.
     """
 
-    def __init__(self, agent: str, session: str, folder: str, thread: str = "", provider: str = "") -> None:
+    def __init__(
+        self, agent: str, session: str, folder: str, thread: str = "", provider: str = "", slug: str = ""
+    ) -> None:
         self._rows = (
-            ClaudeRows(session, folder) if agent == CLAUDE else CodexRows(session, folder, thread or session, provider)
+            ClaudeRows(session, folder, slug)
+            if agent == CLAUDE
+            else CodexRows(session, folder, thread or session, provider)
         )
 
     def have(self, line: bytes) -> None:

@@ -1,7 +1,7 @@
 """The files of a conversation: finds them at the source, and adds them to the agent's own folder at the target.
 
 A file travels under a name that says what it is, never where it goes: ``main``, the path below the session's folder for
-Claude Code, or the id of a sub-agent for Codex. All functions block.
+Claude Code or a name of ``session_files``, or the id of a sub-agent for Codex. All functions block.
 """
 
 from __future__ import annotations
@@ -28,6 +28,7 @@ from node.base.agents.transcript import mapping
 from node.base.system.disk import make_folders, sync_path
 from node.base.system.files import open_plain, read_plain
 from node.hooks.protocol import CLAUDE
+from node.terminals.move import session_files
 from node.terminals.move.transcript_filter import RowFilter, clean_sidecar_untrusted, parse_row_untrusted
 
 MAIN = "main"
@@ -47,6 +48,7 @@ _UUID = re.compile(r"[0-9a-f]{8}(-[0-9a-f]{4}){3}-[0-9a-f]{12}")
 _PART = r"[A-Za-z0-9_][A-Za-z0-9_.-]{0,127}"
 _CLAUDE_NAME = re.compile(
     rf"subagents(/{_PART}){{0,2}}/agent-[A-Za-z0-9_-]{{1,100}}\.(jsonl|meta\.json)|tool-results(/{_PART}){{1,2}}"
+    rf"|{session_files.NAME.pattern}"
 )
 
 Stamp = list[tuple[str, int, int]]
@@ -198,6 +200,24 @@ class AgentFolders:
             yield from self.read(self._plain(parent), end, depth + 1)
         yield from lines
 
+    def written(self, files: Iterable[Path]) -> set[str]:
+        """List the paths that editing tools wrote, according to the transcripts among some files."""
+        return session_files.read_written(line for path in files if path.suffix == ".jsonl" for line in _lines(path))
+
+    def staying(self, session: str, sent: Mapping[str, Path]) -> list[tuple[str, Path]]:
+        """List the places of the agent that have files of a session which are not sent."""
+        slug = self._slug(session, sent[MAIN])
+        return list(session_files.list_staying(self.agent, self.folders, session, slug, set(sent.values())))
+
+    def plan_and_todos(self, session: str) -> dict[str, Path]:
+        """List these files of a session by the names under which they travel."""
+        if self.agent != CLAUDE or (main := self.find(session)) is None:
+            return {}
+        return session_files.list_present(main.parents[2], session, self._slug(session, main))
+
+    def _slug(self, session: str, main: Path) -> str:
+        return session_files.read_slug(_lines(main) if main.exists() else ()) or f"moved-{session}"
+
     def is_loaded(self, session: str) -> bool:
         """Tell whether Codex has a session in memory, where it would miss added rows; its server does for a minute
         after the terminal.
@@ -222,8 +242,8 @@ class AgentFolders:
                 raise Refused(f"the id {name} of a sub-agent is in use here, and is not replaced", reason="in_use")
 
     def install(self, session: str, folder: Path, received: Mapping[str, Path], new_ids: Mapping[str, str]) -> None:
-        """Add the rows that this machine lacks, durably; no row and no file is replaced. After a crash it can be done
-        again.
+        """Add the rows that this machine lacks, durably; only the plan and the to-do list are replaced. After a crash
+        it can be done again.
 
         Args:
             session: Id of the session here.
@@ -232,7 +252,12 @@ class AgentFolders:
             new_ids: The ids that a fork replaces.
         """
         main, provider = self._place(session, folder), self._codex_setting("model_provider", "openai")
+        slug = self._slug(session, main)
+        if self.agent == CLAUDE:
+            session_files.install(received, main.parents[2], session, slug)
         for name, source in received.items():
+            if session_files.NAME.fullmatch(name):
+                continue
             thread = session if name == MAIN else new_ids.get(name, name)
             path = (
                 main
@@ -245,7 +270,7 @@ class AgentFolders:
             if name.startswith(TOOL_RESULTS) or name.endswith(SIDECAR_SUFFIX):
                 _create(path, source)
             else:
-                self._append(path, source, RowFilter(self.agent, session, str(folder), thread, provider), new_ids)
+                self._append(path, source, RowFilter(self.agent, session, str(folder), thread, provider, slug), new_ids)
             sync_path(path.parent)
 
     def _codex_setting(self, name: str, default: str) -> str:

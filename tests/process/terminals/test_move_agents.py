@@ -5,7 +5,9 @@ arrived.
 from __future__ import annotations
 
 import json
+import os
 import re
+import subprocess
 import uuid
 from collections.abc import Iterator
 from pathlib import Path
@@ -14,6 +16,7 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import hooks_config
+from node.terminals.move.records import Records
 from tests.fakes.agents import DIALOG, needs
 from tests.fakes.commands import interrupt
 from tests.process.moves import Machine, files_of, linked, open_machines
@@ -310,3 +313,33 @@ def test_terminals_move_of_a_compacted_conversation(pair: list[Machine], agent: 
     assert "You are C" in request
     assert laptop.agents.models.heard("works-42")
     ask(laptop.node, "terminal.rm", terminal=home)
+
+
+@needs("claude", "tmux")
+def test_plan_and_todos_go_along_and_what_else_the_agent_wrote_is_named(pair: list[Machine]):
+    laptop, mini = pair
+    top, session, plan = laptop.shop(), str(uuid.uuid4()), "<<(/[^ ]*/plans/[a-z0-9-]*.md)>>"
+    todos = {"CLAUDE_CODE_ENABLE_TASKS": "1", "CLAUDE_CODE_ENABLE_TODO_TOOLS": "1"}
+
+    def claude(machine: Machine, folder: Path, mode: str, option: str, *steps: str) -> None:
+        words = ["claude", "-p", "\n".join(steps), "--permission-mode", mode, option, session]
+        subprocess.run(words, cwd=folder, env=machine.agents.environ | todos, input=b"", check=True, timeout=120)
+
+    create = 'TOOL TaskCreate {"subject": "pelicans", "description": "count them"}'
+    claude(laptop, top, "plan", "--session-id", create, f"WRITE {plan} first plan")
+    claude(laptop, top, "acceptEdits", "--resume", f"WRITE {top}/findings.log by hand")
+    [at_home] = laptop.node.user.glob(".claude/plans/*.md")
+    until("the session is listed", lambda: laptop.row(session))
+    said = laptop.node.run("move", session[:13], "mini").err
+    assert "stays behind (written by the agent): findings.log" in said
+    there = Path(os.fsdecode(Records(str(mini.node.home / "gate"), str).get(("claude", session)).folder))
+    claude(mini, there, "plan", "--resume", "TOOL TaskList {}", "SAY listed")
+    arrived = mini.node.user / f".claude/plans/moved-{session}.md"
+    assert arrived.read_text() == "first plan\n"
+    assert str(arrived) in mini.request_with("[pending] pelicans")
+
+    arrived.write_text("second plan\n")
+    said = laptop.node.run("move", session[:13], "--back", "--yes").err
+    assert at_home.read_text() == "second plan\n"
+    laptop.node.run("undo", re.findall(r"undo (u\w+)", said)[0])
+    assert at_home.read_text() == "first plan\n"

@@ -10,7 +10,9 @@ import pytest
 
 from mesh.base.errors import PeerFault, Refused
 from node.terminals.move import transcripts
+from node.terminals.move.session_files import may_travel
 from node.terminals.move.transcripts import MAIN, AgentFolders, check_name_untrusted, fork_id, is_uuid
+from tests.process.lessons import SECRETS
 
 SESSION, OTHER, HELPER = (f"0000000{number}-0000-7000-8000-000000000000" for number in range(3))
 
@@ -120,3 +122,17 @@ def test_the_ids_of_forks_differ():
     ids = {fork_id(bytes([number]) * 16, old) for number in range(2) for old in (SESSION, SESSION.replace("-7", "-4"))}
     assert len(ids) == 4
     assert all(map(is_uuid, ids))
+
+
+def test_a_sender_cannot_name_another_plan_and_a_secret_one_stays(tmp_path: Path):
+    source, target = (AgentFolders("claude", [tmp_path / name]) for name in "ab")
+    write(tmp_path / f"a/projects/x/{SESSION}.jsonl", said("1") | {"slug": "taken"})
+    plan, foreign = (write(tmp_path / f"{name}/plans/taken.md", {"of": name}) for name in "ab")
+    history = write(tmp_path / f"a/file-history/{SESSION}/x@v1", {}).parent
+    files = source.files(SESSION, ())
+    target.install(SESSION, Path("/shop"), files | source.plan_and_todos(SESSION), {})
+    assert json.loads(foreign.read_text()) == {"of": "b"}
+    assert target.plan_and_todos(SESSION)["plan"].read_text() == plan.read_text()
+    plan.write_text(f"export API_TOKEN={SECRETS[1]}")
+    assert not may_travel(plan)
+    assert [path for _, path in source.staying(SESSION, files)] == [plan, history]

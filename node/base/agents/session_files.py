@@ -1,0 +1,58 @@
+"""The places outside the work tree where the agents keep a session's files (Claude Code 2.1.357, Codex 0.177.3).
+
+Codex has its plan, to-do list and tool results in the transcript, and a transcript of its own for each sub-agent.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from fnmatch import fnmatchcase
+
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+
+
+@dataclass(frozen=True, slots=True)
+class Place:
+    """A kind of file of a session.
+
+    Attributes:
+        about: Its name for people.
+        pattern: Its files or folders below the agent's own folder; ``{slug}`` is a name in the transcript.
+        is_work: A person would miss it. The others only serve the conversation.
+    """
+
+    agent: str
+    about: str
+    pattern: str
+    is_work: bool = False
+
+
+PLANS = Place(CLAUDE, "plans", "plans/{slug}*.md", is_work=True)
+TODOS = Place(CLAUDE, "the to-do list", "tasks/{session}")
+TOOL_RESULTS = Place(CLAUDE, "tool results", "projects/*/{session}/tool-results")
+MEMORY = Place(CLAUDE, "memory", "projects/*/memory", is_work=True)
+PLACES = (
+    PLANS,
+    TODOS,
+    TOOL_RESULTS,
+    MEMORY,
+    Place(CLAUDE, "sub-agents", "projects/*/{session}/subagents"),
+    Place(CLAUDE, "workflows", "projects/*/{session}/workflows", is_work=True),
+    Place(CLAUDE, "the transcript", "projects/*/{session}.jsonl"),
+    Place(CLAUDE, "earlier versions of files, for /rewind", "file-history/{session}"),
+    Place(CLAUDE, "pasted images", "image-cache/{session}"),
+    Place(CODEX, "the transcript", "sessions/*/*/*/rollout-*{session}.jsonl"),
+    Place(CODEX, "generated images", "generated_images/{session}", is_work=True),
+)
+SCRATCH = "claude-{uid}/*/{session}"
+"""Claude Code's folder for scratch files and the output of background commands, below the temporary folder."""
+
+
+def place_of(path: str) -> Place | None:
+    """Return the kind of a file of any session, by its path in a home; None for settings, logins and caches."""
+    parts = path.split("/")
+    for place in PLACES:
+        wanted = [KNOWN[place.agent].folder, *place.pattern.format(session="*", slug="").split("/")]
+        if len(parts) >= len(wanted) and all(map(fnmatchcase, parts, wanted)):
+            return place
+    return None
