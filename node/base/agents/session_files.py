@@ -30,13 +30,14 @@ class Place:
 PLANS = Place(CLAUDE, "plans", "plans/{slug}*.md", is_work=True)
 TODOS = Place(CLAUDE, "the to-do list", "tasks/{session}")
 TOOL_RESULTS = Place(CLAUDE, "tool results", "projects/*/{session}/tool-results")
+SUBAGENTS = Place(CLAUDE, "sub-agents", "projects/*/{session}/subagents")
 MEMORY = Place(CLAUDE, "memory", "projects/*/memory", is_work=True)
 PLACES = (
     PLANS,
     TODOS,
     TOOL_RESULTS,
     MEMORY,
-    Place(CLAUDE, "sub-agents", "projects/*/{session}/subagents"),
+    SUBAGENTS,
     Place(CLAUDE, "workflows", "projects/*/{session}/workflows", is_work=True),
     Place(CLAUDE, "the transcript", "projects/*/{session}.jsonl"),
     Place(CLAUDE, "earlier versions of files, for /rewind", "file-history/{session}"),

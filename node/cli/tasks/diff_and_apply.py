@@ -218,7 +218,8 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
     for note in found.get("notes", ()):
         console.warn(shown(note))
     if count := found.get("left_out"):
-        console.warn(f"left out: {counted(count, 'path')}, since links, .git and unreadable folders are not sent")
+        kinds = "links, .git, unreadable folders and an agent's secret files"
+        console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
     for field, remark in (("newer", "written there after this task"), ("foreign", "built for another system")):
         if paths := found.get(field):
             more = f" and {len(paths) - 1} more" if paths[1:] else ""

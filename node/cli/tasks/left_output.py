@@ -11,6 +11,7 @@ from node.cli.console import shown, size
 SHOWN_MAX = 3
 """Paths in one line; JSON has more."""
 _CAUSES = {
+    "agent": "since they are outside the project or look secret",
     "artifact": "since --artifact starts without old files",
     "returned": "from the last run",
     "fresh": "because of --fresh",

@@ -27,6 +27,10 @@ TOOL_FOLDERS = frozenset(
         ".zig-cache",
         ".hypothesis",
         "DerivedData",
+        ".pixi",
+        ".eggs",
+        "CMakeFiles",
+        "autom4te.cache",
     ]
 )
 """Names that only tools give."""
@@ -46,7 +50,6 @@ _OUTPUT_FOLDERS = frozenset(
         "htmlcov",
         ".nyc_output",
         ".cache",
-        ".eggs",
         ".venv",
         "venv",
         "vendor",
@@ -55,8 +58,6 @@ _OUTPUT_FOLDERS = frozenset(
         "_site",
         "dist-newstyle",
         "bower_components",
-        "CMakeFiles",
-        "autom4te.cache",
     ]
 )
 """Names that mean output where git ignores them."""
@@ -86,6 +87,7 @@ _OUTPUT_SUFFIXES = (
     ".eslintcache",
     ".DS_Store",
 )
+_TOOL_SUFFIXES = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".coverage", ".eslintcache", ".DS_Store")
 _PROGRAM_STARTS = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe")
 
 
@@ -111,6 +113,11 @@ def is_tool_folder(path: str) -> bool:
     return any(os.path.lexists(f"{path}/{marker}") for marker in _MARKERS) and not any(
         os.path.lexists(f"{path}/{marker}") for marker in _SOURCE_MARKERS
     )
+
+
+def is_tool_file(path: str) -> bool:
+    """Return whether a path ends as only a tool's intermediate files do."""
+    return path.endswith((*_TOOL_SUFFIXES, ".husky/_"))
 
 
 def is_output_file(path: str, mode: int) -> bool:

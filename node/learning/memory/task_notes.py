@@ -94,7 +94,7 @@ class TaskNotes:
             with contained("the notes of a task"):
                 for name, reason in list((await self.books.run(self._collect, task)).items())[:3]:
                     self.context.tell_set_aside(
-                        f"task {task.text_id[:8]}: its note {redact(name)!r} {reason}; it is not kept"
+                        f"task {task.text_id[:8]}: its note {redact(name)!r} {reason}; it is not shared"
                     )
                 self.exchange.on_fetched()
 

@@ -54,7 +54,7 @@ from node.machines.backup.mail import merge_mail
 from node.machines.backup.not_in_backup import not_restored
 from node.machines.backup.rights import Right, changes, rights_of
 from node.machines.upkeep.purge import refuse_running_tasks
-from node.tasks.state.set_aside import keep_only_copies
+from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
 _NEWLY_SAVED = [name for name, file in FILES.items() if file.newly_saved]
@@ -275,7 +275,9 @@ def set_replaced_aside(home: Home) -> Copy | None:
         and not ((new / name).exists() and filecmp.cmp(path, new / name, shallow=False))
     ]
     return (
-        trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths), "hivemesh self restore") if paths else None
+        trio.run(keep_only_copies, Path(home.undo_dir), Loss(paths=paths, kinds=ALL_WORK), "hivemesh self restore")
+        if paths
+        else None
     )
 
 

@@ -30,7 +30,7 @@ from node.machines.upkeep.purge import only_copies, own_paths
 from node.machines.upkeep.rescue import OnlyCopy, link_tree, rescue_one
 from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
 from node.tasks.state.result import REFS, ref_of
-from node.tasks.state.set_aside import has_only_copies
+from node.tasks.state.set_aside import ALL_WORK, has_only_copies
 from node.tasks.state.store import find_tasks, task_origins
 from node.tasks.state.task import FOLDER_CHARS, Task
 from node.tasks.worker.workspace.stable_folder import own_name
@@ -151,7 +151,7 @@ def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
         results = tuple(filter(None, (_result(home, traces, ref) for ref in refs)))
         yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write, results)
     for path in traces.work_trees:
-        if trio.run(has_only_copies, Loss(paths=[str(path)])):
+        if trio.run(has_only_copies, Loss(paths=[str(path)], kinds=ALL_WORK)):
             about = "uncommitted work in a terminal's work tree"
             yield Work(f"work-tree-{_name(path)}", path, about, partial(write_uncommitted, path))
 

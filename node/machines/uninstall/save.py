@@ -19,6 +19,7 @@ from node.base.system.remove import remove_folder, remove_parts
 from node.hooks.undo.loss import Loss, NotSaved
 from node.hooks.undo.save import set_aside
 from node.machines.upkeep.rescue import HOW_TO_USE
+from node.tasks.state.set_aside import ALL_WORK
 
 PREFIX = "hivemesh-saved-"
 _HEADING = "`hivemesh self uninstall` saved these, because they may exist nowhere else.\n"
@@ -96,7 +97,8 @@ def _readme(folder: Path, work: Iterable[Work]) -> str:
 
 def write_uncommitted(tree: Path, target: Path) -> None:
     """Copy what only a linked work tree has, in the form of ``undo``'s copies."""
-    if copy := set_aside(str(target.parent), Loss(paths=[str(tree)]), what="self uninstall", by="hivemesh", link=True):
+    loss = Loss([str(tree)], ALL_WORK)
+    if copy := set_aside(str(target.parent), loss, what="self uninstall", by="hivemesh", link=True):
         os.rename(copy.folder, target)
 
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import re
@@ -18,8 +19,10 @@ from mesh.base.errors import OurFault
 from node.base.home.paths import Home
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.hooks.undo.history import list_entries
+from node.hooks.undo.loss import NotSaved
 from node.hooks.undo.store import list_copies
 from node.tasks.state.task import FOLDER_PATTERN
+from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
 from node.tasks.worker.workspace.discard import DISCARDED, output_in
 from node.tasks.worker.workspace.state import read_state
@@ -92,7 +95,7 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
     found = [
         OnlyCopy(folder, f"task-{folder.name}", "the work of a terminal or task")
         for folder in tasks
-        if has_work(folder) or has_files(folder, "artifacts")
+        if has_work(folder) or has_files(folder, "artifacts") or _home_files(folder)
     ]
     workspaces = [path for end in (".ws", DISCARDED) for path in home.repos_dir.glob(f"*/*{end}")]
     workspaces += [folder / WORKSPACE for folder in tasks if has_files(folder, WORKSPACE)]
@@ -172,11 +175,24 @@ def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> 
         _bundle_refs(target)
 
 
+def _home_files(folder: Path) -> list[Path]:
+    """List the work in a task's temporary home and its ``/tmp``, relative to its folder; raises OSError."""
+    real = folder.parent.resolve() / folder.name
+    try:
+        found = find_home_files(real, with_conversation=True)
+    except NotSaved as failed:
+        raise OSError(errno.EIO, f"{folder}: {failed.why}") from None
+    return [Path(path).relative_to(real) for path in (*found.files, *found.left_out)]
+
+
 def _rescue_task(home: Home, folder: Path, transfer: Transfer, target: Path) -> None:
     bundle_result(folder)
     target.mkdir(mode=0o700)
     for name in parts_with_work(folder):
         transfer(folder / name, target / name)
+    for inner in _home_files(folder):
+        (target / inner).parent.mkdir(parents=True, exist_ok=True)
+        transfer(folder / inner, target / inner)
     if has_files(target, "tree"):
         objects = None
         with suppress(OSError):  # The files are safe; a task may have broken its repository.

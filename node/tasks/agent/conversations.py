@@ -1,14 +1,17 @@
 """Conversations of agents whose tasks have ended, stored by the worker so that a later task can continue them.
 
 An agent writes its conversation to the task's home, which is deleted with the task. So the file is copied out
-first. It is treated as untrusted: no link is followed, and only the file with the conversation's name is read.
+first. It is treated as untrusted: no link is followed, and only the files of a session are read.
 """
 
 from __future__ import annotations
 
+import errno
+import logging
 import os
 import shutil
-from collections.abc import Iterator
+import stat
+from collections.abc import Container, Iterator
 from contextlib import ExitStack, suppress
 from itertools import islice
 from pathlib import Path
@@ -17,23 +20,29 @@ import trio
 
 from mesh.base.errors import OurFault
 from mesh.base.names import TaskId
-from node.base.agents.catalog import CODEX, KNOWN
+from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.agents.session_files import PLANS, SUBAGENTS, TODOS, TOOL_RESULTS, Place, place_of
 from node.base.messages.agents import AgentReport
 from node.base.system.files import inner_place, opened_folder
-from node.base.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_file, open_inner, read_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
 
 CONVERSATION_FILE = "conversation"
 """Name of the conversation file in the task's directory."""
+SESSION_FILES = f"{CONVERSATION_FILE}.files"
+"""Folder beside it with the session's other files, such as its plan, by their paths in the home."""
 CONVERSATION_BYTES_MAX = 64 << 20
 """Size of a conversation that is stored; a longer one cannot be continued."""
 NAMES_MAX = 64
 """Number of file names that are read in each directory of an agent."""
+_CONTINUED = (PLANS, TODOS, TOOL_RESULTS)
 _PLACES = {CODEX: ("sessions", 3)}
 _PLACE = ("projects", 1)
 """Directory in which an agent stores conversations, relative to its own directory, and the number of levels below it.
 """
+
+_log = logging.getLogger(__name__)
 
 
 async def save_conversation(context: TaskContext, task: Task, session: str) -> bool:
@@ -59,7 +68,35 @@ def _save(context: TaskContext, task: Task, session: str) -> bool:
             return False
         with os.fdopen(open_file(at, CONVERSATION_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
             copy.write(source.read(CONVERSATION_BYTES_MAX))
+    folder = context.folder_of(task.key)
+    _copy_session_files(folder / "home", folder / SESSION_FILES, (*_CONTINUED, SUBAGENTS))
     return True
+
+
+def _copy_session_files(source: Path, target: Path, places: Container[Place | None]) -> None:
+    """Copy the regular files of some kinds between homes, up to the size of a conversation."""
+    room_bytes = CONVERSATION_BYTES_MAX
+    try:
+        with opened_folder(source) as top:
+            for parent, folders, names, at in os.fwalk(KNOWN[CLAUDE].folder, dir_fd=top):
+                folders.sort(key=lambda name: name == "projects")  # The large files last.
+                for name in names:
+                    path, found = f"{parent}/{name}", os.lstat(name, dir_fd=at)
+                    if place_of(path) not in places or not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
+                        continue
+                    if (room_bytes := room_bytes - max(found.st_size, 4096)) < 0:
+                        raise OSError(errno.EFBIG, "they are too large")
+                    target.mkdir(mode=0o700, exist_ok=True)
+                    with (
+                        opened_folder(target) as there,
+                        inner_place(there, os.fsencode(path), make=True) as (inside, _),
+                        open(open_file(inside, name, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy,
+                    ):
+                        copy.write(read_file(at, name, found.st_size))
+    except FileNotFoundError:
+        return  # The session has none.
+    except (OSError, RecursionError) as error:
+        _log.warning("not all files of the session in %s go along with its conversation: %s", source, error)
 
 
 def open_conversations(context: TaskContext, task: Task, session: str = "") -> Iterator[int]:
@@ -181,4 +218,5 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
         raise OurFault(
             f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk"
         ) from error
+    _copy_session_files(context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
     return session

@@ -72,7 +72,7 @@ async def gather_artifacts(
     is_whole = not task.spec.access.as_me  # Its result has only the files that it wrote.
     missing = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), returned)))]
     received = Received()
-    if missing and task.spec.workspace and may_fetch:
+    if missing and (task.spec.workspace or task.left) and may_fetch:
         try:
             received = await receive_files(context, task, missing, scratch)
         except (Unreachable, Refused) as error:
@@ -90,10 +90,12 @@ async def gather_artifacts(
 
 
 def _why_nothing(task: Task, received: Received, *, may_fetch: bool) -> str:
-    if not task.spec.workspace:
+    if not (task.spec.workspace or task.left):
         return "it kept no workspace; run it again with --artifact or --warm"
     if not may_fetch:
         return "an agent gets no files from the workspace of a person's task"
+    if received.left_out and task.spec.agent:
+        return "an agent's files that look secret stay on the worker, as do links and unreadable folders"
     if received.left_out:
         return "links and unreadable folders are not sent; name the files themselves"
     if task.spec.folder:

@@ -13,10 +13,13 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.hooks.undo.loss import Loss, NotSaved
+from node.hooks.undo.loss import DELETED, LIKELY_OUTPUT, Loss, NotSaved
 from node.hooks.undo.only_copies import find_only_copies
-from node.hooks.undo.save import set_aside
+from node.hooks.undo.save import Saved, set_aside
 from node.hooks.undo.store import Copy
+
+ALL_WORK = DELETED | {LIKELY_OUTPUT}
+"""The kinds of files that HiveMesh saves before it deletes them itself: all but the folders of tools."""
 
 _log = logging.getLogger(__name__)
 
@@ -24,9 +27,11 @@ _log = logging.getLogger(__name__)
 async def has_only_copies(loss: Loss) -> bool:
     """Return whether a loss has content that exists nowhere else; raises as :func:`keep_only_copies` does."""
     try:
-        return bool(await trio.to_thread.run_sync(find_only_copies, loss))
+        found = await trio.to_thread.run_sync(find_only_copies, loss)
+        Saved(None, found.left_out).check()
+        return bool(found)
     except NotSaved as failed:
-        raise _refusal(failed) from None
+        raise refusal(failed) from None
 
 
 async def keep_only_copies(
@@ -48,13 +53,14 @@ async def keep_only_copies(
             partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link)
         )
     except NotSaved as failed:
-        raise _refusal(failed) from None
+        raise refusal(failed) from None
     if copy is not None:
         _log.info("%s: work was set aside; to bring it back: hivemesh undo %s", what, copy.id)
     return copy
 
 
-def _refusal(failed: NotSaved) -> Refused:
+def refusal(failed: NotSaved) -> Refused:
+    """Return the error with which a deletion is given up."""
     hint = "mend that, or move or delete the files yourself; then run the command again"
     return Refused(
         f"work that may exist nowhere else cannot be set aside, so it stays ({failed.why})",

@@ -186,10 +186,10 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
 
 
 async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> None:
-    """Delete files that a task wrote, with a note; those of a kept workspace are set aside first."""
+    """Delete files that a task wrote, with a note; those of an agent or a kept workspace are set aside first."""
     folder = context.folder_of(task.key)
     note = f"{why}: {some_paths([shown_path(path.removeprefix(f'{EXTRA}/')) for path in paths])}"
-    if (folder / WORKSPACE).is_dir():
+    if (folder / WORKSPACE).is_dir() or (task.spec.agent and context.is_mine(task.key.requester)):
         loss = Loss([f"{folder}/{path}" for path in paths], ignored=())
         if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
             note += f" (set aside there: hivemesh undo {copy.id})"

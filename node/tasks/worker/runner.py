@@ -53,6 +53,7 @@ from node.tasks.step.step_files import unpack
 from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.access import grant_access
+from node.tasks.worker.agent_files import keep_agent_files
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.git_state import restore_git_state
@@ -540,6 +541,8 @@ class TaskRunner:
         if (task := self._context.store.get(key)) is not None:
             await self._context.notes.collect(task, self._context.folder_of(key))
         move_back(self._context, key)
+        if task is not None:
+            event = await keep_agent_files(self._context, task, event)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clean_up, key)
             await self._advance(key, event)

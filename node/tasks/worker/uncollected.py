@@ -11,6 +11,7 @@ import logging
 import os
 import tempfile
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -19,17 +20,19 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import make_bare
 from node.base.system.cache import kept_at, superfluous
+from node.base.system.files import read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
-from node.hooks.undo.loss import DELETED, IGNORED, Loss
+from node.hooks.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
 from node.hooks.undo.store import Copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.state.result import HEAD_BYTES_MAX, NAMED_LEFT_OUT, BadResult, read_result_head_untrusted
-from node.tasks.state.set_aside import has_only_copies, keep_only_copies
+from node.tasks.state.set_aside import has_only_copies, keep_only_copies, refusal
 from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
+from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
 from node.tasks.worker.workspace_parts import WORKSPACE
 
@@ -38,6 +41,7 @@ WORK = ("repo", "tree", WORKSPACE)
 """Directories of a task that stay."""
 NAMED_MAX = 5
 """Number of files that the note for the user names; further ones are only counted."""
+_LIST_S = 60.0  # A task's .gitignore may be a pipe.
 
 _log = logging.getLogger(__name__)
 
@@ -155,7 +159,7 @@ async def set_work_aside(
     context: TaskContext, folder: Path, what: str, *, inode: int = 0, only_ignored: bool = False
 ) -> Copy | None:
     """Move the work in a task's directory to the store; with ``only_ignored``, because all else was fetched, the files
-    that git ignores.
+    that git ignores. The work in its temporary home counts in both cases.
 
     Returns:
         The copy; None if there was nothing to keep, and then nothing is deleted.
@@ -170,20 +174,27 @@ async def set_work_aside(
     try:
         await trio.to_thread.run_sync(bundle_result, folder, inode)
         parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
-        loss = Loss(
-            [str(real / name) for name in parts],
-            {IGNORED} if only_ignored else DELETED,
-            # In a workspace, an ignored folder such as out/ may hold the output of many runs.
-            ignored=() if has_files(folder, WORKSPACE) else await _list_ignored(context, real),
+        paths = [str(real / name) for name in parts]
+        if only_ignored:
+            loss = Loss(paths, {IGNORED, LIKELY_OUTPUT}, ignored=await list_ignored(context, real))
+        else:
+            loss = Loss(paths, ignored=())
+        home = await trio.to_thread.run_sync(
+            partial(find_home_files, real, context.settings.keep, with_conversation=True)
         )
-        if not await has_only_copies(loss):
+        outside = [*home.files, *home.left_out]
+        if not outside and not await has_only_copies(loss):
             return None
         _mark(folder, inode)
+    except NotSaved as failed:
+        raise refusal(failed) from None
     except OSError as error:
         raise Refused(
             f"its work cannot be set aside: {error.strerror}", reason="not_saved", hint="free some disk space"
         ) from None
-    copy = await keep_only_copies(context.undo_dir, [loss, Loss([str(real / MARK)], ignored=())], what, link=True)
+    copy = await keep_only_copies(
+        context.undo_dir, [loss, Loss([*outside, str(real / MARK)], ignored=())], what, link=True
+    )
     await remove_parts(folder, (*parts, "result", MARK), inode)
     return copy
 
@@ -196,14 +207,19 @@ def _mark(folder: Path, inode: int) -> None:
         os.close(at)
 
 
-async def _list_ignored(context: TaskContext, folder: Path) -> list[str]:
+async def list_ignored(context: TaskContext, folder: Path) -> list[str]:
     """List what the ``.gitignore`` files of a task's tree match. Git gets an empty repository, since the task's own may
-    name programs.
+    name programs. If it fails, the whole tree counts.
     """
     if not has_files(folder, "tree"):
         return []
-    with tempfile.TemporaryDirectory(prefix="ignored-", dir=context.folder) as scratch, suppress(MeshError):
+    with (
+        tempfile.TemporaryDirectory(prefix="ignored-", dir=context.folder) as scratch,
+        suppress(MeshError),
+        trio.move_on_after(_LIST_S),
+    ):
         make_bare(empty := Path(scratch, "empty"), sha256=False)
+        (excluded := Path(scratch, "exclude")).write_bytes(read_plain(folder / "repo/info/exclude", 1 << 20) or b"")
         args = [
             f"--git-dir={empty}",
             f"--work-tree={folder / 'tree'}",
@@ -212,11 +228,12 @@ async def _list_ignored(context: TaskContext, folder: Path) -> list[str]:
             "--others",
             "--ignored",
             "--exclude-standard",
+            f"--exclude-from={excluded}",
             "--directory",
         ]
         listed = await context.isolated_git.run(args, cwd=empty)
         return [f"{folder}/tree/{os.fsdecode(name).rstrip('/')}" for name in listed.split(b"\0") if name]
-    return []
+    return [f"{folder}/tree"]
 
 
 def _kept_in(tasks_dir: Path) -> list[Path]:

@@ -6,6 +6,8 @@ WORKSPACE = "workspace"
 """Folder in a task's folder that no sandbox shows. It becomes the kept workspace."""
 READY = f"{WORKSPACE}/ready"
 """File in a task's folder that is older than all that the task writes, and not older than anything else in its tree."""
+IGNORED_FILES, OTHER_FILES = "left.ignored", "left.other"
+"""Folders in a task's folder where ``undo`` puts back the files of an agent that no workspace has."""
 
 
 class UnusableWorkspace(Exception):

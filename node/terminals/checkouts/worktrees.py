@@ -29,7 +29,7 @@ from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 from node.hooks.undo.loss import Loss
 from node.hooks.undo.store import Copy
-from node.tasks.state.set_aside import keep_only_copies
+from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
 from node.terminals.checkouts.branch import choose_branch
 from node.terminals.checkouts.exclude import exclude
@@ -275,7 +275,7 @@ class Worktrees:
                         )
                 copy = await keep_only_copies(
                     self._folder.with_name("undo"),
-                    Loss(paths=[tree.top]),
+                    Loss(paths=[tree.top], kinds=ALL_WORK),
                     "hivemesh terminal remove --worktree",
                     link=True,
                 )

@@ -519,9 +519,9 @@ class TerminalHost:
         if guards_tree:  # The program may have written until its end.
             await check_fetched(self.terminals.context, self.terminals.task(task.text_id))
         removal = await self.worktrees.remove(path, force=force) if path is not None else Removal()
-        if task.spec.tree is not None:
-            context = self.terminals.context
-            is_stored = guards_tree or await is_fetched(context, self.terminals.task(task.text_id))
+        if task.spec.tree is not None or (path is None and task.terminal is not None and task.terminal.sandboxed):
+            context, ended = self.terminals.context, self.terminals.task(task.text_id)
+            is_stored = guards_tree or (task.spec.tree is not None and await is_fetched(context, ended))
             removal = Removal(
                 copy=await set_work_aside(
                     context,

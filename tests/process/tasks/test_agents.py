@@ -359,3 +359,27 @@ def test_the_gate_stands_before_a_delegated_agent(scene: Scene, agent: str, sand
     ]
     assert scene.models.heard("words of the worker")
     assert not scene.models.heard("secret-topic")
+
+
+@pytest.mark.parametrize("agent", [pytest.param(one, marks=needs(one)) for one in ("claude", "codex")])
+def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene: Scene, agent: str):
+    laptop, top = scene.laptop, repository(scene.laptop, f"ignoring-{agent}")
+    (top / ".gitignore").write_text("lib/\nnode_modules/\na.txt\n")
+    files = "a.txt lib/words.py lib/.env node_modules/x.js ~/notes.md $TMPDIR/try.py ~/.claude/plans/p.md"
+    script = f"mkdir -p lib node_modules ~/.claude/plans; echo $((6 * 7))th | tee {files} >/dev/null"
+    (top / "write.sh").write_text(script)
+    options = ("--allow", "Bash") if agent == "claude" else ()
+    said = laptop.run("delegate", "mini", "--agent", agent, *options, "DO sh write.sh", cwd=top).err
+    task = laptop.ask("tasks")[0]
+    assert "left on mini: lib/words.py (5B);" in said
+    [copy] = task["output_set_aside"]
+    kept = ["home/.claude/plans/p.md", "home/notes.md", "tmp/try.py", "tree/lib/.env"]
+    assert sorted(one["path"] for one in copy["paths"]) == kept
+    laptop.run("apply", task["task"], "--artifact", ".", cwd=top)
+    assert {path.name: path.read_text() for path in top.glob("lib/*")} == {"words.py": "42th\n"}
+    scene.mini.run("undo", copy["id"])
+    assert len(list(scene.mini.home.glob(f"tasks/{task['task'][:12]}*/left.other/tree/lib/.env"))) == 1
+    if agent == "claude":
+        laptop.run("say", task["task"], "DO cat ~/.claude/plans/p.md")
+        assert "42th" in json.dumps(scene.models.seen[-1][2]), "the plan goes along with the conversation"
+        assert laptop.ask("tasks")[0]["output_set_aside"] == []

@@ -111,7 +111,8 @@ async def save_discarded(context: TaskContext) -> None:
 def sentence_of(copy: OutputCopy) -> str:
     """Describe a copy, with the command that puts it back."""
     first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
-    return f"output in a workspace{first} was set aside; to bring it back on the worker, there: hivemesh undo {copy.id}"
+    what = "an agent's work" if copy.reason == "agent" else "output in a workspace"
+    return f"{what}{first} was set aside; to bring it back on the worker, there: hivemesh undo {copy.id}"
 
 
 def note_for_old_requester(context: TaskContext, task: Task, left: LeftOutput | None) -> str:

@@ -16,7 +16,7 @@ from node.base.git.bare import IDENTITY
 from node.base.messages.output import LeftPath
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_inner
-from node.hooks.undo.build_output import TOOL_FOLDERS
+from node.hooks.undo.build_output import is_tool_file, is_tool_folder
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.left_output import folders_of, group_files
 from node.tasks.worker.workspace.files import DEPENDENCIES
@@ -25,16 +25,13 @@ DEPTH_MAX = 100
 """Folders within each other that are searched."""
 HOME_BYTES_MIN = 5_000_000
 """Size from which the loss of a hidden folder in a task's home is named; nearly every tool leaves a smaller one."""
-_NOT_OUTPUT = frozenset({*DEPENDENCIES, *TOOL_FOLDERS, ".pixi", ".eggs", ".husky", "CMakeFiles", "autom4te.cache"})
-_INTERMEDIATE = (".o", ".lo", ".pyc", ".class", ".tsbuildinfo", ".egg-info", ".coverage", ".eslintcache", ".DS_Store")
-_MARKERS = frozenset({"CACHEDIR.TAG", "pyvenv.cfg", "conda-meta"})
 _SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")
 _DOWNLOADS = (b"huggingface/", b"torch/", b"whisper/", b"ms-playwright/", b".keras/", b".ollama/")
 
 Found = dict[str, os.stat_result]
 
 
-def list_files(top: Path, is_skipped: Callable[[str, str], bool], markers: Container[str] = ()) -> Found:
+def list_files(top: Path, is_skipped: Callable[[str, str], bool], *, without_tools: bool = False) -> Found:
     """List the files and links below a folder, by relative path; nothing if it is missing or no real folder.
 
     A folder that cannot be read, or is too deep, is listed itself.
@@ -42,12 +39,13 @@ def list_files(top: Path, is_skipped: Callable[[str, str], bool], markers: Conta
     Args:
         top: The folder.
         is_skipped: Gets path and name of each file and folder.
-        markers: Names that make the inner folder which has them be skipped.
+        without_tools: Skip the folders that are a tool's own.
     """
 
     def walk(at: int, prefix: str) -> Iterator[tuple[str, os.stat_result]]:
         names = os.listdir(at)
-        if prefix and any(name in markers for name in names):
+        # CMake's folder has the programs for which the task was run.
+        if prefix and without_tools and "CMakeCache.txt" not in names and is_tool_folder(f"{top}/{prefix[:-1]}"):
             return
         for name in names:
             if is_skipped(path := prefix + name, name):
@@ -80,9 +78,9 @@ def find_output(tree: Path, sent: Container[str]) -> Found:
         if name == ".git":
             # A repository in an ignored folder may have commits of its own. Those of sent submodules have this file.
             return path == name or os.path.lexists(tree / path / IDENTITY)
-        return path in sent or name in _NOT_OUTPUT or name.endswith(_INTERMEDIATE)
+        return path in sent or name in DEPENDENCIES or is_tool_file(path)
 
-    return list_files(tree, is_skipped, _MARKERS)
+    return list_files(tree, is_skipped, without_tools=True)
 
 
 def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> Found:

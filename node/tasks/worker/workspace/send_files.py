@@ -11,6 +11,7 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.errors import Refused
+from mesh.base.known_secrets import is_secret_name
 from mesh.base.names import TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
 from mesh.base.printable import escaped_exactly, truncate
@@ -37,7 +38,7 @@ from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.output import find_matches
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
-from node.tasks.worker.workspace_parts import WORKSPACE
+from node.tasks.worker.workspace_parts import IGNORED_FILES, WORKSPACE
 
 _READ_BYTES = 16 * CHUNK_BYTES_MAX
 
@@ -67,7 +68,8 @@ class FileSender:
         """Send the files, and return the number of matches that were left out."""
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
-        if task is None or not task.final or not (name := workspace_name(context.folder_of(task.key))):
+        name = workspace_name(context.folder_of(task.key)) if task else ""
+        if task is None or not task.final or not (name or task.spec.agent):
             raise Refused("it knows no workspace of that task; see hivemesh undo there", reason="no_result")
         await self.workspaces.wait_at_rest(name)
         with ExitStack() as stack:
@@ -79,7 +81,9 @@ class FileSender:
             left_out = 0
             for path, (top, listed) in sorted(found.items()):
                 is_plain = stat.S_ISREG(listed.st_mode) and (trusts_links or listed.st_nlink == 1)
-                if is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
+                if task.spec.agent and is_secret_name(os.path.basename(os.fsdecode(path))):
+                    left_out += 1
+                elif is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
                     await _send_file(conversation, top, path, listed, task)
                 else:
                     left_out += 1
@@ -101,6 +105,11 @@ class FileSender:
         """List the places that may have a task's files, the oldest first, each with the paths that were sent to it."""
         context = self.context
         own, place, in_use = context.folder_of(task.key), place_of(context, name), context.folder / name
+        if not name:
+            path = str(own.parent.resolve() / own.name / IGNORED_FILES)
+            return [
+                (Path(one.folder, "files"), set()) for one in list_copies(str(context.undo_dir)) if one.path == path
+            ]
         if is_kept(own):
             return [(own / "tree", sent_paths(own / WORKSPACE))]
         trees = [

@@ -18,7 +18,6 @@ from node.hooks.undo.store import list_copies
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.requester.submit import RunRequest
-from node.tasks.state.set_aside import copy_json
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside
@@ -76,7 +75,7 @@ async def test_a_tree_that_no_record_accounts_for_is_set_aside_and_stays_once_it
             "KEY=1\n",
         ]
         assert [(folder / "tree" / name).exists() for name in ("dist", "node_modules", "../repo/config")] == [
-            False,
+            True,
             False,
             True,
         ]
@@ -94,12 +93,14 @@ async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path
         assert str(folder) in context.warnings()[0]
 
 
-async def test_of_a_fetched_tree_only_ignored_files_of_a_person_are_set_aside(tmp_path: Path):
+async def test_of_a_fetched_tree_the_ignored_files_and_the_work_in_its_home_are_set_aside(tmp_path: Path):
     async with Fleet(tmp_path).machine("mini").up() as works:
         hostile_tree(folder := works._context.folder / ("n" * 16), tmp_path / "trap")
+        work = ["home/.claude/plans/a.md", "home/.claude/projects/x/1.jsonl", "home/notes.txt", "tmp/try.py"]
+        write(folder, dict.fromkeys([*work, "home/.claude/.credentials.json", "home/.cache/pip/a"], "x"))
         copy = await set_work_aside(works._context, folder, "hivemesh terminal remove", only_ignored=True)
         assert copy is not None
-        assert copy_json(copy) == {"id": copy.id, "files": ["tree/.env", MARK]}
+        assert sorted(copy.files) == [*work, "tree/.env", "tree/dist/out.js", MARK]
 
 
 async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
