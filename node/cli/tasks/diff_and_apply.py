@@ -18,6 +18,7 @@ from node.cli.foreground import run_in_foreground
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
 from node.cli.set_aside import print_losses, print_set_aside
+from node.cli.tasks.left_output import output_lines
 from node.cli.tasks.task_id import add_task_id, task_id
 
 SHOWN_MAX = 20
@@ -68,6 +69,7 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
         if target.kind != "task" and target.session and not target.facts.get("tree"):
             return _diff_of_session(console, target.session)
         named = target.id
+        _note_left(console, target)
     found: Any = call(console.home, "diff", {"task": named, **_here()}, timeout_s=DIFF_S)
     if console.as_json:
         console.json(found)
@@ -96,6 +98,12 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
         raise OurFault(f"git cannot be started: {error.strerror}", hint="install git, or use --json") from None
     # If the reader closes the pipe, as ``head`` does, git ends with SIGPIPE.
     return 0 if code in (0, -13, 141) else 1
+
+
+def _note_left(console: Console, target: Target) -> None:
+    """Name the ignored files that an agent wrote, since its changes may not work without them."""
+    if target.facts.get("agent") and target.facts.get("left") and not console.as_json:
+        console.note(f"ignored by git, and {output_lines(target.facts)[-1]}")
 
 
 def _diff_of_session(console: Console, session: str) -> int:
@@ -150,6 +158,8 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
             return _apply_other(arguments, console, target)
         check_known_here(target, "apply")
         named = target.id
+        if not (arguments.artifact or arguments.undo):
+            _note_left(console, target)
     args = {
         "task": named,
         "undo": arguments.undo,

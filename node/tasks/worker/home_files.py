@@ -18,7 +18,8 @@ from node.tasks.state.left_output import parents
 
 _OF_TOOLS = (
     *(f"home/{name}" for name in (GATE, QUESTIONS, ".claude.json*", ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
-    *(f"home/{name}" for name in (".cache", ".local", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
+    *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
+    *(f"home/.local/{name}" for name in ("lib", "share", "state")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
     *(f"tmp/{name}" for name in (".*", "claude-*/started", "claude-*-cwd", "codex-*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),

@@ -375,6 +375,7 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     [copy] = task["output_set_aside"]
     kept = ["home/.claude/plans/p.md", "home/notes.md", "tmp/try.py", "tree/lib/.env"]
     assert sorted(one["path"] for one in copy["paths"]) == kept
+    assert all("lib/words.py" in laptop.run(verb, task["task"], cwd=top).err for verb in ("diff", "apply"))
     laptop.run("apply", task["task"], "--artifact", ".", cwd=top)
     assert {path.name: path.read_text() for path in top.glob("lib/*")} == {"words.py": "42th\n"}
     scene.mini.run("undo", copy["id"])

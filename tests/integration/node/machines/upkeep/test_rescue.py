@@ -28,6 +28,8 @@ def test_trees_and_set_aside_work_are_usable_after_a_purge(tmp_path: Path):
             f"tasks/{'b' * 16}/log/0": "",
             f"tasks/{TASK}/tree/.git": f"gitdir: {folder}/repo\n",
             f"tasks/{TASK}/tree/new": "new\n",
+            f"tasks/{TASK}/home/.claude/plans/a.md": "plan\n",
+            f"tasks/{TASK}/home/.claude/.credentials.json": "login\n",
         },
     )
     git(tmp_path, "clone", "-q", "--bare", str(shop), str(mirror))
@@ -53,6 +55,7 @@ def test_trees_and_set_aside_work_are_usable_after_a_purge(tmp_path: Path):
         "?? new",
         "one",
     ]
+    assert [one.name for one in (place / f"task-{TASK}/home/.claude").rglob("*.*")] == ["a.md"]
     assert (place / f"undo-{copy.id}/files/notes").read_text() == "mine\n"
     git(shop, "branch", "-D", "lost")
     git(shop, "gc", "-q", "--prune=now")

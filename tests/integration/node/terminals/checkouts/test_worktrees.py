@@ -428,7 +428,7 @@ async def test_ignored_files_and_an_ignored_clone_are_set_aside_and_come_back(
 ) -> None:
     shop = user.repository(files={".gitignore": ".env\nlib/\nbuild/\n"})
     path = (await trees.add(shop, "x")).path
-    write(path, {".env": "KEY=1\n", "build/a.o": "built", **({"a.txt": "edited\n"} if force else {})})
+    write(path, {".env": "KEY=1\n", "build/results.csv": "1,2", **({"a.txt": "edited\n"} if force else {})})
     user.git(path, "clone", "-q", str(shop), "lib")
     commit = user.commit(path / "lib", {"unpushed": "1\n"})
     copy = (await trees.remove(path, force=force)).copy
@@ -437,7 +437,7 @@ async def test_ignored_files_and_an_ignored_clone_are_set_aside_and_come_back(
     assert {".env", "lib/.git/"} <= set(copy.files)
     assert ((path / ".env").read_text(), (path / "build").exists(), user.git(path / "lib", "rev-parse", "HEAD")) == (
         "KEY=1\n",
-        False,
+        True,
         commit,
     )
     assert user.git(path, "status", "-s").strip() == ("M a.txt" if force else "")
