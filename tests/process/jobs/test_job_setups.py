@@ -62,6 +62,7 @@ def test_a_rust_check_has_its_dependencies_compiled_and_its_own_code_fresh(tmp_p
     with open_job_fleet(tmp_path) as fleet:
         fleet.home.end()
         fleet.home.environ |= {"RUSTUP_HOME": f"{user}/.rustup", "CARGO_HOME": f"{user}/.cargo"}
+        (fleet.home.user / ".profile").write_text(f"export PATH={fleet.home.environ['PATH']}\n")
         fleet.home.up()
         plan = "[profile]\nsetup = 'auto'\n[[task]]\nname = 'a'\nrun = 'sed -i s/before/after/ src/lib.rs'\n"
         shown = fleet.run(f"{plan}verify = 'cargo test -v --lib 2>&1'\n", cwd=fleet.repository("rust", files))
