@@ -141,6 +141,7 @@ JOBS: Feature[_Jobs] = Feature(
                 "may_set_up": "--yes",
                 "on": "--on",
                 "deliver_pr": "--deliver pr",
+                "auto": "--auto",
             },
             shows_presence=True,
         ),

@@ -132,6 +132,7 @@ class JobHandlers:
             "docs_dir": now.jobs_docs_dir,
             "lead": _lead(call),
             "yes": call.flag("yes"),
+            "is_auto": call.flag("auto"),
             "plan_only": call.flag("plan_only"),
         }
         return _converted(stated, Settings, "an option")

@@ -11,6 +11,7 @@ from node.cli.amounts import typed_usd
 from node.cli.console import Console, shown
 from node.cli.jobs.job_text import shown_state
 from node.cli.lists import Listing, fields
+from node.cli.tree_questions import add_auto_option
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -170,6 +171,7 @@ def _add_starts(commands: Any) -> None:
     add.add_argument("--max-retries", metavar="2", type=int, help="attempts after the first")
     add.add_argument("--timeout-min", metavar="45", type=_minutes, help="minutes of one attempt")
     for parser in (run, start, add):
+        add_auto_option(parser)
         parser.add_argument("--on", metavar="MACHINE", help="let this machine keep the job, so that this one may sleep")
         parser.add_argument(
             "--where", metavar="WISH", action="append", help="only machines that meet this, as for run; repeatable"

@@ -104,7 +104,9 @@ def _options(arguments: argparse.Namespace) -> dict[str, object]:
     if arguments.budget_usd is not None and not 0 < arguments.budget_usd < math.inf:
         raise Usage("--budget-usd is an amount above 0, such as 5")
     deliver = {f"deliver_{arguments.deliver}": True} if arguments.deliver else {}
-    return {key: getattr(arguments, key) for key in ("on", "where", "after", "parallel", "budget_usd")} | deliver
+    return {
+        key: getattr(arguments, key) for key in ("on", "where", "after", "parallel", "budget_usd", "auto")
+    } | deliver
 
 
 def _start(args: dict[str, object], data: bytes | None, arguments: argparse.Namespace, console: Console) -> int:

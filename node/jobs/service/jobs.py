@@ -220,6 +220,7 @@ class Jobs:
                 caller = base32(caller_id(self.ports.context, request.agent)) if request.agent else ""
                 address = request.agent.address if request.agent else ""
                 warnings = await self.ports.profiles.warnings(Path(base.top))
+                left_out = await self._left_out(request, id_, base)
                 found = await self.create(
                     id_,
                     request.brief(),
@@ -239,7 +240,20 @@ class Jobs:
         limits = (
             [f"limits of this job, because an agent started it: ${found['budget_usd']:.2f}"] if request.agent else []
         )
-        return found | {"notes": [*notes, *limits, *warnings]}
+        return found | {"notes": [*notes, *left_out, *limits, *warnings]}
+
+    async def _left_out(self, request: StartRequest, id_: str, base: Base) -> list[str]:
+        if request.plan is not None and not any(step.prompt for step in request.plan.steps):
+            return []
+        site = JobSite(
+            id_,
+            Path(base.top),
+            by_agent=request.agent is not None,
+            base="" if request.ref and request.stack is None else base.commit,
+            first_commit=base.commit,
+            is_auto=request.settings.is_auto,
+        )
+        return await left_out_notes(self.ports.context, site)
 
     def _within_session_limit(self, request: StartRequest) -> StartRequest:
         if request.agent is None or (cents := session_share_cents(self.ports.context, request.agent)) is None:

@@ -62,6 +62,8 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         setup=job.profile.setup if job.profile else "",
         # A commit that was named may be the work of another job.
         base="" if origin.is_from_ref and origin.stack is None else job.base,
+        first_commit=job.base,
+        is_auto=job.settings.is_auto,
     )
 
 

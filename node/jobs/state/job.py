@@ -44,6 +44,7 @@ class Settings(Struct, frozen=True):
         is_reviewed: Another agent reviews each change, although the job has no goal.
         design: ``large`` becomes ``auto`` or ``full`` once an agent has sized the goal.
         docs_dir: The folder of the repository that gets the approved documents, or empty.
+        is_auto: Its writers have ``--auto``.
     """
 
     parallel: int = 32
@@ -61,6 +62,7 @@ class Settings(Struct, frozen=True):
     is_stacked: bool = False
     is_reviewed: bool = False
     docs_dir: str = ""
+    is_auto: bool = False
 
 
 class Entry(Struct, frozen=True, array_like=True):

@@ -23,6 +23,8 @@ class JobSite:
         is_snapshot: Its commits can be sent as they are; else submodules and a shallow history are resolved first.
         setup: That key of its profile.
         base: The commit of the user's own tree; only what its setup makes is cached for other commits.
+        first_commit: The job's base, whoever made it; its agents get their instructions from it.
+        is_auto: ``--auto`` is given.
     """
 
     job: str
@@ -33,6 +35,8 @@ class JobSite:
     address: str = ""
     setup: str = ""
     base: str = ""
+    first_commit: str = ""
+    is_auto: bool = False
 
 
 @dataclass(frozen=True, slots=True)

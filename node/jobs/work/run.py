@@ -11,6 +11,7 @@ from msgspec import structs
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
 from node.base.agents.catalog import AGENTS
+from node.base.messages.access import Access
 from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import AskCapacity, TaskSpec
 from node.base.peers.on_demand import is_reachable
@@ -24,6 +25,7 @@ from node.jobs.work.options import COMMAND, Option, options_of
 from node.jobs.work.placer import Demand, Placer
 from node.jobs.work.ports import JobSite
 from node.jobs.work.submit import StepSubmitter, key_of, put_mark, spec_for_slot
+from node.tasks.agent.config import CONFIG
 from node.tasks.requester.placement import read_requirements
 from node.tasks.service import Tasks
 from node.tasks.state.events import TaskLost
@@ -163,8 +165,17 @@ class ActionRun:
         terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
         gateway = self._context.clusters.gateway_of(action.placement.on, self._context.directory)
         cluster = before.spec.cluster if before else action.placement.on if gateway else ""
+        access = Access(auto=self._site.is_auto and isinstance(action, RunAgent) and not step.read_only)
         question = AskCapacity(
-            spec.kind, spec.repository, spec.timeout_s, spec.project, "", self._site.by_agent, terms, cluster
+            spec.kind,
+            spec.repository,
+            spec.timeout_s,
+            spec.project,
+            "",
+            self._site.by_agent,
+            terms,
+            cluster,
+            access=access,
         )
         requirements = read_requirements([one for one in action.placement.where if one != SANDBOX])
         leaves_quota = before is not None and isinstance(action, RunAgent) and action.fallback is not None
@@ -324,6 +335,7 @@ class ActionRun:
         if task.reason == "quota":
             self._shared.placer.forget(task.worker)
         step_files.remove(context, task)
+        step_files.remove(context, task, CONFIG)
         ended = await ended_of(context, self._action.id, task, report, self._action.commit)
         is_moved = self._is_withdrawn(task, number) and not self._cancelled.is_set()
         return (

@@ -33,6 +33,7 @@ from node.base.system.remove import remove_folder
 from node.jobs.plan.patterns import is_in_tree
 from node.jobs.plan.profile import AUTO, NONE
 from node.jobs.state.actions import RunAgent, RunCommand
+from node.jobs.work.agent_config import with_step_config
 from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
@@ -215,6 +216,7 @@ class StepSubmitter:
                 origin=os.fsencode(known.repository.top),
                 agent_depth=int(site.by_agent),
             )
+            task = await with_step_config(context, site, known.repository, task)
             await step_files.store(context, task, step_files.FILES, content.files)
             await context.store.put(task)
         return task

@@ -1,4 +1,4 @@
-"""Notes for agents with a home of their own: those of delegated tasks, and of terminals in a sandbox.
+"""Notes for agents with a home of their own: those of delegated tasks and jobs, and of terminals in a sandbox.
 
 They get a copy. What they change in it waits for a yes, since nobody watched what they read.
 """
@@ -47,7 +47,7 @@ class TaskNotes:
     async def give(self, task: Task) -> str:
         """Copy the notes into the home of a task that is about to start; returns the text for its prompt."""
         spec = task.spec
-        if self.exchange.is_on and agent_of(spec) and spec.tree and not spec.step and not spec.cluster:
+        if self.exchange.is_on and agent_of(spec) and spec.tree and not spec.cluster:
             with contained("the notes of a task"):
                 if repository := await self._repository_of(task):
                     return await self.books.run(self._copy, task, repository)

@@ -204,7 +204,7 @@ def _collect(
         found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
         deny = _joined(kind.denials(found), deny)
     config = replace(kind.collect(found), deny=deny, is_of_commit=blobs is not None)
-    return config, left_out_line(found, may_add_auto=origin.is_own and not by_agent)
+    return config, left_out_line(found, may_add_auto=origin.is_own and not (by_agent or origin.is_review))
 
 
 def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:

@@ -2,10 +2,17 @@
 
 from __future__ import annotations
 
+from contextlib import suppress
+
 from mesh.base.codec import encode
+from mesh.base.errors import Refused
+from node.base.agents import config
+from node.base.agents.configs import CONFIG_FORMATS
 from node.base.config.model_endpoint import Endpoint
+from node.base.messages.agent_config import AgentConfig, ConfigFile
 from node.base.messages.steps import HomeFile, StepFiles, StepReport
 from node.jobs.work.model import parse_judgement_untrusted, parse_usage_untrusted
+from node.tasks.agent.config import read_config_untrusted
 from node.tasks.step.step_files import read_files_untrusted, read_report_untrusted
 from tests.fakes.chat_server import completion
 from tests.fuzz.target import Target
@@ -15,12 +22,32 @@ def _step_files(data: bytes) -> None:
     assert all(part and part[0] != "." for one in read_files_untrusted(data).files for part in one.name.split("/"))
 
 
+def _agent_config(data: bytes) -> None:
+    target = config.Target("/home/task", ["/tree/a"], ".", (), lambda _: (), is_auto=True)
+    for kind in CONFIG_FORMATS.values():
+        with suppress(Refused):
+            for one in kind.install(read_config_untrusted(data), target).files:
+                assert one.name.startswith((".claude/", ".codex/", ".agents/"))
+                assert ".." not in one.name.split("/")
+
+
+_CONFIG = AgentConfig(
+    (
+        ConfigFile(".claude/agents/a.md", b"---\nhooks: a\n---\n!`a` @/a"),
+        ConfigFile(".codex/agents/a.toml", b'name="a"'),
+    ),
+    ('prefix_rule(["a"], "forbidden")', "Read(/a)"),
+    '{"allow": ["Bash"], "hooks": {"Stop": [{}]}, "servers": {"a": {"command": "a"}}}',
+)
+
+
 def _judgement(data: bytes) -> None:
     passed, reasons = parse_judgement_untrusted(data)
     assert passed or "".join(reasons).encode()
 
 
 STEP_TARGETS: dict[str, Target] = {
+    "node.tasks.agent.config.read_config_untrusted": Target(_agent_config, (encode(_CONFIG),)),
     "node.tasks.step.step_files.read_files_untrusted": Target(
         _step_files, (encode(StepFiles((HomeFile("quotes/a.diff", b"+x\n"), HomeFile("status.json", b"{}")))),)
     ),

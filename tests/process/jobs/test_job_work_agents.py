@@ -5,6 +5,7 @@ themselves.
 from __future__ import annotations
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -170,3 +171,26 @@ async def test_without_a_sandbox_codex_commits_and_writes_its_letter_in_its_own(
             {"done.json": b"{}\n"},
             "mine",
         ), site.models.turns[0].results
+
+
+@pytest.mark.parametrize(("agent", "real"), REAL)
+async def test_a_reviewer_has_the_instructions_of_the_base_and_none_of_the_work(tmp_path: Path, agent: str, real: bool):
+    async with open_site(tmp_path, real=real) as site:
+        commits = {}
+        for name in ("base", "work"):
+            (site.top / "AGENTS.md").write_text(f"mark-{name}")
+            for folder in (".claude", ".agents"):
+                (skill := site.top / folder / "skills" / name).mkdir(parents=True)
+                (skill / "SKILL.md").write_text(f"---\nname: mark-{name}-skill\ndescription: mark-{name}-skill\n---\n")
+            git(site.top, "add", ".")
+            git(site.top, "commit", "-m", name)
+            commits[name] = git(site.top, "rev-parse", "HEAD").strip()
+        site.job = replace(site.job, first_commit=commits["base"])
+        ended = await site.run(
+            site.agent(choice=Choice(agent), role="reviewer", read_only=True, commit=commits["work"])
+        )
+        assert ended.outcome == "ok", ended
+        assert set(re.findall("mark-[a-z-]+", str((site.models.seen, site.models.turns)))) == {
+            "mark-base",
+            "mark-base-skill",
+        }

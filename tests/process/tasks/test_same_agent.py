@@ -232,7 +232,7 @@ def test_a_file_from_outside_is_read_without_a_prompt_also_in_a_follow_up(scene:
 def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
     scene.mini.run("config", "set", "terminals.allow", "mine")
     prompt = f"DO uname -s\nDO touch ran-forbidden\nDO sh server.sh last </dev/null; ls\nHOLD {agent}"
-    words = ("mini", "--agent", agent, "--name", agent, "--auto", "-d", "--prompt", prompt)
+    words = ("mini", "--agent", agent, "--name", agent, "--auto", "--prompt", prompt)
     assert "your personal hooks" in scene.laptop.run("terminal", "new", *words, cwd=scene.shop).err
     try:
         until("the agent has made its calls", lambda: agent in scene.agents.models.holding)
