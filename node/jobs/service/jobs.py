@@ -39,6 +39,8 @@ from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Ended, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.steps.budget import reserved_usd
+from node.jobs.work.agent_config import left_out_notes
+from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
 from node.tasks.requester.agent_limits import caller_id, session_share_cents
 from node.tasks.state.context import TaskContext
