@@ -64,8 +64,10 @@ def test_a_rust_check_has_its_dependencies_compiled_and_its_own_code_fresh(tmp_p
         fleet.home.environ |= {"RUSTUP_HOME": f"{user}/.rustup", "CARGO_HOME": f"{user}/.cargo"}
         (fleet.home.user / ".profile").write_text(f"export PATH={fleet.home.environ['PATH']}\n")
         fleet.home.up()
-        plan = "[profile]\nsetup = 'auto'\n[[task]]\nname = 'a'\nrun = 'sed -i s/before/after/ src/lib.rs'\n"
-        shown = fleet.run(f"{plan}verify = 'cargo test -v --lib 2>&1'\n", cwd=fleet.repository("rust", files))
+        top = fleet.repository("rust", files)
+        fleet.home.run("job", "profile", "edit", "setup", "auto", "--anyway", "--yes", cwd=top)
+        plan = "[[task]]\nname = 'a'\nrun = 'sed -i s/before/after/ src/lib.rs'\n"
+        shown = fleet.run(f"{plan}verify = 'cargo test -v --lib 2>&1'\n", cwd=top)
         assert shown["state"] == "ready", shown["log"]
         log = fleet.home.run("logs", shown["steps"][0]["checks"][0]["task"])
         assert ("Fresh tax" in log.out, "after ... ok" in log.out, "no-run" in log.err) == (True, True, False), log
