@@ -99,7 +99,7 @@ class BeforeCall:
         self._by, self._what = _plain(f"{report['agent']} {report['session'][:8]}"), call.tool
         self._marker = find_marker(home.undo_dir, report) if is_allowed else ""
         self._marker = self._marker or new_marker(home.undo_dir, report, f"{report['at_ms']}-{new_id()}")
-        self._fields: dict[str, Any] = {"tops": [], "copy": "", "named": [], "has_started": is_allowed}
+        self._fields: dict[str, Any] = {"tops": [], "copy": "", "named": [], "judged": [], "has_started": is_allowed}
         self._left_out: dict[str, str] = {}
         self._stored: dict[tuple[str, int], str] = {}
         self._discards = call.may_discard()
@@ -141,13 +141,13 @@ class BeforeCall:
             raise NotSaved(f"the copy cannot be made: {error.strerror}") from error
 
     def _take_snapshots(self) -> None:
-        from node.hooks.undo.snapshots.projects import described, projects_of  # The hook after a call needs no parser.
+        from node.hooks.undo.snapshots.projects import described, moved_by, projects_of  # Only needed before a call.
 
         scopes, store, deadline = projects_of(self._call), self._home.undo_dir, Deadline(2 * SAVE_S)
         tops, what = list(scopes), _plain(described(self._call))
         if not tops:
             return
-        self._fields.update(tops=tops, what=what.removeprefix("before "))
+        self._fields.update(tops=tops, judged=moved_by(self._call), what=what.removeprefix("before "))
         self._write_marker()
         for number, top in enumerate(tops):
             if number >= TREES_MAX:
@@ -201,7 +201,7 @@ class BeforeCall:
             if reason != OUTPUT or not any(is_within(path, top) for top in self._fields["tops"]):
                 self._left_out[path] = reason
         # All kinds of files at these paths were judged here, so the hook after the call says nothing about them.
-        self._fields["judged"] = [path for loss in discards.losses if IGNORED in loss.kinds for path in loss.paths]
+        self._fields["judged"] += [path for loss in discards.losses if IGNORED in loss.kinds for path in loss.paths]
         self._fields["judged"] += saved.left_out
         self._write_marker()
         saved.check(limits)
@@ -233,7 +233,7 @@ def after_call(home: Home, report: Mapping[str, Any], marker: str, duration_ms: 
         _guarded(record)
     drop_marker(marker)
     told, cwd = [], os.path.realpath(report["cwd"] or "/")
-    saved = [_relative(path, cwd) for path, place in places.items() if place == SAVED]
+    saved = [_relative(path, cwd) for path, place in sorted(places.items()) if place == SAVED]
     if saved and not fields["copy"]:
         told.append(
             f"HiveMesh has a copy of uncommitted work that this call removed: {_listed(saved)}. {_hint(marker)}"

@@ -8,6 +8,7 @@ import shlex
 import tempfile
 import time
 from collections.abc import Mapping, Sequence
+from contextlib import suppress
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import NOT_FOUND, OurFault, Usage
@@ -17,12 +18,15 @@ from node.base.operations.operation import Operation
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table
 from node.hooks.gate.work_tree import is_within, resolved, working_folder
+from node.hooks.save_before_call import SAVE_S
 from node.hooks.undo.history import Entry, list_entries
-from node.hooks.undo.loss import OUTPUT, REASONS
+from node.hooks.undo.loss import OUTPUT, REASONS, NotSaved
 from node.hooks.undo.repository import tree_around
 from node.hooks.undo.restore import preview, restore
 from node.hooks.undo.revert import DAMAGED, WHY_LEFT, Reversal
 from node.hooks.undo.snapshots.prune import expire
+from node.hooks.undo.snapshots.recorder import Recorder
+from node.hooks.undo.snapshots.tree_store import TreeStore
 from node.hooks.undo.store import NAMES_MAX, make_room
 
 HEADS = (
@@ -173,10 +177,20 @@ def _visible(console: Console) -> list[Entry]:
     return [entry for entry in entries if is_own(entry.about.repository, entry.about.path)]
 
 
+def _look_here(store: str) -> None:
+    """Bring the list up to date for the present project, if agents have worked in it."""
+    top = tree_around(resolved(working_folder() or "/")).top
+    if TreeStore.of(store, top).calls():
+        # In a sandbox the store cannot be written; the last snapshot is listed anyway.
+        with suppress(NotSaved, OSError), Recorder(store, top, SAVE_S) as recorder:
+            recorder.look()
+
+
 def _list(console: Console, *, with_routine: bool) -> int:
     now_ms = time.time_ns() // 1_000_000
     make_room(console.home.undo_dir, now_ms)
     expire(console.home.undo_dir, now_ms)
+    _look_here(console.home.undo_dir)
     visible = [entry for entry in _visible(console) if entry.copy or entry.changed or entry.files or entry.left_out]
     if console.as_json:
         console.json([_as_json(entry) for entry in visible if with_routine or not entry.about.is_routine])

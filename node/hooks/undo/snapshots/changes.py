@@ -134,7 +134,7 @@ def destroyed_by(changes: Changes) -> dict[str, Version]:
     """Return the uncommitted versions that were wiped, by name; a file that was only moved is not among them."""
     created = [step["new"] for steps in changes.values() for step in steps if step["new"]]
     ids = {version[ID] for version in created}
-    unread_sizes = {version[SIZE] for version in created if version[PLACE] != COMMITTED}
+    unread_sizes = {version[SIZE] for version in created if not is_kept(version)}
     found = {}
     for name, steps in changes.items():
         for step in filter(is_wipe, steps):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from hive.shell.file_arguments import WRITES, changes_nothing, has_unknown_effect
+from hive.shell.file_arguments import MOVES, WRITES, changes_nothing, has_unknown_effect
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
 from node.hooks.gate.work_tree import is_within, resolved
 
@@ -48,6 +48,11 @@ def _project_at(folder: str, call: Call) -> str:
         return top
     is_other = is_within(call.home, folder) or folder in _SHARED or "/." in folder.removeprefix(call.home)
     return "" if is_other or not os.path.isdir(folder) else folder
+
+
+def moved_by(call: Call) -> list[str]:
+    """List the paths that a call moves, which are not lost although they vanish."""
+    return [access.real for access in call.accesses if access.use == MOVES]
 
 
 def described(call: Call) -> str:

@@ -127,6 +127,10 @@ class Recorder:
             note_protection(self._root, self._top, reason)
         return scan.is_complete
 
+    def look(self) -> None:
+        """Record what was destroyed since the last call, as by a program in the background."""
+        self._scan()
+
     def catch_up(self) -> None:
         """Complete a snapshot for which a hook had no time, unless that has not helped the hooks the last time."""
         if not self._state["is_caught_up"]:

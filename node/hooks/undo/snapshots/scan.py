@@ -10,6 +10,7 @@ import marshal
 import os
 import stat
 import time
+import zlib
 
 from node.base.system.open_at import open_file
 from node.hooks.undo.build_output import is_tool_folder
@@ -53,7 +54,7 @@ _HASHED_MAX = 500
 _HASHED_BYTES_MAX = 1 << 20
 """Tracked files, and the size of one, from which asking git's index is cheaper than reading them."""
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
-_SUM, _NAMES, _MARKS, _MODES, _INNER, _UNTRACKED, _IS_TRACKED, _PROBLEM = range(8)
+_SUM, _NAMES, _FACTS, _INNER, _UNTRACKED, _IS_TRACKED, _PROBLEM = range(7)
 """Fields of a folder in the state. Names, marks and modes of its files are packed, so the state loads fast.
 The sum changes with the folder or any of its files, and is 0 if the folder must be read again.
 """
@@ -85,18 +86,22 @@ def _files_of(known: tuple[Any, ...] | None) -> dict[str, tuple[int, int]]:
     """Unpack the mark and the mode of each file of a folder."""
     if not known or not known[_NAMES]:
         return {}
-    facts = zip(marshal.loads(known[_MARKS]), marshal.loads(known[_MODES]), strict=True)
+    facts = marshal.loads(zlib.decompress(known[_FACTS]))
     return dict(zip(os.fsdecode(known[_NAMES]).split("/"), facts, strict=True))
 
 
-def _is_unchanged(at: int, known: tuple[Any, ...]) -> bool:
+def _is_unchanged(path: str, known: tuple[Any, ...]) -> bool:
     if not known[_SUM]:
         return False
-    lstat, total = os.lstat, mark_of(os.fstat(at))
     try:
-        for name in known[_NAMES].split(b"/") if known[_NAMES] else ():  # This takes most of a large project's time.
-            status = lstat(name, dir_fd=at)
-            total += status.st_ctime_ns + status.st_size
+        at = os.open(path, _FOLDER)
+        try:
+            lstat, total = os.lstat, mark_of(os.fstat(at))
+            for name in known[_NAMES].split(b"/") if known[_NAMES] else ():  # Most of a large project's time.
+                status = lstat(name, dir_fd=at)
+                total += status.st_ctime_ns + status.st_size
+        finally:
+            os.close(at)
     except OSError:
         return False
     return bool(total == known[_SUM])
@@ -204,9 +209,10 @@ class Scan:
 
     def _move_head(self, new: Tracked) -> None:
         """Put in doubt each file that another commit has in another version."""
-        old_table, new_table = self.tracked.table(), new.table()
+        old = {folder: self.tracked.packed(folder) for folder in self._folders}  # The new commit replaces the cache.
+        new_table = new.folders()
         for folder, known in self._folders.items():
-            if old_table.get(folder) == new_table.get(folder):
+            if old[folder] == new.packed(folder):
                 continue
             before, after = self.tracked.files_in(folder), new.files_in(folder)
             self._folders[folder] = (0, *known[_NAMES:_IS_TRACKED], folder in new_table, known[_PROBLEM])
@@ -224,7 +230,11 @@ class Scan:
         for folder in queue:
             self._search.left_s()
             known = self._folders.get(folder)
-            is_tracked = known[_IS_TRACKED] if known else folder in self.tracked.table()
+            is_plain = scope is None and known and known[_IS_TRACKED] and not known[_UNTRACKED]
+            if known and is_plain and _is_unchanged(f"{self._top}/{folder}"[:-1], known):
+                queue += known[_INNER]
+                continue
+            is_tracked = known[_IS_TRACKED] if known else folder in self.tracked.folders()
             root = "" if is_tracked else self._ignored_root(folder, is_new=known is None)
             pools = ("ignored", root) if root else ("untracked",)
             left = min(room["ignored"], room.setdefault(root, IGNORED_SEEN_MAX)) if root else room["untracked"]
@@ -264,11 +274,11 @@ class Scan:
 
     def _visit(self, folder: str, known: tuple[Any, ...] | None, room: int) -> tuple[Any, ...] | None:
         path = f"{self._top}/{folder}"[:-1]
+        if known and _is_unchanged(path, known):
+            return known
         try:
             at = os.open(path, _FOLDER)
             try:
-                if known and _is_unchanged(at, known):
-                    return known
                 if self._store.folder.startswith(f"{path}/undo/"):  # HiveMesh's own home, with its keys.
                     return None
                 if not (folder and is_work_tree(path)):
@@ -282,7 +292,7 @@ class Scan:
                 return None
             problem = UNREADABLE
         self._forget(folder, is_deleted=False)
-        self._folders[folder] = (0, b"", b"", b"", (), 0, False, problem)
+        self._folders[folder] = (0, b"", b"", (), 0, False, problem)
         return self._folders[folder]
 
     def _is_young(self, status: os.stat_result) -> bool:
@@ -292,7 +302,7 @@ class Scan:
         self, folder: str, at: int, committed: dict[str, str], room: int
     ) -> tuple[dict[str, os.stat_result], list[str], int]:
         """Return a folder's files, its folders, and how many of both are untracked."""
-        table, files, inner, untracked = self.tracked.table(), {}, [], 0
+        table, files, inner, untracked = self.tracked.folders(), {}, [], 0
         is_tools = folder and folder not in table and is_tool_folder(f"{self._top}/{folder[:-1]}")
         with os.scandir(at) as entries:
             for entry in entries:
@@ -344,11 +354,10 @@ class Scan:
         self._folders[folder] = (
             0 if is_young else mark_of(own) + sum(status.st_ctime_ns + status.st_size for status in files.values()),
             os.fsencode("/".join(files)),
-            marshal.dumps(list(marks.values()), 2),
-            marshal.dumps([status.st_mode for status in files.values()], 2),
+            zlib.compress(marshal.dumps([(marks[last], status.st_mode) for last, status in files.items()], 2), 1),
             tuple(sorted(inner)),
             untracked,
-            folder in self.tracked.table(),
+            folder in self.tracked.folders(),
             TOO_MANY if untracked > max(room, 0) else "",
         )
         if not self._was_whole:

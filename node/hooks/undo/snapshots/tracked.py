@@ -30,7 +30,8 @@ class Tracked:
     def __init__(self, top: str, store: TreeStore, deadline: Deadline, head: str) -> None:
         self.tree, self.head = WorkTree(top), head
         self._store, self._deadline = store, deadline
-        self._table: dict[str, bytes] | None = None
+        self._table: dict[str, tuple[int, int, int]] | None = None
+        self._packed: dict[str, bytes] = {}
         self._rows: set[tuple[str, str, str]] = set()
         self._questions = self._index_ns = 0
 
@@ -63,26 +64,38 @@ class Tracked:
         except GitError:
             return ""
 
-    def table(self) -> dict[str, bytes]:
-        """Return each folder of ``head`` with its packed files."""
+    def folders(self) -> dict[str, tuple[int, int, int]]:
+        """Return each folder of ``head``, with the place of its files in the cache."""
         if self._table is None:
             self._table = self._store.read_cache("tracked").get(self.head) if self.head else {}
-        if self._table is None:
-            folders: dict[str, dict[str, str]] = {"": {}}
-            for record in self._records("ls-tree", "-r", "-t", "-z", self.head):
-                entry, _, name = record.partition("\t")
-                if entry[7] == "t":
-                    folders[f"{name}/"] = {}
-                elif entry[7] == "b":
-                    at = name.rfind("/") + 1
-                    folders.setdefault(name[:at], {})[name[at:]] = entry[:6] + entry[12:]
-            self._table = {folder: marshal.dumps(files, 2) for folder, files in folders.items()}
-            self._store.write_cache("tracked", {self.head: self._table})
+        return self._read_commit() if self._table is None else self._table
+
+    def _read_commit(self) -> dict[str, tuple[int, int, int]]:
+        folders: dict[str, dict[str, str]] = {"": {}}
+        for record in self._records("ls-tree", "-r", "-t", "-z", self.head):
+            entry, _, name = record.partition("\t")
+            if entry[7] == "t":
+                folders[f"{name}/"] = {}
+            elif entry[7] == "b":
+                at = name.rfind("/") + 1
+                folders.setdefault(name[:at], {})[name[at:]] = entry[:6] + entry[12:]
+        self._packed = {folder: marshal.dumps(files, 2) for folder, files in folders.items()}
+        self._table = self._store.write_parts(self._packed)
+        self._store.write_cache("tracked", {self.head: self._table})
         return self._table
+
+    def packed(self, folder: str) -> bytes:
+        """Return the files of a folder in ``head`` in a form that is fast to compare; empty without the folder."""
+        if (place := self.folders().get(folder)) and folder not in self._packed:
+            if (data := self._store.read_part(*place)) is None:
+                self._read_commit()
+            else:
+                self._packed[folder] = data
+        return self._packed.get(folder, b"")
 
     def files_in(self, folder: str) -> dict[str, str]:
         """Return the files of a folder in ``head``, each as six digits of its mode followed by its id."""
-        packed = self.table().get(folder)
+        packed = self.packed(folder)
         return marshal.loads(packed) if packed else {}
 
     def vouches_for(self, name: str, status: os.stat_result, committed: str) -> bool:

@@ -1,7 +1,7 @@
 """The folder ``tree-HASH`` of the store, with all snapshots of one work tree.
 
 ``objects`` has each content once, named by its id in git, and the snapshots, which are lists of such ids. ``calls`` has
-a record for each call. ``state`` and ``tracked`` only make the next scan fast, and are made again if they are damaged.
+a record for each call. The other files only make the next scan fast, and are made again if they are damaged.
 """
 
 from __future__ import annotations
@@ -30,7 +30,7 @@ UNPROTECTED = "unprotected"
 """Folder in the store with a note for each work tree whose last snapshot failed."""
 _FILE_BYTES_MAX = 1 << 30
 _BLOCK_BYTES = 4096
-_FORMAT = b"2"
+_FORMAT = b"3"
 
 
 def blob_id(data: bytes, digits: int = 40) -> str:
@@ -151,3 +151,20 @@ class TreeStore:
         """Store ``state`` or ``tracked``. As JSON, those of a large project would take longer than its scan."""
         body = marshal.dumps(value, 4)
         replace_file(f"{self.folder}/{name}", [_FORMAT, crc32(body).to_bytes(4), body], durable=False)
+
+    def write_parts(self, parts: dict[str, bytes]) -> dict[str, tuple[int, int, int]]:
+        """Store a cache of which a scan needs only a little; returns the checksum, size and offset of each part."""
+        places, offset = {}, 0
+        for name, data in parts.items():
+            places[name], offset = (crc32(data), len(data), offset), offset + len(data)
+        replace_file(f"{self.folder}/parts", b"".join(parts.values()), durable=False)
+        return places
+
+    def read_part(self, checksum: int, size: int, offset: int) -> bytes | None:
+        """Read one of those parts; None if it is damaged or was replaced."""
+        try:
+            with open(f"{self.folder}/parts", "rb", 0) as file:
+                data = os.pread(file.fileno(), size, offset)
+        except OSError:
+            return None
+        return data if crc32(data) == checksum else None

@@ -64,7 +64,7 @@ def test_destroyed_work_comes_back_after_git_has_pruned_it(
 
     assert restore(store, copy).problems == []
     assert picture(tree) == before
-    assert restore(store, copy) == (None, [], [])
+    assert restore(store, copy)[:3] == (None, [], [])
     assert picture(tree) == before
 
 

@@ -12,6 +12,7 @@ from pathlib import Path
 
 import pytest
 
+from node.cli.console import Console
 from node.hooks import save_before_call
 from node.hooks.undo.snapshots import scan, selection, tree_store
 from node.hooks.undo.snapshots.background import BackgroundSnapshots
@@ -21,6 +22,7 @@ from node.hooks.undo.snapshots.recorder import Recorder
 from node.hooks.undo.store import KEPT_MS
 from node.hooks.unsaved import UNSAVED, note_names
 from node.machines.upkeep.rescue import list_only_copies, rescue
+from tests.fakes.commands import call_here
 from tests.fakes.destroyed import make_busy_tree, picture, shell
 from tests.fakes.watched import Watched
 
@@ -287,3 +289,29 @@ def test_a_damaged_content_is_named_and_damaged_caches_are_made_again(agent, sho
     done = agent.undo(id_, "--changed")
     assert (done["restored"], reasons(done["not_restored"])) == (["d"], {"c": "damaged"})
     assert agent.undo(agent.script("rm a d"), "--changed")["restored"] == ["a", "d"]
+
+
+def test_what_a_program_destroys_after_its_call_is_listed(agent, shop, monkeypatch):
+    agent.script("echo mine > c")
+    shell(shop, ": > c")
+    monkeypatch.chdir(shop)
+    row = agent.undo("--all")[0]
+    assert (row["what"], agent.undo(row["id"], "--changed")["restored"]) == ("between calls", ["c"])
+
+
+def test_a_commit_changes_no_file_and_a_filtered_one_comes_back_as_it_was(agent, shop):
+    shell(shop, "echo 'c eol=crlf' > .gitattributes; printf 'one\\r\\n' > c")
+    assert agent.undo(agent.run("git add .; git commit -qm c"), "--changed")["changed"] == []
+    agent.undo(agent.script("rm c"), "--changed")
+    assert (shop / "c").read_bytes() == b"one\r\n"
+
+
+@pytest.mark.parametrize(("answer", "text"), [(True, "later\n"), (False, "mine\n")])
+def test_a_person_who_types_the_plain_form_is_offered_to_keep_later_work(agent, shop, monkeypatch, answer, text):
+    shell(shop, "echo mine | tee a b")
+    id_ = agent.script(": > a")
+    shell(shop, "echo later > b")
+    for name, value in (("may_ask", True), ("is_typed", True), ("ask", answer)):
+        monkeypatch.setattr(Console, name, lambda *_, value=value, **__: value)
+    assert "replaces later work in:\n  b\n" in call_here(Path(agent.home.data_dir), "undo", id_).err
+    assert shell(shop, "cat a b") == f"mine\n{text}"
