@@ -184,6 +184,10 @@ class Call:
         self._parts_left, self._entries_left = PATH_PARTS_MAX, GLOB_ENTRIES_MAX
         self.subject = self._read(tool, tool_input if isinstance(tool_input, dict) else {"input": tool_input})
 
+    def may_have_unknown_wrapper(self) -> bool:
+        """Tell without loading anything whether ``node.hooks.gate.guessed`` may find a command."""
+        return any(one.words[1:] and not one.wraps and not is_known_program(one.program) for one in self.commands)
+
     def with_commands(self, commands: list[Invocation]) -> Call:
         """Copy the call for a list of its own commands and guessed ones."""
         wider = object.__new__(Call)  # The module `copy` is slow to import.

@@ -8,10 +8,8 @@ import time
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import read_role, read_session_facts
 from node.hooks.gate.decide import Decider, outcome
-from node.hooks.gate.git_programs import use_node_git
-from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.repository import RulesInForce
-from node.hooks.gate.work_tree import TreeFinder, is_within, resolved
+from node.hooks.gate.work_tree import TreeFinder, is_within, resolved, use_node_git
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -66,7 +64,11 @@ def check_call(
     started = time.perf_counter()
     own = compiled or _NO_RULES
     use_node_git(gate_dir)
-    call = with_guessed(Call(cwd, tool, tool_input, os.path.dirname(gate_dir)))
+    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
+    if call.may_have_unknown_wrapper():
+        from node.hooks.gate.guessed import with_guessed
+
+        call = with_guessed(call)
     call.is_saved = not task
     on_read(call.certain)
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])

@@ -17,6 +17,8 @@ FILE_BYTES_MAX = 64 << 10
 _NO_BRANCH = ".invalid"
 """Branch in ``HEAD`` of a repository in git's reftable format, which keeps the real one elsewhere."""
 _PROJECT_CHARS = "abcdefghijklmnopqrstuvwxyz0123456789._-"
+git_notes: list[str] = []
+"""The file that names the node's git, once this process knows its home."""
 
 
 class WorkTree:
@@ -179,6 +181,11 @@ class TreeFinder:
     def nearest(self, folder: str) -> WorkTree:
         """Return the git work tree that holds a resolved folder, or else the folder itself."""
         return next((tree for tree in self.around(folder) if tree.git_dir), None) or WorkTree(folder)
+
+
+def use_node_git(gate_dir: str) -> None:
+    """Let this process start the git that a node has noted."""
+    git_notes[:] = [f"{gate_dir}/git.json"]
 
 
 def resolved(path: str) -> str:
