@@ -13,6 +13,8 @@ from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
+from node.hooks.gate.work_tree import working_folder
+from node.sessions.share.named_repositories import note_named
 
 _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
 
@@ -67,6 +69,8 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     word = _word(arguments)
     args = {name: getattr(arguments, name) for name in ("here", "project", "sessions", "reason")}
     args["session"] = arguments.session and session_named(console, arguments.session)
+    if word == "on" and arguments.project:
+        note_named(console.home.gate_dir, [arguments.project], working_folder())
     found = hold_on(console, args) if word == "on" else call(console.home, f"hold.{word}", args)
     console.show(found, _print_holds, word)
     if arguments.session and arguments.word is None and word == "status" and not console.as_json:

@@ -15,6 +15,7 @@ from hive.knowledge.view import View
 from hive.unit import APPROVE, DENY, GLOBAL, SHORT_CHARS
 from mesh.base.names import base32
 from mesh.base.printable import escaped, truncate
+from node.base.config.project_names import names_of
 from node.base.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
 from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
@@ -102,7 +103,8 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
     advice = advise(
         view, call.tool, call.subject, project, languages, folder=prompt.cwd, dangerous=not free, commands=call.commands
     )
-    for name in restricted_names(gate_dir, call.tree)[1:]:
+    other_names = [name for name in restricted_names(gate_dir, call.tree) if name not in names_of(project)]
+    for name in other_names:
         as_clone = advise(view, call.tool, call.subject, name, folder=prompt.cwd, commands=call.commands)
         if as_clone.advice == "deny" and advice.advice in ("none", "ask"):
             advice = as_clone
@@ -123,6 +125,8 @@ def weigh(view: View, gate_dir: str, prompt: Prompt, accepted: Callable[[str], l
         for folder in (call.cwd, *(one.folder for one in call.commands))
     }
     lines = [line for line in accepted(project) if not line.repositories or repositories <= set(line.repositories)]
+    of_clones = (line for name in other_names for line in accepted(name) if line.rule.get("project") == name)
+    lines += [line for line in of_clones if line.rule["action"] == "deny"]
     verdict, used = _match(gate_dir, prompt, [*lines, *of_lessons])
     if verdict == "allow" and advice.advice == "deny" and _is_overruled(view, named, used):
         return found

@@ -14,6 +14,9 @@ import trio
 from mesh.base.errors import NOT_FOUND, MeshError, Refused, Usage
 from node.base.git.repository import find_repository
 from node.base.messages.tasks import TaskSpec
+from node.hooks.gate.projects.identity import differs, quick_identity
+from node.hooks.gate.projects.of_task import identity_of_task
+from node.hooks.gate.work_tree import WorkTree
 from node.tasks.state.context import TaskContext
 from node.tasks.worker.job import start_folder
 from node.terminals.host.transcripts import find_transcript, folder_of_transcript, user_folder
@@ -83,6 +86,7 @@ class Places:
                     found.repository_id == spec.repository
                     if spec.repository and found.repository_id
                     else found.project == spec.project
+                    and not differs(identity_of_task(spec), quick_identity(WorkTree(str(found.top))))
                 ):
                     return found.top
         raise Refused(

@@ -222,7 +222,7 @@ def test_a_secret_in_any_field_keeps_a_unit_here():
         Policy({(unit.scope, b""): frozenset({b"ben"}) for unit in units}),
         {b"ben": 1},
     )
-    assert (len(found.routes), found.own, found.shared) == (8, [], [])
+    assert (len(found.routes), found.own, found.shared) == (9, [], [])
 
 
 def test_text_that_no_person_approved_reaches_no_other_person():
