@@ -357,6 +357,14 @@ def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored
     assert (task["state"], task["as_me"], "without this clone's usual --as-me" in str(notes)) == ("done", False, True)
 
 
+def test_a_released_worker_takes_no_settings_for_its_agent_and_the_start_line_says_so(fleet: Fleet) -> None:
+    laptop, words = fleet.laptop, ("delegate", "mini", "--agent", "claude", "--no-tree", "Work.")
+    until("they are linked", lambda: laptop.sees(fleet.mini))
+    assert "left out, because mini runs an older version: your deny permissions" in laptop.run(*words).err
+    for flag in ("--auto", f"--with={fleet.shop}/a.txt"):
+        assert laptop.fault(*words, flag, code=125)["reason"] == "version"
+
+
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
     laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
     until("they are linked", lambda: laptop.sees(mini))

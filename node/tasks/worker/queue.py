@@ -194,7 +194,7 @@ class TaskQueue:
         """Build the report for a task's requester, with its place in the queue or the reason for which it waits."""
         report = report_of(self.with_wait(task), self.ahead(task.key))
         if task.spec.terminal is not None:
-            return report
+            return dataclasses.replace(report, is_sandboxed=task.caps.sandbox)
         context = self._context.for_task(task.spec)
         limit_s = context.limit_s(task)
         return dataclasses.replace(

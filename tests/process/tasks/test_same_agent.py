@@ -14,7 +14,10 @@ from typing import Any, NamedTuple
 import pytest
 
 from tests.fakes.agents import Agents, needs, open_agents
-from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.nodes import Node, git, repository, until
+from tests.process.notes import Clone, share_notes
+from tests.process.terminals import open_terminal_network
+from tests.process.windows import open_windows
 
 SERVER = r"""touch "ran-$1"
 while IFS= read -r line; do
@@ -130,7 +133,7 @@ class Scene(NamedTuple):
 
 @pytest.fixture(scope="module")
 def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
-    with open_network(tmp_path_factory.mktemp("same")) as network:
+    with open_terminal_network(tmp_path_factory.mktemp("same")) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
         with open_agents(laptop) as agents:
             mini.settings = "rules = ['deny command=\"touch ran-forbidden\"']\n"
@@ -234,11 +237,39 @@ def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
     prompt = f"DO uname -s\nDO touch ran-forbidden\nDO sh server.sh last </dev/null; ls\nHOLD {agent}"
     words = ("mini", "--agent", agent, "--name", agent, "--auto", "--prompt", prompt)
     assert "your personal hooks" in scene.laptop.run("terminal", "new", *words, cwd=scene.shop).err
-    try:
-        until("the agent has made its calls", lambda: agent in scene.agents.models.holding)
-    finally:
-        print(scene.laptop.run("terminal", "screen", agent).out)
+    until("the agent has made its calls", lambda: agent in scene.agents.models.holding)
     there = _seen(scene)
     assert {"mark-personal", "mark-project-subagent", "ran-project-hook", "ran-last"} <= there.every
     assert there.denied == [True, True, False]
     assert re.search("sonnet|gpt-5-codex", there.model)
+
+
+@needs("claude", "tmux")
+def test_after_the_question_of_a_clone_no_task_or_job_prompts(scene: Scene):
+    laptop, mini, clone = scene.laptop, scene.mini, Clone(scene.laptop, scene.shop, "clone")
+    words, prompt = ("delegate", "mini", "--agent", "claude"), "Fix it.\nDO sh server.sh last </dev/null; ls"
+    with open_windows() as windows:
+        window = windows.open(["env", "-C", str(clone.top), *laptop.words(*words, prompt)], laptop.environ, typed=True)
+        window.wait("[y/m/p/N]")
+        window.send(b"y\r")
+        window.wait("exit=0")
+    assert {"ran-last", "ran-project-hook"} <= _seen(scene).every
+
+    share_notes(laptop, mini)
+    share_notes(mini, laptop)
+    clone.write(MEMORY="mark-memory\n")
+    clone.wait_for(MEMORY="mark-memory\n")
+    plan = json.dumps({"tasks": [{"name": "fix", "prompt": prompt, "agent": "claude", "on": "mini"}]})
+    done = laptop.run("job", "start", "--file", "-", stdin=plan, cwd=clone.top)
+    assert "for Claude Code, left out: " in done.err
+    assert {"mark-memory", "mark-personal", "mark-rule", "ran-project-hook"} <= _seen(scene).every
+
+    mini.run("config", "set", "tasks.sandbox", "off")
+    try:
+        assert "--auto needs a sandbox" in laptop.run(*words, "--auto", prompt, cwd=clone.top, code=125).err
+        done = laptop.run(*words, "READ rooted.csv\nDO ls", cwd=clone.top)
+    finally:
+        mini.run("config", "unset", "tasks.sandbox")
+    assert "without this clone's usual --auto, because mini has no sandbox" in done.err
+    there = _seen(scene)
+    assert (there.denied, there.every & {"mark-import", "ran-project-hook"}) == ([True, False], {"mark-import"})

@@ -8,6 +8,7 @@ import re
 from collections.abc import Iterator
 from dataclasses import replace
 
+from mesh.base.errors import Refused
 from node.base.agents.claude.markdown import make_passive
 from node.base.agents.claude.permissions import escaped, placed_rules
 from node.base.agents.config import (
@@ -31,6 +32,8 @@ PLAIN_SETTINGS = {
     **dict.fromkeys(("alwaysThinkingEnabled", "includeCoAuthoredBy", "includeGitInstructions"), bool),
 }
 """Settings that grant and run nothing, with their types."""
+_ARGUMENT_BYTES_MAX = 120 << 10
+"""Bytes of the permissions on the command line; Linux takes 128 KiB in one argument, and the hooks need some."""
 _SERVERS_FILE = ".claude/project-servers.json"
 _HOOKS_PLUGIN = ".claude/skills/hivemesh-project"
 """Plugin with the project's hooks. In a file of settings, one invalid hook would void all the rest."""
@@ -47,7 +50,7 @@ def is_definition(name: str) -> bool:
 
 
 def install(config: AgentConfig, target: Target) -> Installation:
-    """Decide what takes effect of a received configuration."""
+    """Decide what takes effect of a received configuration; raises Refused for too many permissions."""
     settings = (parse_table(config.settings) or {}) if target.is_own else {}
     files, options = list(_checked_files(config, target)), []
     allow = [f"Read(/{escaped(path)}{below})" for path in target.given for below in ("", "/**")]
@@ -64,6 +67,10 @@ def install(config: AgentConfig, target: Target) -> Installation:
             files.append(_json_file(_SERVERS_FILE, mcpServers=servers))
             options += ["--mcp-config", f"{target.home}/{_SERVERS_FILE}"]
             allow += ["mcp__" + re.sub(r"[^A-Za-z0-9_-]", "_", name) for name in servers]
+    if len(json.dumps(fixed, ensure_ascii=False).encode()) > _ARGUMENT_BYTES_MAX:
+        raise Refused(
+            "the deny and ask permissions do not fit on the agent's command line; remove some", reason="limit"
+        )
     home = target.home if re.fullmatch(r"[\w./ -]+", target.home) else "**"
     fixed_settings = {
         "permissions": fixed,
