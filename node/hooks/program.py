@@ -400,8 +400,10 @@ class Hook:
         if not (marker := find_marker(self._home.undo_dir, self._report)):
             return ""
         self._watchdog.stop()
+        from node.hooks.gate.work_tree import use_node_git
         from node.hooks.save_before_call import after_call
 
+        use_node_git(self._home.gate_dir)
         return after_call(self._home, self._report, marker, self._fields.get("duration_ms"))
 
     def _after_call(self) -> None:

@@ -56,7 +56,7 @@ def check_call(
             last.
         task: The session is that of a delegated task.
         claims: Add the fields by which the node judges the call's writes, unless it is denied.
-        on_read: Gets the call as the gate has read it.
+        on_read: Gets the call as the gate has read it, with the commands behind unknown wrappers.
 
     Returns:
         The decision as JSON values. ``reason`` is the sentence for dialog and agent; ``subject`` is not redacted.
@@ -70,7 +70,7 @@ def check_call(
 
         call = with_guessed(call)
     call.is_saved = not task
-    on_read(call.certain)
+    on_read(call)
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
     start = own.get("start") or repositories.start

@@ -15,7 +15,7 @@ _ABOUT_TESTS = re.compile(r"test|spec|check|verify|\b(tox|nox|jest|mocha|phpunit
 _OWN_RUNNER = re.compile(r"(^| )(\./|bin/|scripts?/|(sh|bash|python3?|node|ruby|php|run|exec) )\S*( \S+){0,2} ?test")
 _EXAMPLE = re.compile(
     r"<\w|\[\w|::|path/to|(?<!/)\.\.\.|watch|update| (-[ktgu]|-run|--grep|--filter|--ui|--lf)\b|"
-    r"\btest_\w+\.py|[._](test|spec)\.\w"
+    r"\btest_\w+\.py|[._](test|spec)\.\w|^\S*[*/]$"
 )
 """Parts of a command that has a blank to fill in, runs some tests only, or never ends."""
 _NOT_MEANT = re.compile(r"\b(never|not|don.t|avoid|instead of|rather than|single|specific|one test)\b", re.IGNORECASE)

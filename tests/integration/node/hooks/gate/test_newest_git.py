@@ -4,10 +4,13 @@ import shutil
 
 import pytest
 
+from node.base.home.paths import find_home
 from node.hooks.gate import committed_files, git_programs
 from tests.fakes.newest_git import use_newest_git
+from tests.features.hooks.test_hook_saves import hook
 
 LEASE = "git push --force-with-lease"
+PATIENT = "from node.hooks.gate import committed_files, repository; committed_files.REF_S = repository.GIT_S = 60"
 
 
 @pytest.fixture(autouse=True)
@@ -66,4 +69,15 @@ def test_a_hook_finds_the_git_of_the_node_and_asks_without_any(gate, monkeypatch
         assert [gate.verdict("touch x"), gate.verdict("git commit")] == ["none", "ask"]
     git_programs.note_node_git(gate.dir)
     monkeypatch.setenv("PATH", "")
-    assert gate.verdict("git commit") == "deny"
+    assert hook(find_home(str(gate.data), {}), gate.shop, "git commit", change=PATIENT)["permissionDecision"] == "deny"
+
+
+def test_the_hook_saves_a_stash_that_is_dropped_behind_a_wrapper(gate):
+    begin(gate, "--ref-format=reftable")
+    gate.commit()
+    gate.write("only here", "a.txt")
+    gate.git("stash", "-u")
+    git_programs.note_node_git(gate.dir)
+    reply = hook(find_home(str(gate.data), {}), gate.shop, "rtk git stash drop", change=PATIENT)
+    assert "permissionDecision" not in reply
+    assert "hivemesh undo" in reply["additionalContext"]
