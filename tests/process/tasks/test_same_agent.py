@@ -237,7 +237,13 @@ def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
     prompt = f"DO uname -s\nDO touch ran-forbidden\nDO sh server.sh last </dev/null; ls\nHOLD {agent}"
     words = ("mini", "--agent", agent, "--name", agent, "--auto", "--prompt", prompt)
     assert "your personal hooks" in scene.laptop.run("terminal", "new", *words, cwd=scene.shop).err
-    until("the agent has made its calls", lambda: agent in scene.agents.models.holding)
+
+    def has_made_its_calls() -> bool:
+        if "Open restricted" in scene.laptop.run("terminal", "screen", agent).out:
+            scene.mini.run("terminal", "type", agent, "", "--enter")
+        return agent in scene.agents.models.holding
+
+    until("the agent has made its calls", has_made_its_calls)
     there = _seen(scene)
     assert {"mark-personal", "mark-project-subagent", "ran-project-hook", "ran-last"} <= there.every
     assert there.denied == [True, True, False]
