@@ -43,6 +43,14 @@ def test_refusals(settings, spec, has_sandbox, reason):
     assert decide(settings, member("mini"), member("laptop"), spec, sandbox=has_sandbox).reason == reason
 
 
+@pytest.mark.parametrize("access", [Access(auto=True), Access(optional_auto=True)])
+def test_auto_is_only_for_the_owner_in_person(access):
+    spec, mini = replace(SPEC, access=access), member("mini")
+    assert decide(OPEN, mini, member("laptop"), spec, sandbox=True) == Allow()
+    assert decide(OPEN, mini, member("laptop"), spec, sandbox=True, by_agent=True).reason == "agent_caller"
+    assert decide(OPEN, mini, member("laptop", mine=False), spec, sandbox=True).reason == "other_person"
+
+
 def test_stored_options_stay_with_ones_own_machines_and_as_me_with_commands():
     stored = CloneOptions(keep_dirty=True, as_me=True, paths=(b".env",), ports=(5432,))
 

@@ -9,15 +9,16 @@ import pytest
 import trio
 
 from mesh.base.errors import OurFault, PeerFault, Refused, Usage
+from node.base.messages.agent_config import ConfigFile
 from node.base.messages.tasks import KIND_TERMINAL, TaskSpec
 from node.base.messages.terminals import TERMINAL_MESSAGES, OrderDone, TerminalSpec
 from node.base.messages.transfer import ResultChunk
+from node.tasks.agent.config import write_home
 from node.tasks.state.result import ResultHeader
 from node.terminals.fetch_changes import _receive
 from node.terminals.host.changes import version_of
 from node.terminals.host.host import TerminalHost
 from node.terminals.host.sandbox_hooks import SESSIONS_MAX, SandboxHooks, _Served
-from node.terminals.host.sandboxed_agent import _write_home
 from node.terminals.host.start_folder import Places
 from node.terminals.orders import error_of
 from node.terminals.terminal import NoSuchTerminal
@@ -65,9 +66,9 @@ def test_a_login_is_not_written_through_links_that_a_sandbox_left(tmp_path):
     outside.mkdir()
     (home / "state").symlink_to(outside / "state")
     (home / "folder").symlink_to(outside)
-    _write_home(home, {"state": b"new"})
+    write_home(home, [ConfigFile("state", b"new")])
     with pytest.raises(OSError, match="folder"):
-        _write_home(home, {"folder/login": b"key"})
+        write_home(home, [ConfigFile("folder/login", b"key")])
     assert (home / "state").read_bytes() == b"new"
     assert not list(outside.iterdir())
 
