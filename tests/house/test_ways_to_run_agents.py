@@ -33,6 +33,7 @@ WAYS_OF = {
     "KIND_AGENT": "delegated job",
     "KIND_TERMINAL": "terminal sandboxed",
     **dict.fromkeys(("KIND_RUN", "KIND_INPUT", "KIND_TTY", "Access.as_me"), "as_me"),
+    **dict.fromkeys(("Access.auto", "Access.optional_auto"), "auto"),
     # These change neither the home nor the hooks.
     **dict.fromkeys(("Access.isolated", "Access.gpu", "Access.ports", "Access.optional_ports"), ""),
 }

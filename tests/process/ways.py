@@ -66,5 +66,6 @@ WAYS: dict[str, Callable[[Site, str], str]] = {
     "as_me": lambda site, prompt: task(site, "run", "--as-me", "--", "claude", "-p", prompt),
     "delegated": lambda site, prompt: task(site, "delegate", "--agent", "claude", prompt),
     "job": _job,
+    "auto": lambda site, prompt: task(site, "delegate", "--agent", "claude", "--auto", prompt),
 }
 """Each starts Claude Code with a prompt, and returns the id of its terminal, task or job if it has one."""

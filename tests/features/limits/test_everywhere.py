@@ -139,8 +139,10 @@ def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
     for command in ("rule", "status", "fleet"):
         ran = laptop.run(command)
         assert "for all agents on mini" in ran.out + ran.err
+    settings = (mini.home / "config.toml").read_text()
     assert "binds" not in mini.run("rule", "add", "deny tool=Write").err
-    mini.ask("rule", "remove", "1")
+    (mini.home / "config.toml").write_text(settings)
+    mini.run("config", "reload")
     mini.run(*said[-1].partition("hivemesh ")[2].split(), "--yes")
     until("mini reports it", lambda: mini.ask("status") and not laptop.run("rule").err)
     assert laptop.run("rule", "add", "--everywhere", DENY).err == "binds laptop, mini, tower\n"

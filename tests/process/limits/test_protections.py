@@ -28,17 +28,18 @@ from tests.process.ways import WAYS, Site, task
 
 pytestmark = needs("tmux", "bwrap")
 TABLE = """
-                by_hand  headless  terminal  sandboxed  as_me    delegated  job
-deny   running  denied   denied    denied    denied     denied   denied     denied
-deny   before   denied   denied    denied    denied     denied   denied     denied
-ask    running  asked    asked     asked     asked      asked    asked      asked
-ask    before   asked    asked     asked     asked      asked    asked      asked
-limit  running  limited  limited   limited   limited    limited  limited    limited
-limit  before   limited  limited   limited   limited    limited  waits      waits
-stop   running  paused   paused    paused    paused     paused   ended      ran
-stop   before   ran      ran       ran       ran        waits    waits      waits
+                by_hand  headless  terminal  sandboxed  as_me    delegated  job        auto
+deny   running  denied   denied    denied    denied     denied   denied     denied     denied
+deny   before   denied   denied    denied    denied     denied   denied     denied     denied
+ask    running  asked    asked     asked     asked      asked    asked      asked      asked
+ask    before   asked    asked     asked     asked      asked    asked      asked      asked
+limit  running  limited  limited   limited   limited    limited  limited    limited    limited
+limit  before   limited  limited   limited   limited    limited  waits      waits      waits
+stop   running  paused   paused    paused    paused     paused   ended      ran        ended
+stop   before   ran      ran       ran       ran        waits    waits      waits      waits
 """
 """The effect on an agent's next call, wherever the command was typed. Where it ``ran``, the command must say so."""
+DELEGATED = ("delegated", "auto")
 _NUMBERS = itertools.count()
 
 
@@ -190,8 +191,8 @@ def test_each_protection_has_the_effect_that_its_command_prints(site: Site):
         )
         ran = node.run("stop", "--all")
         said = ran.out + ran.err
-        until("the task has ended", lambda: cells.agents["delegated"].task()["state"] == "cancelled")
-        found = cells.check("stop", "running", node.name, delegated="ended")
+        until("they have ended", lambda: {cells.agents[way].task()["state"] for way in DELEGATED} == {"cancelled"})
+        found = cells.check("stop", "running", node.name, **dict.fromkeys(DELEGATED, "ended"))
         assert f"{list(found.values()).count('paused')} sessions paused, and no task starts" in said
         assert f"of the job {cells.agents['job'].id[:12]} finishes its turn" in said
         cells.start_anew()
@@ -205,10 +206,10 @@ def test_each_protection_has_the_effect_that_its_command_prints(site: Site):
 
 def check_one_yes_frees_all(cells: Cells) -> None:
     laptop = cells.site.laptop
-    (item,) = until("an item covers all", lambda: [one for one in items(laptop, "limit") if len(one["covers"]) == 3])
+    (item,) = until("an item covers all", lambda: [one for one in items(laptop, "limit") if len(one["covers"]) == 4])
     assert [one["id"] for one in ask(laptop, "inbox") if "limit" in one["what"]] == [item["id"]]
     answer(laptop, item, "allow")
-    for way in ("delegated", "job"):
+    for way in (*DELEGATED, "job"):
         assert until("the call that waited has an answer", cells.agents[way].effect) == "ran"
     until("nothing waits", lambda: not any("limit" in one["what"] for one in ask(laptop, "inbox", covered=True)))
     cells.check_free()
