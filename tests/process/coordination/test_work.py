@@ -197,9 +197,10 @@ def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
 
     laptop.run("delegate", "mini", "--agent", "claude", program('write("b.txt", "agent")'), cwd=shop)
     first = operate(laptop, "tasks")[0]["task"]
+    git(laptop, shop, "config", "user.name", "Ana")
+    git(laptop, shop, "config", "user.email", "ana@example.org")
     laptop.run("apply", first, "--branch", "work")
-    author = git(laptop, shop, "log", "-1", "--format=%an")
-    assert git(laptop, shop, "log", "-1", "--format=%s by %an", "work") == f"Work. by {author}"
+    assert git(laptop, shop, "log", "-1", "--format=%s by %an", "work") == "Work. by Ana\n"
     laptop.run("apply", first)
     (shop / "b.txt").write_text("agent, person")
     (shop / ".env").write_text("KEY=1")
