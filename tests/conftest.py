@@ -39,7 +39,6 @@ Workers take them in this order, long files first, so that no worker is left alo
 """
 
 ALLOWED_SKIPS = (
-    "reftable needs Git 2.45",
     "rustup is not installed in a home",
     "no IPv6 loopback",
     "no multicast on loopback here",
