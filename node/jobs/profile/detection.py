@@ -67,7 +67,7 @@ class Detection:
             no money is spent.
         tried: Receives the checks that failed.
         trouble: Receives the reason why there is no result.
-        left_out: Receives the reasons against linters, and against the automatic setup.
+        left_out: Receives the reasons against linters, tests of CI, and the automatic setup.
         setup: The setup with which commands are proved.
     """
 
@@ -123,6 +123,8 @@ class Detection:
             profile, sample, found = await self._ask_agent()
         if found is None:
             return None
+        for one in () if "check" in self.used.edited else self.candidates.skipped:
+            self.left_out[one.command] = f"in {one.source}, but conditional, in a loop, or dependent on CI"
         kept = {key: value_of(self.used.profile, key) for key in self.used.edited}
         if found[0].command == self.used.profile.check:
             kept |= {

@@ -44,25 +44,27 @@ def ready_job(fleet: Fleet, top: Path, *options: str, verify: str = CHECK) -> st
     return shown["job"]
 
 
-def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_restart(fleet):
+def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_kill(fleet):
     top = fleet.repository("early", FILES)
     (top / "draft").write_text("mine\n")
     fleet.on(WRITER).play(f"HOLD writer\nWRITE uses tax\n{done()}")
-    fleet.on(WRITER, UPDATER).play(f"DO cat uses\nWRITE uses fee\\ntax\n{done()}")
+    fleet.on(WRITER, UPDATER).play(f"DO cat uses\nHOLD updater\nWRITE uses fee\\ntax\n{done()}")
     job = fleet.start(GOAL, "--yes", cwd=top)
     until("the writer works", lambda: "writer" in fleet.holding, 120)
     tip = commit(fleet, top, names="fee\ntax\n", uses="fee\n")
     fleet.release("writer")
+    until("the update's agent works", lambda: "updater" in fleet.holding, 120)
+    fleet.home.kill()
+    assert "laptop did not answer" in fleet.nodes[1].run("show", job[:12], code=2).err
+    fleet.home.up()
+    fleet.release("updater")
     shown = fleet.wait(job, "ready")
     assert (shown["update"], shown["base"]["moved"]) == (
         {"step": "update-1", "state": "done", "files": ["uses"]},
         False,
     )
     assert "<<<<<<<" in fleet.prompts(WRITER, UPDATER)[0].results[0]
-    assert len(fleet.prompts(REVIEWER)) == 2
-    fleet.home.end()
-    assert "laptop did not answer" in fleet.nodes[1].run("show", job[:12], code=2).err
-    fleet.home.up()
+    assert (len(fleet.prompts(WRITER, UPDATER)), len(fleet.prompts(REVIEWER))) == (1, 2)
     assert [one["path"] for one in fleet.call("job.diff", job=job)["files"]] == ["uses"]
     found = fleet.home.ask("job", "accept", job, cwd=top)
     assert (found["merge_checked"], "draft" in found["untested"][0]) == (False, True)
@@ -107,3 +109,15 @@ def test_accept_says_what_it_left_out_and_an_applied_job_waits_no_longer(fleet):
     told = fleet.home.run("job", "accept", job, "--no-check", cwd=top).err
     for words in ("checked files in names", "uncommitted changes to a.txt", "did not run: pre-commit", "not signed"):
         assert words in told
+
+
+def test_without_a_machine_for_the_check_the_job_is_merged_and_called_untested(fleet):
+    top, mini = fleet.repository("alone", FILES), fleet.nodes[1]
+    job = fleet.run(f"[[task]]\nname = 'a'\non = 'mini'\nrun = 'echo tax > uses'\nverify = '{CHECK}'\n", cwd=top)["job"]
+    commit(fleet, top, names="vat\n")
+    mini.end()
+    try:
+        found = fleet.call("job.accept", job=job)
+    finally:
+        mini.up()
+    assert (found["state"], found["merge_checked"], "no machine" in found["untested"][0]) == ("accepted", False, True)

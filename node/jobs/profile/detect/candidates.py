@@ -10,7 +10,7 @@ from typing import NamedTuple
 
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import ITEMS_MAX
-from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, text_of
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests, text_of
 from node.jobs.profile.detect.files import INSTRUCTIONS, JUSTFILES, MAKEFILES, Files, is_ci_file
 from node.jobs.profile.detect.instructions import stated_tests
 from node.jobs.profile.detect.linters import find_linters, tools_of
@@ -85,6 +85,8 @@ class Candidates(NamedTuple):
     one_tests: tuple[OneTest, ...]
     paths: Profile
     linters: tuple[Check, ...]
+    skipped: tuple[Check, ...] = ()
+    """Tests of the CI files that cannot become a part of a check."""
 
 
 def _text(files: Files, *paths: str) -> str:
@@ -297,7 +299,16 @@ def find_candidates_untrusted(files: Files) -> Candidates:
         tuple(one_tests[:CHECKS_MAX]),
         _paths(projects),
         _linters(files, [check for rank, check in in_ci if rank == LINT]),
+        _skipped(files),
     )
+
+
+def _skipped(files: Files) -> tuple[Check, ...]:
+    found = {command: path for path in _ci_paths(files) for command in skipped_tests(files.contents[path])}
+    checks = [Check(*one) for one in found.items()]
+    if len(checks) > CHECKS_MAX:
+        checks[CHECKS_MAX:] = [Check(f"{len(checks) - CHECKS_MAX} more test commands", "CI")]
+    return tuple(checks)
 
 
 def one_tests_for(check: str, candidates: Candidates) -> tuple[OneTest, ...]:

@@ -10,11 +10,20 @@ import codecs
 import re
 import shlex
 import textwrap
+from collections import Counter
 from collections.abc import Iterator
 from itertools import groupby, islice
 from typing import NamedTuple
 
-from node.jobs.profile.detect.ci_script import VARIABLES_MAX, Command, Shell, read_script, without_comment
+from mesh.base.printable import one_line
+from node.jobs.profile.detect.ci_script import (
+    VARIABLES_MAX,
+    Command,
+    Shell,
+    read_script,
+    simple_commands,
+    without_comment,
+)
 
 COMMAND_CHARS_MAX = 300
 """Characters of a command in a CI file; a longer one is no candidate."""
@@ -59,6 +68,7 @@ _NO_WORK = re.compile(
     r"(echo|printf|export|set|source|\.|cd|mkdir|cp|mv|ls|cat|chmod|pwd|env|which|sleep|exit|pip3?|rustup|tar|find|"
     r"npm config|uv (sync|pip|venv|python))( |$)|\w+=\S*$|#"
 )
+_PREPARES = re.compile(r"^(\[|test |command )| (install|add|i|--notest|--no-run|--collect-only|--version)( |$)")
 _ABOUT_TESTS = re.compile(r"test|check|verify|\bci\b", re.IGNORECASE)
 _ELSEWHERE = re.compile(
     r"release|publish|deploy|docs|pages|bench|fuzz|nightly|windows|e2e|integration|label|stale|lint|format|typ(ing|es|"
@@ -295,6 +305,17 @@ def parse_ci_untrusted(path: str, data: bytes) -> list[CiCommand]:
             one for one in commands_of(text, shell, f"{name} {about}") if one.rank != 2 or may_be_tests
         )
     return [one for commands in by_job.values() for one in (*_joined(commands), *commands)]
+
+
+def skipped_tests(data: bytes) -> Iterator[str]:
+    """Yield the test commands of a CI file that become no candidate, such as those in a condition or a loop."""
+    for _, _, text, shell in scripts_of(data):
+        kept = (one for line in filter(can_fail, read_script(text, shell)) for one in filter(_is_work, line))
+        taken = Counter(part for one in kept for part in simple_commands(one.written))
+        for command in Counter(simple_commands(text)) - taken:
+            shown = one_line(command.replace("$UNKNOWN", "${{ ... }}"), COMMAND_CHARS_MAX)
+            if _rank(shown) == 0 and not _NO_WORK.match(shown) and not _PREPARES.search(shown):
+                yield shown
 
 
 def _joined(commands: list[CiCommand]) -> list[CiCommand]:

@@ -83,8 +83,18 @@ def read_script(script: str, shell: Shell) -> list[list[Command]]:
 
     Commands in the background, in an unknown folder, and in conditions or loops are left out.
     """
-    script = re.sub(r"\$\{\{[^\n]{0,300}?\}\}", "$UNKNOWN", _WORKSPACE.sub("$GITHUB_WORKSPACE", script))
+    script = _without_expressions(script)
     return list(_lines(parse_untrusted(script)[0], script, shell))
+
+
+def simple_commands(script: str) -> list[str]:
+    """List all simple commands of a script, also those that :func:`read_script` leaves out."""
+    script = _without_expressions(script)
+    return [_on_one_line([one], script) for one in nodes_of(parse_untrusted(script)[0]) if one.kind == "simple"]
+
+
+def _without_expressions(script: str) -> str:
+    return re.sub(r"\$\{\{[^\n]{0,300}?\}\}", "$UNKNOWN", _WORKSPACE.sub("$GITHUB_WORKSPACE", script))
 
 
 def without_comment(line: str) -> str:

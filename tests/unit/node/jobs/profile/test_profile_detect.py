@@ -8,7 +8,7 @@ import os
 import pytest
 
 from node.jobs.profile.detect.candidates import CHECKS_MAX, find_candidates_untrusted
-from node.jobs.profile.detect.ci import parse_ci_untrusted
+from node.jobs.profile.detect.ci import parse_ci_untrusted, skipped_tests
 from node.jobs.profile.detect.files import FILE_BYTES_MAX, MANIFESTS, WORKFLOWS_MAX, Files, read_files
 from tests.fakes.ci_files import GITLAB, PACKAGE, WORKFLOW
 
@@ -185,3 +185,16 @@ def test_a_project_below_the_top_folder_is_read_without_making_a_profile_stale(t
 def test_source_files_in_the_top_folder_count_but_not_tests_and_the_settings_of_tools():
     names = ("lib/", "config.js", "config.d.ts", "eslint.config.js", ".eslintrc.js", "test.js", "a.spec.ts", "setup.py")
     assert find_candidates_untrusted(Files({}, names)).paths.source == ("lib/**", "config.js", "config.d.ts")
+
+
+def test_the_tests_of_ci_that_become_no_candidate_are_named():
+    lines = (
+        "pip install pytest && echo pytest",
+        "pytest tests | tee log",
+        "if test -d web; then npm test; fi",
+        "for one in a b; do pytest $one; done",
+        "tox -e ${{ matrix.env }}",
+        "go test ./... || true",
+    )
+    workflow = "jobs:\n  test:\n    steps:\n      - run: |\n" + "".join(f"          {line}\n" for line in lines)
+    assert list(skipped_tests(workflow.encode())) == ["npm test", "pytest $one", "tox -e ${{ ... }}", "go test ./..."]
