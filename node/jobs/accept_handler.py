@@ -169,6 +169,7 @@ async def _merge(
         "next": list(done.next),
         "cautions": cautions_of(job),
         "merge_checked": checked is not None,
+        "left_out": [step.left_out for step in job.steps.values() if step.left_out],
         "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),
         "skipped_hooks": list(done.skipped_hooks),
         "unsigned": done.is_unsigned,

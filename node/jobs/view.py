@@ -141,6 +141,7 @@ def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _
         "checks": [_check_json(one) for one in step.results] if details else [],
         "flaky": any(one.is_flaky for one in step.results),
         "findings": msgspec.to_builtins(list(step.findings)) if details else [],
+        "left_out": step.left_out or None,
         "message": step.message or None if details else None,
         "commit": step.merged or None,
         "lessons": list(lessons),

@@ -272,6 +272,8 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
                 if line.strip() and line != step["reason"]
             ]
             lines += [f"  | {line}" for line in (reasons if is_whole else reasons[-REASON_LINES_MAX:])]
+    if step.get("left_out"):
+        lines.append(f"left out: {step['left_out']}")
     if step["message"] and (is_whole or step["owns"] == []):
         lines += [f"> {line}" for line in step["message"].expandtabs(4).split("\n")]
     for finding in step["findings"]:

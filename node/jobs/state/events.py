@@ -48,6 +48,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         signature: Equal for failures that differ only in paths, numbers and times.
         letters: The files of its home that were asked for, unchecked.
         outside: The first source of text from outside the repository that the agent read.
+        left_out: A sentence on the ignored files that the agent wrote.
         output: More of a failed command's output than ``tail``, for the history, which clears it.
         is_quarantined: Only tests in quarantine failed.
         by_session: A role's session did the work, and ``task`` is the id of its message.
@@ -79,6 +80,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     has_carry: bool = False
     lacks: str = ""
     diagnosis: str = ""
+    left_out: str = ""
 
 
 class Judged(_Result, frozen=True, kw_only=True):

@@ -205,6 +205,7 @@ class Step(Struct, omit_defaults=True):
         reserved_usd: Money set aside for it and not given to a task.
         spent_usd: Money that its writers took from the step's own budget.
         outside: The first source of text from outside the repository that its writer read.
+        left_out: A sentence on the ignored files of the last attempt that wrote any.
         by_session: Its last writer was the session of its role.
     """
 
@@ -276,6 +277,7 @@ class Step(Struct, omit_defaults=True):
     cost_usd: float | None = None
     tokens: int = 0
     outside: str = ""
+    left_out: str = ""
     began: float = 0
     ended: float = 0
 

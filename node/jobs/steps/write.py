@@ -237,6 +237,7 @@ def _keep(step: Step, pending: Pending, event: Ended) -> None:
     step.task = event.task or pending.task
     step.losses, step.context_pct, step.by_session = 0, event.context_pct, event.by_session
     step.outside = step.outside or brief(event.outside, 200)
+    step.left_out = event.left_out or step.left_out
     step.words, step.told = step.words.removeprefix(step.told).strip(), ""
     if event.commit and step.plan.owns != ():
         step.commit, step.whole = event.commit, ""

@@ -2,22 +2,27 @@
 
 from __future__ import annotations
 
+import os
 import re
+import shlex
 from typing import Literal
 
 import trio
 
 from hive.redaction.redact import redact
 from mesh.base.names import base32
+from mesh.base.printable import escaped_exactly
 from node.base.messages.steps import StepReport
 from node.base.messages.tasks import SETUP_PATH, has_result
 from node.base.operations.protocol import NOTE
+from node.hooks.undo.build_output import is_named_like_output
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import SETUP, Ended, Started
 from node.jobs.work.lacks import find_lack_untrusted
 from node.jobs.work.output import read_output
 from node.tasks.executor.output_log import STDERR
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import pattern_of
 from node.tasks.state.task import Task
 
 TAIL_BYTES_MAX = 4 * 1024
@@ -102,9 +107,23 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         took_ms=max(0, (task.ended_ms or 0) - task.started_ms) if task.started_ms else 0,
         outside=redact(report.outside),
         has_carry=step.has_carry,
+        left_out=_left_out(task),
         lacks=lacks,
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
+
+
+def _left_out(task: Task) -> str:
+    """Name the ignored files of an agent that do not look like build output, with the command that fetches them."""
+    left = task.left.tree.largest if task.left else ()
+    paths = [one for one in left if not is_named_like_output(os.fsdecode(one.path))]
+    if not paths:
+        return ""
+    options = [word for one in paths for word in ("--artifact", pattern_of(one, task.spec.folder))]
+    command = shlex.join(["hivemesh", "apply", task.text_id[:12], *options])
+    more = " and others" if task.left and task.left.tree.more else ""
+    names = ", ".join(escaped_exactly(os.fsdecode(one.path)) for one in paths)
+    return f"git ignores {names}{more}; to fetch: {command}"
 
 
 def _diagnosis(machine: str, task: Task, lacks: str) -> str:

@@ -101,7 +101,8 @@ def listing(folder: Path) -> dict[str, tuple[int, int, int]]:
 
     A subfolder that cannot be entered is listed like a file, and ``*`` stands for all past the limit.
     """
-    found, pending, room = {}, [""], LISTED_MAX
+    found: dict[str, tuple[int, int, int]] = {}
+    pending, room = [""], LISTED_MAX
     while pending:
         parent = pending.pop(0)
         try:

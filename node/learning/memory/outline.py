@@ -120,7 +120,7 @@ def unchanged_lines(old: Sequence[str], new: Sequence[str]) -> dict[int, int]:
     """
     before, after = (list(zip(lines, contexts_of(lines), strict=True)) for lines in (old, new))
     was_in, is_in = _with_owners(old), _with_owners(new)
-    kept = {}
+    kept: dict[int, int] = {}
     for tag, old_at, old_end, new_at, new_end in SequenceMatcher(None, before, after).get_opcodes():
         if tag == "equal":
             kept.update(zip(range(new_at, new_end), range(old_at, old_end), strict=True))

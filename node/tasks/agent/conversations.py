@@ -7,7 +7,6 @@ first. It is treated as untrusted: no link is followed, and only the files of a 
 from __future__ import annotations
 
 import errno
-import logging
 import os
 import shutil
 import stat
@@ -42,8 +41,6 @@ _PLACE = ("projects", 1)
 """Directory in which an agent stores conversations, relative to its own directory, and the number of levels below it.
 """
 
-_log = logging.getLogger(__name__)
-
 
 async def save_conversation(context: TaskContext, task: Task, session: str) -> bool:
     """Copy an agent's conversation out of the task's home; returns whether it can be continued.
@@ -68,13 +65,23 @@ def _save(context: TaskContext, task: Task, session: str) -> bool:
             return False
         with os.fdopen(open_file(at, CONVERSATION_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
             copy.write(source.read(CONVERSATION_BYTES_MAX))
-    folder = context.folder_of(task.key)
-    _copy_session_files(folder / "home", folder / SESSION_FILES, (*_CONTINUED, SUBAGENTS))
     return True
 
 
+async def save_session_files(context: TaskContext, task: Task) -> str:
+    """Copy a session's other files out of the task's home; returns a note for the user if some are missing."""
+    folder = context.folder_of(task.key)
+    try:
+        await trio.to_thread.run_sync(
+            _copy_session_files, folder / "home", folder / SESSION_FILES, (*_CONTINUED, SUBAGENTS)
+        )
+    except OSError as error:
+        return f"not all of the agent's to-dos, tool results and sub-agent transcripts are kept: {error.strerror}. "
+    return ""
+
+
 def _copy_session_files(source: Path, target: Path, places: Container[Place | None]) -> None:
-    """Copy the regular files of some kinds between homes, up to the size of a conversation."""
+    """Copy the regular files of some kinds between homes, up to the size of a conversation; raises OSError."""
     room_bytes = CONVERSATION_BYTES_MAX
     try:
         with opened_folder(source) as top:
@@ -85,7 +92,7 @@ def _copy_session_files(source: Path, target: Path, places: Container[Place | No
                     if place_of(path) not in places or not stat.S_ISREG(found.st_mode) or found.st_nlink > 1:
                         continue
                     if (room_bytes := room_bytes - max(found.st_size, 4096)) < 0:
-                        raise OSError(errno.EFBIG, "they are too large")
+                        raise OSError(errno.EFBIG, f"they are over {CONVERSATION_BYTES_MAX >> 20} MiB")
                     target.mkdir(mode=0o700, exist_ok=True)
                     with (
                         opened_folder(target) as there,
@@ -95,8 +102,8 @@ def _copy_session_files(source: Path, target: Path, places: Container[Place | No
                         copy.write(read_file(at, name, found.st_size))
     except FileNotFoundError:
         return  # The session has none.
-    except (OSError, RecursionError) as error:
-        _log.warning("not all files of the session in %s go along with its conversation: %s", source, error)
+    except RecursionError:
+        raise OSError(errno.ELOOP, "their folders are too deep") from None
 
 
 def open_conversations(context: TaskContext, task: Task, session: str = "") -> Iterator[int]:
@@ -214,9 +221,9 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
             os.fdopen(open_file(kept, CONVERSATION_FILE), "rb") as source,
         ):
             shutil.copyfileobj(source, copy)
+        _copy_session_files(context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
     except OSError as error:
         raise OurFault(
             f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk"
         ) from error
-    _copy_session_files(context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
     return session

@@ -23,7 +23,7 @@ from node.base.agents.event_stream import (
 )
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
 from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
-from node.tasks.agent.conversations import earlier_usage, save_conversation
+from node.tasks.agent.conversations import earlier_usage, save_conversation, save_session_files
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
 from node.tasks.executor.output_log import STDOUT
 from node.tasks.state.agent_spec import limit_budget
@@ -252,10 +252,11 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
     final_state = account.final_state(exited.code) if exited.outcome == "exited" else None
     # The task's home is deleted next, so the conversation is copied out first.
     kept = bool(account.session) and await save_conversation(context, task, account.session)
+    note = await save_session_files(context, task) if kept else ""
     report = dataclasses.replace(account.report, session=account.session if kept else "")
     if report.cost_micro is None and context.brakes.counted_micro:
         report = dataclasses.replace(report, cost_micro=await context.brakes.counted_micro(task))
-    return dataclasses.replace(exited, agent=report, final_state=final_state)
+    return dataclasses.replace(exited, agent=report, final_state=final_state, note=note + exited.note)
 
 
 def reserved_cents(context: TaskContext, task: Task) -> int:

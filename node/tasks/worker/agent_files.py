@@ -26,8 +26,8 @@ from node.hooks.undo.save import adopt
 from node.tasks.launcher.executor_handle import has_started
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
+from node.tasks.state.events import Exited, WorkerEvent
 from node.tasks.state.left_output import bounded, folders_of, group_files, parents
-from node.tasks.state.state_machine import Exited, WorkerEvent
 from node.tasks.state.task import Task
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.setup_cache import read_made
@@ -59,9 +59,6 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
         inner = [one.removeprefix("tree/") for one in sendable]
         ignored = await run_sync(_set_aside, context, task, folder / "tree", inner, folder / IGNORED_FILES)
         other = await run_sync(_set_aside, context, task, folder, set(names) - sendable, folder / OTHER_FILES)
-        # Nobody reads the report of each step of a job.
-        if ignored and task.spec.step and not all(map(is_named_like_output, inner)):
-            _tell(context, task, ignored)
     except (OSError, NotSaved) as error:
         why = error.strerror if isinstance(error, OSError) else error.why
         note = f"the agent's files outside its result cannot be set aside ({why}); its tree stays on the worker. "
@@ -152,7 +149,11 @@ def _set_aside(
     shared = folders_of(found)
     if len(found) > NAMED_MAX:
         shared = {"tree", "home", "tmp"} if place.name == OTHER_FILES else folders_of(_tracked(place.parent, task))
-    return OutputCopy(id_, "agent", "", b"", bounded(group_files(sizes_since(found), shared)))
+    # Build output last, or it would hide a small source file.
+    groups = sorted(
+        group_files(sizes_since(found), shared), key=lambda one: is_named_like_output(os.fsdecode(one.path))
+    )
+    return OutputCopy(id_, "agent", "", b"", bounded(groups))
 
 
 def _without(lost: LeftPaths, names: list[str]) -> LeftPaths:

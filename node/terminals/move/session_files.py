@@ -127,7 +127,8 @@ def written_and_unsent(
     unsent = {Path(name) for name in ignored}
     for path in ((folder / name).resolve() for name in written if os.path.isfile(folder / name)):
         if top is not None and path.is_relative_to(top):
-            if not unsent.isdisjoint([inner := path.relative_to(top), *inner.parents]):
+            inner = path.relative_to(top)
+            if not unsent.isdisjoint([inner, *inner.parents]):
                 found.add(str(inner))
         elif not any(map(path.is_relative_to, skipped)):
             found.add(str(path))

@@ -33,6 +33,17 @@ def test_a_discarded_job_leaves_no_ref_of_a_failed_attempt(fleet: Fleet) -> None
     until("its refs are gone", lambda: not refs(fleet, top), 20)
 
 
+def test_an_ignored_source_file_of_a_step_is_named_in_the_job_and_can_be_fetched(fleet: Fleet) -> None:
+    top = fleet.repository("ignoring")
+    (top / ".gitignore").write_text("lib/\n*.log\n")
+    prompt = "DO mkdir lib; echo words | tee lib/words.py test.log app.py"
+    job = fleet.run(f'[[task]]\nname = "one"\nprompt = "{prompt}"\n', cwd=top)["job"]
+    assert "git ignores lib/words.py;" in fleet.home.run("job", "show", job).out
+    [sentence] = fleet.home.ask("job", "accept", job, "--yes", cwd=top)["left_out"]
+    fleet.home.run(*sentence.partition("hivemesh ")[2].split(), cwd=top)
+    assert (top / "lib/words.py").read_text() == "words\n"
+
+
 def test_the_end_of_the_distiller_deletes_no_work_that_the_discard_has_not_set_aside(tmp_path: Path) -> None:
     """The discard may be slower than the distiller. That state is made by putting the refs back without a copy."""
     with open_job_fleet(tmp_path, agents=("claude",)) as fleet:

@@ -368,6 +368,7 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     files = "a.txt lib/words.py lib/.env node_modules/x.js ~/notes.md $TMPDIR/try.py ~/.claude/plans/p.md"
     script = f"mkdir -p lib node_modules ~/.claude/plans; echo $((6 * 7))th | tee {files} >/dev/null"
     (top / "write.sh").write_text(script)
+    (top / "more.sh").write_text("cd ~/.claude; cat plans/p.md; mkdir -p tasks/x; truncate -s 65M tasks/x/1.json")
     options = ("--allow", "Bash") if agent == "claude" else ()
     said = laptop.run("delegate", "mini", "--agent", agent, *options, "DO sh write.sh", cwd=top).err
     task = laptop.ask("tasks")[0]
@@ -381,6 +382,6 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     scene.mini.run("undo", copy["id"])
     assert len(list(scene.mini.home.glob(f"tasks/{task['task'][:12]}*/left.other/tree/lib/.env"))) == 1
     if agent == "claude":
-        laptop.run("say", task["task"], "DO cat ~/.claude/plans/p.md")
+        assert "over 64 MiB" in laptop.run("say", task["task"], "DO sh more.sh").err
         assert "42th" in json.dumps(scene.models.seen[-1][2]), "the plan goes along with the conversation"
         assert laptop.ask("tasks")[0]["output_set_aside"] == []

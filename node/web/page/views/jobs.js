@@ -47,6 +47,7 @@ function accepted(job, { error, result }, send) {
   if (error) return problem(error);
   const warnings = [
     ...(result.untested ?? []).map((one) => `Untested: ${one}`),
+    ...(result.left_out ?? []).map((one) => `Left out: ${one}`),
     result.skipped_hooks?.length > 0 && `Your git hooks did not run: ${result.skipped_hooks.join(", ")}`,
     result.unsigned && "The new commits are not signed, although commit.gpgsign is set.",
   ];
