@@ -155,7 +155,7 @@ class SessionDistiller:
         said = read_once(self._sessions_db, partial(possible_corrections, since_ms=since_ms)) if self._may_ask() else []
         sessions = {(one.agent, one.session) for one in (*failed, *said)}
         folders, at = read_once(self._sessions_db, partial(first_folders, sessions=sessions)), cache(repository_at)
-        providers = {key: one for key in sessions if usable and (one := provider_of(self._gate_dir, *key)) in usable}
+        providers = {key: used for key in sessions if usable and (used := provider_of(self._gate_dir, *key)) in usable}
         self.without_model = len(sessions) - len(providers)
 
         def repository_of(one: Stored) -> str:
