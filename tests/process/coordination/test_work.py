@@ -195,7 +195,7 @@ def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
         done = laptop.run("say", first, program('said += [open("b.txt").read(), *os.listdir()]'), *options)
         return json.loads(done.out), done.err
 
-    laptop.run("delegate", "mini", "--agent", "claude", program('write("b.txt", "agent")'), cwd=shop)
+    laptop.run("delegate", "mini", "--agent", "claude", program('write("b.txt", keep("agent"))'), cwd=shop)
     first = operate(laptop, "tasks")[0]["task"]
     git(laptop, shop, "config", "user.name", "Ana")
     git(laptop, shop, "config", "user.email", "ana@example.org")
