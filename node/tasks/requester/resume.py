@@ -29,6 +29,7 @@ from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import find_installs
+from node.tasks.requester.clone_answer import CloneOptions
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import RunRequest, TaskSubmitter, make_folder
@@ -187,6 +188,7 @@ async def _with_present_tree(
         if spec.tree is not None:
             follow_up.note(f"{_OWN_TREE}; it gets yours once you have applied its changes")
         return None
+    paths, link_notes = CloneOptions(paths=spec.extra_files.paths if spec.extra_files else ()).usable_paths(top)
     request = RunRequest(
         before.worker,
         (),
@@ -194,7 +196,7 @@ async def _with_present_tree(
         yes="untracked" in follow_up.confirmed,
         setup_yes="setup" in follow_up.confirmed,
         history=await _history_as_before(context, before, top),
-        with_paths=_further_paths(spec, top),
+        with_paths=tuple(paths),
         keep_dirty=bool(spec.git_state),
     )
     try:
@@ -207,15 +209,9 @@ async def _with_present_tree(
         make_folder(folder)
         follow_up.note("; ".join(filter(None, (f"{_OWN_TREE}: {refusal.message.rstrip('.')}", refusal.hint))))
         return None
-    for note in ("the agent continues on your files as they are now", *snapshot.notes):
+    for note in ("the agent continues on your files as they are now", *snapshot.notes, *link_notes):
         follow_up.note(note)
     return present
-
-
-def _further_paths(spec: TaskSpec, top: Path) -> tuple[str, ...]:
-    """List the paths of an earlier ``--with`` that still exist."""
-    names = spec.extra_files.names if spec.extra_files else []
-    return tuple(name for name in names if os.path.lexists(top / name))
 
 
 def _check_owner(context: TaskContext, before: Task, follow_up: FollowUp) -> None:
