@@ -58,6 +58,8 @@ async def test_stores_that_both_lack_much_get_in_sync(tmp_path: Path, monkeypatc
         await publish(one, 200)
         await publish(other, 200)
         one.cut_off = other.cut_off = False
+        # On a busy machine, the pause before the next dial has grown long by now.
+        await one.overlay.connect([other.address], other.id)
         await until(lambda: len(one.replica.entries(LESSON)) == len(other.replica.entries(LESSON)) == 400)
         await until(lambda: names(one.replica, Category.HIVE) == names(other.replica, Category.HIVE))
 
