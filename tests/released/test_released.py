@@ -363,6 +363,9 @@ def test_a_released_worker_takes_no_settings_for_its_agent_and_the_start_line_sa
     assert "left out, because mini runs an older version: your deny permissions" in laptop.run(*words).err
     for flag in ("--auto", f"--with={fleet.shop}/a.txt"):
         assert laptop.fault(*words, flag, code=125)["reason"] == "version"
+    if is_0_3_0(fleet):
+        job = ("job", "start", "--auto", "--on", "mini", "Work.")
+        assert laptop.fault(*job, cwd=fleet.shop, code=5)["reason"] == "version"
 
 
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:

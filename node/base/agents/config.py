@@ -13,6 +13,7 @@ import re
 import tomllib
 from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
+from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import Any, Protocol
 
@@ -119,6 +120,7 @@ class Installation:
         user_settings: Settings that the caller completes and writes into the home.
         fixed_settings: Settings that the caller completes and puts on the command line, where nothing can change them.
         locked: Paths in the home by which a program could switch the agent's hooks off; a sandbox makes them read-only.
+        denied_paths: Patterns that the task's gate denies, for an agent that cannot do so itself.
     """
 
     files: Sequence[ConfigFile] = ()
@@ -126,6 +128,7 @@ class Installation:
     user_settings: Mapping[str, Any] = field(default_factory=dict)
     fixed_settings: Mapping[str, Any] = field(default_factory=dict)
     locked: Sequence[str] = ()
+    denied_paths: Sequence[str] = ()
 
 
 NOTHING_INSTALLED = Installation()
@@ -364,6 +367,25 @@ def is_plain_path(name: str) -> bool:
 def is_within(path: str, folder: str) -> bool:
     """Check whether a path is a folder or lies below it; nothing lies in the empty one."""
     return bool(folder) and f"{path}/".startswith(f"{folder.rstrip('/')}/")
+
+
+def patterns_from_top(pattern: str, top: str) -> list[str]:
+    """List the patterns from the top of a tree that match what an absolute one matches in the tree or beside it."""
+    parts = [part for part in pattern.split("/") if part]
+    places = before = {0}
+    for name in filter(None, top.split("/")):
+        before, places = places, set()
+        for at in before:
+            while at < len(parts) and parts[at] == "**":
+                places.add(at)
+                at += 1
+            if at == len(parts):
+                places.add(at)
+            elif parts[at].replace("\\", "") == name or fnmatchcase(name.lower(), parts[at].lower()):
+                places.add(at + 1)
+    if places:
+        return ["/".join(parts[at:]) or "**" for at in sorted(places)]
+    return ["/".join(("..", *parts[at:])) for at in sorted(before)]
 
 
 def folders_down_to(folder: str) -> list[str]:

@@ -29,6 +29,7 @@ from node.base.git.bare import make_bare
 from node.base.git.command import GitFailed
 from node.base.git.tree_check import is_commit_id
 from node.base.git.unpack import count_tree, index_pack
+from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agents import AgentSpec
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
 from node.base.messages.tasks import KIND_AGENT, KIND_RUN, TaskSpec
@@ -50,6 +51,7 @@ from node.jobs.state.events import Order
 from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks import policy as policy
+from node.tasks.requester.agent_config import older_version_line
 from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
@@ -113,7 +115,14 @@ class Handover:
 
     async def give(self, request: StartRequest, member: Member) -> Json:
         """Start a job on another machine; returns it with ``notes`` for the person."""
+        is_older = member.revision is not None and member.revision < ACCESS_REVISION
+        if is_older and request.settings.is_auto:
+            message = f"{member.name} runs a version that would ignore --auto"
+            raise Refused(message, reason="version", hint=f"hivemesh machine update {member.name}")
         id_, base, notes = await self.jobs.prepare(request)
+        if request.plan is None or any(step.prompt for step in request.plan.steps):
+            there = f"the agents get your personal files and permissions of {member.name}, not those of this machine"
+            notes = (*notes, older_version_line(member.name) if is_older else there)
         brief, is_sent = request.brief(), False
         transfer = JobTransfer(id_, brief, msgspec.structs.replace(base, top="", objects=""))
         try:

@@ -484,7 +484,7 @@ def prepare_agent(
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
     files, gate = (
         home_files(spec, config.installation, wait_s, trees),
-        build_task_gate(context, task, spec.agent, inside_home, start, wait_s),
+        build_task_gate(context, task, spec.agent, inside_home, start, wait_s, config.installation.denied_paths),
     )
     if has_tools(context, task) and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")

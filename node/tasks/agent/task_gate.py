@@ -15,12 +15,13 @@ import re
 import shlex
 import subprocess
 import sys
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
 
+from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TOOL_S, TaskTools
-from node.base.config.gate_rules import parse_rule_untrusted
+from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.storage.checksummed import with_checksum
@@ -70,7 +71,13 @@ class TaskGate:
 
 
 def build_task_gate(
-    context: TaskContext, task: Task, agent: str, inside_home: str, start: str, wait_s: float
+    context: TaskContext,
+    task: Task,
+    agent: str,
+    inside_home: str,
+    start: str,
+    wait_s: float,
+    denied_paths: Sequence[str] = (),
 ) -> TaskGate:
     """Build the gate for a task whose tree is checked out and has not run any of its code yet.
 
@@ -81,6 +88,7 @@ def build_task_gate(
         inside_home: Path of the task's home for the agent.
         start: Path of the folder in which the agent begins.
         wait_s: Time to wait for a person's answer.
+        denied_paths: Patterns that the agent's settings deny.
     """
     folder, settings = context.folder_of(task.key), context.settings
     homes = list(dict.fromkeys((f"{folder}/home", inside_home)))
@@ -96,6 +104,7 @@ def build_task_gate(
         project=task.spec.project,
         start=start,
     )
+    compiled = with_denied_paths(compiled, denied_paths)
     script = hook_start("TaskHook", '[(*sys.argv, "PreToolUse")[2], "--agent", sys.argv[1], "--home", folder]')
     files = {
         "start.py": script.encode(),
@@ -180,6 +189,19 @@ from {module} import {hook}
 """
 
 
+def with_denied_paths(compiled: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
+    """Add rules for the paths that an agent's own settings deny; raises Refused if there can be no such rules."""
+    if len(patterns) > LINES_MAX:
+        raise Refused("the agent's settings deny more paths than a task can have rules", reason="limit")
+    lines = (format_rule("deny", {"path": one, "say": "Your user's settings deny this file."}) for one in patterns)
+    try:
+        rules = [parse_rule_untrusted(line).compiled("agent settings") for line in lines]
+    except InvalidRule as invalid:
+        message = f"a denial in the agent's settings cannot be enforced: {invalid.message}"
+        raise Refused(message, reason="agent_config") from invalid
+    return {**compiled, "agent_rules": rules}
+
+
 def with_present_rules(context: TaskContext, task: Task, compiled: Mapping[str, Any]) -> dict[str, Any]:
     """Put this machine's present lines into the compiled rules of a task or sandboxed terminal; all else stays."""
     settings, lists = context.settings, ("rules", "limits", "waivers")
@@ -191,6 +213,7 @@ def with_present_rules(context: TaskContext, task: Task, compiled: Mapping[str, 
     ids = {f"rule {place}": f"rule {numbers[line]}" for place, line in enumerate(lines, 1)}
     kept = {name: value for name, value in compiled.items() if name not in lists}
     new = {name: [{**rule, "id": ids[rule["id"]]} for rule in present[name]] for name in lists if name in present}
+    new["rules"] += compiled.get("agent_rules", ())
     names = read_clones(settings.gate_dir).restricted_as(task.spec.project, identity_of_task(task.spec))
     return with_checksum({**kept, **new, "names": list(names), "danger": settings.danger})
 

@@ -98,7 +98,7 @@ async def with_agent_config(
         if attached:
             message = f"{worker.name} runs a version that would ignore --with"
             raise Refused(message, reason="version", hint="update hivemesh there")
-        return _announcing(task, None), (f"left out, because {worker.name} runs an older version: {_ALL}",)
+        return _announcing(task, None), (older_version_line(worker.name),)
     config, line = await collect_config(context, agent_of(spec), _source_of(context, task, repository, commit))
     if revision is None:
         line = "; ".join(filter(None, (line, f"left out if {worker.name} runs a version before 0.4.0: {_ALL}")))
@@ -211,6 +211,11 @@ def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:
     """Join two lists of denials. The present ones come last, where no exception among the others cancels them."""
     known = set(present)
     return (*(rule for rule in earlier if rule not in known), *present)
+
+
+def older_version_line(machine: str) -> str:
+    """Say that a machine takes no configuration."""
+    return f"left out, because {machine} runs an older version: {_ALL}"
 
 
 def left_out_line(found: Collector, *, may_add_auto: bool) -> str:

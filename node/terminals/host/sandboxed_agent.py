@@ -8,6 +8,7 @@ from __future__ import annotations
 
 import json
 import os
+from collections.abc import Sequence
 from dataclasses import replace
 from pathlib import Path
 
@@ -22,7 +23,14 @@ from node.hooks.command import hooks_of
 from node.hooks.gate.compiled import compile_rules, read_compiled
 from node.tasks.agent.config import install_config, write_home
 from node.tasks.agent.setup import AgentSetup, has_credential_proxy, lack_of, login_here, program_of
-from node.tasks.agent.task_gate import HOOK_MODULES, PYTHON, hook_start, python_binds, with_present_rules
+from node.tasks.agent.task_gate import (
+    HOOK_MODULES,
+    PYTHON,
+    hook_start,
+    python_binds,
+    with_denied_paths,
+    with_present_rules,
+)
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.context import TaskContext
@@ -78,7 +86,7 @@ def prepare_sandboxed_agent(
     start = str(tree / cwd.relative_to(folder / "tree"))
     files = _claude_files(login, start, installed) if spec.agent == CLAUDE else _codex_files(login)
     write_home(folder / "home", (ConfigFile(name, data) for name, data in files.items()))
-    _write_hooks(context, task, start)
+    _write_hooks(context, task, start, installed.denied_paths)
     hooks = hooks_of(
         spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py"
     )
@@ -150,7 +158,7 @@ def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool, 
     return [*modes, *(word for one in settings for word in ("-c", one))]
 
 
-def _write_hooks(context: TaskContext, task: Task, start: str) -> None:
+def _write_hooks(context: TaskContext, task: Task, start: str, denied_paths: Sequence[str]) -> None:
     assert task.spec.terminal is not None
     own = context.folder_of(task.key)
     for name in ("gate", "run", "empty"):
@@ -164,4 +172,5 @@ def _write_hooks(context: TaskContext, task: Task, start: str) -> None:
     compiled = read_compiled(gate) or compile_rules(
         (), protected=[INSIDE_HOOKS], tree=f"{own}/tree", project=task.spec.project, start=start
     )
+    compiled = with_denied_paths(compiled, denied_paths)
     write_note(f"{gate}/rules.json", json.dumps(with_present_rules(context, task, compiled)))

@@ -115,12 +115,26 @@ PERSONAL = {
     ".codex/rules/default.rules": 'prefix_rule(pattern=["cat", "personal.csv"], decision="forbidden")',
     ".codex/hooks.json": _hooks("personal-hook"),
 }
+PROFILE = """
+[permissions.base]
+extends = ":workspace"
+filesystem = {{"{shop}/absolute.csv" = "deny"}}
+[permissions.mine]
+extends = "base"
+filesystem.":workspace_roots" = {{"**/roo?ed.csv" = "deny", "web" = "none", "a.py" = "deny"}}
+"""
 STEPS = {
     "claude": [
         *(f"READ {name}.csv" for name in ("project", "rooted", "local", "personal", "absolute")),
         *("WRITE a.txt new", "DO uname -s", "READ api/a.py", 'TOOL Skill {"skill": "active"}', "DO ls"),
     ],
-    "codex": ["DO uname -s", "DO cat personal.csv", "DO cat api/a.py", "DO sh server.sh last </dev/null; ls"],
+    "codex": [
+        "DO uname -s",
+        "DO cat personal.csv",
+        *(f"DO cat {name}" for name in ("absolute.csv", "rooted.csv", "web/CLAUDE.md")),
+        "DO cat api/a.py",
+        "DO sh server.sh last </dev/null; ls",
+    ],
 }
 
 
@@ -154,7 +168,9 @@ def scene(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
             settings = {
                 ".claude/settings.json": {"model": "sonnet", "permissions": deny, **_hooks("personal-hook")},
                 ".claude.json": json.loads((user / ".claude.json").read_text()) | servers,
-                ".codex/config.toml": f'model = "gpt-5-codex"\n{(user / ".codex/config.toml").read_text()}',
+                ".codex/config.toml": 'model = "gpt-5-codex"\ndefault_permissions = "mine"\n'
+                + (user / ".codex/config.toml").read_text()
+                + PROFILE.format(shop=shop),
             }
             _write(user, {**PERSONAL, **settings})
             yield Scene(laptop, mini, agents, shop)
@@ -184,12 +200,12 @@ def _seen(scene: Scene) -> Seen:
 @pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in STEPS])
 def test_every_difference_from_home_is_named(scene: Scene, agent: str):
     prompt = "\n".join(STEPS[agent])
-    options = ("--sandbox", "danger-full-access", "--dangerously-bypass-hook-trust") if agent == "codex" else ()
+    options = ("--dangerously-bypass-hook-trust",) if agent == "codex" else ()
     assert scene.agents.headless(agent, scene.shop, prompt, *options).code == 0
     git(scene.laptop, scene.shop, "clean", "-f")
     home = _seen(scene)
     assert {"mark-personal", "mark-project-skill", "mark-personal-subagent", "ran-project-hook"} <= home.every
-    assert sum(home.denied) == {"claude": 7, "codex": 2}[agent]
+    assert sum(home.denied) == {"claude": 7, "codex": 5}[agent]
     # The second run also reads the project from a commit, as a job does.
     for flags in ((), ("--auto", "--committed-only")):
         done = scene.laptop.run("delegate", "mini", "--agent", agent, *flags, prompt, cwd=scene.shop)
@@ -221,14 +237,25 @@ def test_auto_needs_no_prompt_and_nothing_of_the_tree_ends_the_rules(scene: Scen
 
 
 @needs("claude")
-def test_a_file_from_outside_is_read_without_a_prompt_also_in_a_follow_up(scene: Scene, tmp_path: Path):
+def test_a_follow_up_keeps_a_file_from_outside_and_gets_the_present_settings(scene: Scene, tmp_path: Path):
+    laptop, log = scene.laptop, "/home/task/attached/a (1).log"
     _write(tmp_path, {"a (1).log": "mark-log"})
-    words = ("--agent", "claude", "--with", str(tmp_path / "a (1).log"), "Look.")
-    scene.laptop.run("delegate", "mini", *words, cwd=scene.shop)
-    assert scene.agents.models.heard("/home/task/attached/a (1).log")
+    words = ("--agent", "claude", "--with", str(tmp_path / "a (1).log"), "WRITE new.txt text")
+    laptop.run("delegate", "mini", *words, cwd=scene.shop)
+    assert scene.agents.models.heard(log)
+    laptop.run("apply", task := laptop.ask("tasks")[0]["task"])
+    (tmp_path / "a (1).log").unlink()
     skill = r'TOOL Skill {"skill": "both", "args": "\u0040docs/argument.md"}'
-    scene.laptop.run("say", scene.laptop.ask("tasks")[0]["task"], f"READ /home/task/attached/a (1).log\n{skill}")
-    assert _seen(scene).every & {"mark-log", "mark-argument"} == {"mark-log"}
+    try:
+        deny = {"permissions": {"deny": ["Read(new.txt)"]}}
+        _write(scene.shop, {".claude/settings.json": deny, ".claude/rules/new.md": "mark-new"})
+        assert "as they are now" in laptop.run("say", task, f"READ {log}\nREAD new.txt\n{skill}").err
+    finally:
+        git(laptop, scene.shop, "checkout", ".")
+        git(laptop, scene.shop, "clean", "-f")
+    there = _seen(scene)
+    assert there.every & {"mark-log", "mark-new", "mark-argument"} == {"mark-log", "mark-new"}
+    assert there.denied == [False, False, True, False]
 
 
 @pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name, "tmux")) for name in STEPS])
@@ -269,6 +296,10 @@ def test_after_the_question_of_a_clone_no_task_or_job_prompts(scene: Scene):
     done = laptop.run("job", "start", "--file", "-", stdin=plan, cwd=clone.top)
     assert "for Claude Code, left out: " in done.err
     assert {"mark-memory", "mark-personal", "mark-rule", "ran-project-hook"} <= _seen(scene).every
+
+    for flags in ((), ("--auto",)):  # The first clone has no answer.
+        laptop.run("job", "start", *flags, "--file", "-", stdin=plan, cwd=scene.shop)
+        assert ("ran-project-hook" in _seen(scene).every) == bool(flags)
 
     mini.run("config", "set", "tasks.sandbox", "off")
     try:

@@ -9,9 +9,8 @@ from __future__ import annotations
 import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
-from fnmatch import fnmatchcase
 
-from node.base.agents.config import Origin, is_within
+from node.base.agents.config import Origin, is_within, patterns_from_top
 
 _PATH_RULE = re.compile(r"(Read|Edit|Write|MultiEdit|NotebookEdit|Glob|Grep)\((.+)\)")
 
@@ -34,7 +33,7 @@ def _portable(pattern: str, base: str, origin: Origin) -> Iterator[str]:
         yield pattern
         if origin.top:
             absolute = pattern[1:] if pattern[0] == "/" else origin.home + pattern[1:]
-            yield from (f"/{rest}" for rest in _rests_below(absolute, origin.top))
+            yield from (f"/{rest}" for rest in patterns_from_top(absolute, origin.top))
     elif pattern.startswith("/"):
         yield _from_top(base, origin) + pattern if is_within(base, origin.top) else f"~/.claude{pattern}"
     else:
@@ -47,25 +46,6 @@ def _portable(pattern: str, base: str, origin: Origin) -> Iterator[str]:
 
 def _from_top(folder: str, origin: Origin) -> str:
     return escaped(folder.removeprefix(origin.top))
-
-
-def _rests_below(pattern: str, top: str) -> list[str]:
-    """List the patterns from the top of a tree that match what an absolute one matches in the tree or beside it."""
-    parts = [part for part in pattern.split("/") if part]
-    places, before = {0}, set()
-    for name in filter(None, top.split("/")):
-        before, places = places, set()
-        for at in before:
-            while at < len(parts) and parts[at] == "**":
-                places.add(at)
-                at += 1
-            if at == len(parts):
-                places.add(at)
-            elif parts[at].replace("\\", "") == name or fnmatchcase(name.lower(), parts[at].lower()):
-                places.add(at + 1)
-    if places:
-        return ["/".join(parts[at:]) or "**" for at in sorted(places)]
-    return ["/".join(("..", *parts[at:])) for at in sorted(before)]
 
 
 def placed_rules(rules: Iterable[str], trees: Sequence[str]) -> list[str]:

@@ -6,6 +6,7 @@ import posixpath
 from typing import Any
 
 from node.base.agents.codex.install import INSTRUCTIONS, PLAIN_SETTINGS, ROLE_KEYS, SKILL_ROOTS, SYSTEM_PROMPT
+from node.base.agents.codex.profiles import denied_paths
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
 from node.base.agents.config import SKILL_FILE, Collector, decoded, is_within, listed, table, texts, typed
 from node.base.messages.agent_config import AgentConfig, ConfigFile
@@ -16,7 +17,14 @@ _PROJECT_DOC_BYTES = 32 << 10
 _HANDLED = (
     *PLAIN_SETTINGS,
     *("model", "model_reasoning_effort", "model_instructions_file", "profile", "profiles", "hooks", "mcp_servers"),
-    *("plugins", "skills", "project_doc_fallback_filenames", "project_doc_max_bytes"),
+    *(
+        "plugins",
+        "skills",
+        "permissions",
+        "default_permissions",
+        "project_doc_fallback_filenames",
+        "project_doc_max_bytes",
+    ),
     # These concern the screen, the login, the installation, or the sandbox in whose place HiveMesh's stands.
     *("tui", "notice", "notify", "history", "analytics", "feedback", "projects", "marketplaces", "file_opener"),
     *("model_provider", "model_providers", "openai_base_url", "cli_auth_credentials_store", "approval_policy"),
@@ -40,17 +48,24 @@ def _rules(found: Collector, decision: str) -> list[str]:
     return lines
 
 
+def _layers(found: Collector) -> list[dict[str, Any]]:
+    personal, *project = (found.settings(f"{folder}/config.toml") for folder in _folders(found))
+    return [personal | table(table(personal.get("profiles")).get(str(personal.get("profile")))), *project]
+
+
 def denials(found: Collector) -> list[str]:
-    """List the rules of the project and the person that forbid a command."""
-    return _rules(found, FORBIDDEN)
+    """List the commands and the files that the project and the person forbid."""
+    layers = _layers(found)
+    # A project that selects another profile does not end the person's denials.
+    paths = dict.fromkeys((*denied_paths(found, layers[:1]), *denied_paths(found, layers)))
+    return [*_rules(found, FORBIDDEN), *paths]
 
 
 def collect(found: Collector) -> AgentConfig:
     """Gather everything but the denials."""
     folders = _folders(found)
-    layers = [found.settings(f"{folder}/config.toml") for folder in folders]
+    layers = _layers(found)
     personal, *project = layers
-    personal |= table(table(personal.get("profiles")).get(str(personal.get("profile"))))
     merged = {key: value for layer in layers for key, value in layer.items()}
     _add_instructions(found, merged)
     _add_system_prompt(found, dict(zip(folders, layers, strict=True)))
@@ -67,6 +82,8 @@ def collect(found: Collector) -> AgentConfig:
     settings["servers"] = found.servers(table(personal.get("mcp_servers")), whole)
     found.leave_plugins(name for name, one in table(merged.get("plugins")).items() if table(one).get("enabled", True))
     found.leave_settings(merged, _HANDLED)
+    if "default_permissions" in merged:
+        found.leave_out("the permission profile's limits on writing and on the network")
     has_own_server = personal.get("model_provider", "openai") != "openai" or "openai_base_url" in personal
     model, effort = merged.get("model"), merged.get("model_reasoning_effort")
     return found.finish(settings, model, effort, has_own_server=has_own_server)

@@ -12,6 +12,7 @@ from typing import Any
 import tomlkit
 
 from mesh.base.errors import Refused
+from node.base.agents.codex.profiles import DENIED_PATH, placed_paths
 from node.base.agents.codex.rules import ALLOW, FORBIDDEN, PROMPT, read_rules
 from node.base.agents.config import (
     SKILL_FILE,
@@ -58,7 +59,7 @@ def install(config: AgentConfig, target: Target) -> Installation:
     }
     if any(one.name == SYSTEM_PROMPT for one in files):
         settings["model_instructions_file"] = f"{target.home}/{SYSTEM_PROMPT}"
-    rules = read_rules("\n".join(config.deny))[0][FORBIDDEN]
+    rules = read_rules("\n".join(one for one in config.deny if not one.startswith(DENIED_PATH)))[0][FORBIDDEN]
     if target.is_auto:
         for decision in (ALLOW, PROMPT):
             rules += read_rules("\n".join(texts(received.get(decision))))[0][decision]
@@ -70,7 +71,9 @@ def install(config: AgentConfig, target: Target) -> Installation:
     files.append(ConfigFile(_SETTINGS_FILE, _toml(settings)))
     files.append(ConfigFile(_RULES_FILE, "".join(f"{rule}\n" for rule in rules).encode()))
     files.append(ConfigFile(f"{_ROLES}/.keep", b""))
-    return Installation(files, options, locked=[_SETTINGS_FILE, _ROLES])
+    return Installation(
+        files, options, locked=[_SETTINGS_FILE, _ROLES], denied_paths=placed_paths(config.deny, target.trees)
+    )
 
 
 def _checked_files(config: AgentConfig, target: Target) -> Iterator[ConfigFile]:

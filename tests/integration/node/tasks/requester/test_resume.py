@@ -9,8 +9,10 @@ import pytest
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.base.messages.access import Access
 from node.base.messages.agents import AgentReport
 from node.base.messages.tasks import TaskSpec
+from node.base.operations.caller import CallingAgent, ProcessKey
 from node.tasks.requester.resume import FollowUp
 from node.tasks.state.result import TaskResult
 from node.tasks.state.task import Task
@@ -78,3 +80,15 @@ async def test_any_task_of_a_conversation_stands_for_all_of_it(tmp_path: Path):
         after = await asks.wait_final(third.key)
         assert after.agent is not None
         assert after.agent.message == "one two three"
+
+
+async def test_an_agent_that_continues_or_retries_a_task_loses_auto(tmp_path: Path):
+    agent = CallingAgent(ProcessKey(1, 1))
+    async with pair(tmp_path, SCRIPT) as (asks, mini):
+        task = await say(asks, mini, "one")
+        task = dataclasses.replace(
+            task, spec=dataclasses.replace(task.spec, access=Access(auto=True, optional_auto=True))
+        )
+        await asks.context.store.put(task)
+        assert (await asks.say(task, FollowUp("two", calling_agent=agent))).spec.access == Access()
+        assert (await asks.retry(task.key, calling_agent=agent)).spec.access == Access()

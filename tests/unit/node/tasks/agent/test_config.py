@@ -144,3 +144,12 @@ def test_a_codex_rule_that_is_not_understood_costs_no_other(rest: str):
     rules, is_complete = read_rules(f'prefix_rule(["git", ["push", "gc"]], "forbidden", match=["git gc"])\n{rest}')
     assert rules["forbidden"] == ['prefix_rule(pattern=["git", ["push", "gc"]], decision="forbidden")']
     assert not is_complete
+
+
+def test_a_codex_profile_that_closes_the_home_leaves_the_tree_open_and_no_project_ends_it(tmp_path: Path):
+    profile = 'default_permissions = "a"\n[permissions.a]\nextends = ":workspace"\n[permissions.a.filesystem]\n'
+    files = {
+        ".codex/config.toml": f'{profile}":root" = "deny"\n"~" = "deny"\n"~/shop/key" = "deny"',
+        "shop/.codex/config.toml": 'default_permissions = ":workspace"',
+    }
+    assert _collect(tmp_path, "codex", files)[1] == ["path /key"]
