@@ -196,7 +196,7 @@ class InboxHandlers:
         of files.
         """
         more = item.body.of_session
-        readable = more is not None and call.may_read(more.project)
+        readable = more is not None and call.may_read_entry(more.project, session=item.body.session)
         if item.body.task is not None and (of_task := self.core.may_read_task(call, item.body.task)) is not None:
             readable = of_task
         if item.node == self.replica.me.node and (own := self.open_items.item(item.body.request)):

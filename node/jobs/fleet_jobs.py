@@ -26,6 +26,7 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.asking import ask_all
 from node.base.peers.rights import SPEAK, may, naming_command
 from node.base.supervisor import explain
+from node.hooks.gate.projects.identity import valid_marks
 from node.inbox.sources.who_may_answer import decision_refusal
 from node.jobs import engine
 from node.jobs.branch.base import Base, as_text, updated_base
@@ -105,7 +106,7 @@ class FleetJobs:
         self.here, self.handover = here, handover
         self.local_handlers: dict[str, OperationHandler] = {}
         self._node = node
-        self._homes: dict[str, tuple[str, str | None]] = {}
+        self._homes: dict[str, tuple[str, str | None, str]] = {}
         self._checks = WeakValueDictionary[str, trio.Lock]()
 
     def id_here(self, call: Call) -> str:
@@ -113,7 +114,8 @@ class FleetJobs:
         id_ = self.here.find(prefix := job_prefix(call))
         if id_ is None:
             raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
-        call.check_read(self.here.ports.store.summary(id_).get("project"), "this job")
+        row = self.here.ports.store.summary(id_)
+        call.check_read_entry(row.get("project"), "this job", identity_in(row))
         return id_
 
     def _member(self, node: str) -> Member:
@@ -137,7 +139,9 @@ class FleetJobs:
                 return []
             except msgspec.MsgspecError:
                 raise PeerFault("its list of jobs is invalid") from None
-            homes = [*self._homes.items(), *((one.job, (base32(member.node), one.project)) for one in listed)]
+            node = base32(member.node)
+            new = [(one.job, (node, one.project, identity_in(row))) for one, row in zip(listed, rows, strict=True)]
+            homes = [*self._homes.items(), *new]
             self._homes = dict(homes[-HOMES_MAX:])
             return [row | {"node": base32(member.node), "name": member.name} for row in rows]
 
@@ -166,8 +170,8 @@ class FleetJobs:
             )
         if not found:
             raise Usage(f"no job {prefix[:40]!r}", reason=NOT_FOUND, hint="see hivemesh job list --all")
-        node, project = self._homes[found[0]]
-        call.check_read(project, "this job")
+        node, project, identity = self._homes[found[0]]
+        call.check_read_entry(project, "this job", identity)
         return found[0], self._member(node)
 
     async def route(self, call: Call) -> object:
@@ -375,3 +379,8 @@ async def _end_with(channel: Channel, scope: trio.CancelScope) -> None:
     except MeshError as error:
         _log.debug("a follower has left: %s", error.message)
     scope.cancel()
+
+
+def identity_in(row: Json) -> str:
+    """Return the identity of a listed job's repository; empty if an older version wrote the row."""
+    return valid_marks(str(row.get("identity") or ""))

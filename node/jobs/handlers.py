@@ -23,7 +23,7 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.machine_names import find_machine
 from node.jobs.branch.branch import JobBranch, discarded_copy
 from node.jobs.delivery.handlers import PullRequests
-from node.jobs.fleet_jobs import FleetJobs
+from node.jobs.fleet_jobs import FleetJobs, identity_in
 from node.jobs.lead import versions
 from node.jobs.lead.lead import predecessor_of
 from node.jobs.plan.checks import check_graph
@@ -175,7 +175,12 @@ class JobHandlers:
             ([], []) if call.flag("here") else await self.fleet.ask_all("job.list", {"all": call.flag("all")})
         )
         rows = {row["job"]: row for row in (*self.fleet.here.listed(all_=call.flag("all")), *others)}
-        kept = (row for row in rows.values() if call.may_read(row.get("project")) and state in (None, row.get("state")))
+        kept = (
+            row
+            for row in rows.values()
+            if call.may_read_entry(row.get("project"), repository=identity_in(row))
+            and state in (None, row.get("state"))
+        )
         return {
             "jobs": sorted(kept, key=lambda row: row.get("created") or "", reverse=True),
             "unreachable": unreachable,

@@ -26,7 +26,11 @@ class EventHandlers:
         """
 
         async def send(entries: list[Entry]) -> None:
-            rows = [self._row(entry) for entry in entries if call.may_read(entry.fields.get("project"))]
+            rows = [
+                self._row(entry)
+                for entry in entries
+                if call.may_read_entry(entry.fields.get("project"), session=entry.fields.get("session"))
+            ]
             await call.event({"kind": "events", "events": rows})
 
         await self.journal.read(call.integer("since_ms", low=0, high=1 << 53), send, follow=call.flag("follow"))

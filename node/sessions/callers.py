@@ -14,7 +14,8 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
 from node.base.operations.operation import Operation
 from node.hooks.event import ID_CHARS_MAX
-from node.hooks.gate.projects.identity import differs, joined, quick_identity
+from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.projects.identity import differs, is_same, joined, quick_identity
 from node.hooks.gate.work_tree import TreeFinder, resolved
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import Key
@@ -65,6 +66,7 @@ class Callers:
     watcher: Watcher
     guard: CallerGuard
     operations: Mapping[str, Operation]
+    gate_dir: str
     task_project: Callable[[str], str | None] = field(init=False)
     task_repository: Callable[[str], str] = field(init=False, default=lambda _: "")
     on_presence: Callable[[], None] = lambda: None
@@ -87,8 +89,18 @@ class Callers:
             agent = replace(agent, session=thread[:ID_CHARS_MAX])
         if agent is None:
             return None
-        project, repository = self._project(agent)
-        return replace(agent, project=project, repository=repository, is_namesake=partial(differs, repository))
+        return self.in_project(agent, *self._project(agent))
+
+    def in_project(self, agent: CallingAgent, project: str | None, repository: str) -> CallingAgent:
+        """Give an agent the right to read the texts of one repository."""
+        bodies = [state.body for state in self.watcher.listed() if state.body.project == project]
+        known = read_clones(self.gate_dir).repositories(project or "", {body.repository for body in bodies})
+        sure = None
+        if any(differs(repository, one) for one in known):
+            sure = frozenset(body.session for body in bodies if is_same(body.repository, repository))
+        return replace(
+            agent, project=project, repository=repository, is_namesake=partial(differs, repository), sure_sessions=sure
+        )
 
     async def run(self) -> None:
         """Remember the first project of each running session, until cancelled; an agent can rename its own in git's

@@ -49,7 +49,7 @@ WATCHER: Feature[Watcher] = Feature("sessions", _open_watcher)
 
 
 def _open_callers(node: Node, nursery: Supervisor) -> Callers:
-    callers = Callers(node.get(WATCHER), node.guard, node.operations)
+    callers = Callers(node.get(WATCHER), node.guard, node.operations, node.home.gate_dir)
     nursery.keep_running("sessions", callers.run)
     return callers
 

@@ -17,6 +17,8 @@ REASON_BYTES_MAX = 160
 """Bytes of the reason for a hold; a longer one is a usage error."""
 TARGET_BYTES_MAX = 96
 ROUND_MAX = (1 << 32) - 1
+HELD_REPOSITORIES_MAX = 2
+"""Repositories that a hold names, the newest; other machines must know further ones from a session, task or rule."""
 ENDS_MAX = 28
 """Ended holds in one record."""
 
@@ -32,6 +34,7 @@ class Hold:
         round: 1, and one more each time that its machine repeats it; an end of an earlier round does not end it.
         target: Name of the project, or ``AGENT:SESSION``; else empty.
         by: Name of the machine on which it was set.
+        repositories: Identities of the repositories with the project's name; only in records.
     """
 
     id: HoldId
@@ -42,6 +45,9 @@ class Hold:
     by: Annotated[str, Size(0, 64)]
     since_ms: WallMs
     by_agent: bool = False
+    repositories: Annotated[tuple[Annotated[str, Size(1, 32)], ...], Count(HELD_REPOSITORIES_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
 
 @dataclass(frozen=True, slots=True)

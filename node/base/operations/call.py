@@ -118,6 +118,25 @@ class Call:
             return True
         return project is not None and project == self.agent.project and not self.agent.is_namesake(repository)
 
+    def may_read_entry(self, project: object, *, session: object = None, repository: str = "") -> bool:
+        """Do as :meth:`may_read` does for an entry that may name only its project or session.
+
+        Where two repositories have the name, such an entry could be of either, so its session must be known.
+        """
+        if self.agent is None or self.agent.sure_sessions is None or repository:
+            return self.may_read(project, repository)
+        return self.may_read(project) and isinstance(session, str) and session in self.agent.sure_sessions
+
+    def check_read_entry(self, project: object, what: str, repository: str = "") -> None:
+        """Refuse an agent what :meth:`may_read_entry` does not allow; raises Refused."""
+        self.check_read(project, what, repository)
+        if not self.may_read_entry(project, repository=repository):
+            raise Refused(
+                f"two repositories are named {project}, and {what} may be of the other one",
+                reason="agent_caller",
+                hint="ask your user to run this command",
+            )
+
     def check_read(self, project: object, what: str, repository: str = "") -> None:
         """Refuse an agent the texts of another project.
 

@@ -107,6 +107,7 @@ class CallingAgent:
             ``submit_task``.
         repository: Identity of its project's repository; empty if there is none, or it is not known.
         is_namesake: Tells whether an identity is that of another repository than its own.
+        sure_sessions: If another repository has its project's name, the sessions known to be of its own; else None.
     """
 
     process: ProcessKey
@@ -118,6 +119,7 @@ class CallingAgent:
     address: str = ""
     repository: str = ""
     is_namesake: Callable[[str], bool] = field(default=lambda _: False, compare=False, repr=False)
+    sure_sessions: frozenset[str] | None = field(default=None, compare=False, repr=False)
 
 
 def agents_behind(chain: Sequence[Process], known: Collection[ProcessKey] = ()) -> frozenset[ProcessKey]:

@@ -149,6 +149,8 @@ def _pause_fields(console: Console, state: Mapping[str, Any]) -> Iterator[tuple[
     """Yield who or what has paused a session; nothing if its machine does not tell."""
     if {"paused", "stopped"}.isdisjoint(state.get("health") or ()):
         return
+    if "at_limit" in state["health"]:
+        yield "paused", console.advice("by a spending limit; to allow more: hivemesh inbox")
     with suppress(MeshError):
         held: Any = call(console.home, "hold.status", {"brief": True})
         for hold in held["holds"]:

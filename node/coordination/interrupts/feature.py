@@ -20,13 +20,9 @@ def _with_pause(pauses: Pauses, state: SessionState) -> SessionState:
     body = state.body
     if not state.alive or not (found := pauses.of(body.agent, body.session)):
         return state
-    return replace(
-        state,
-        body=replace(
-            body,
-            health=("stopped" if any(one["stop"] for one in found.values()) else "paused", *body.health)[:HEALTH_MAX],
-        ),
-    )
+    word = "stopped" if any(one["stop"] for one in found.values()) else "paused"
+    health = tuple(dict.fromkeys((word, *body.health)))  # A limit may have set the same word.
+    return replace(state, body=replace(body, health=health[:HEALTH_MAX]))
 
 
 def _prepare(node: Node, nursery: Supervisor) -> None:

@@ -30,8 +30,10 @@ from node.base.system.unix_listener import listen_in
 from node.coordination.roles.feature import party_of
 from node.coordination.roles.proven_caller import Party
 from node.coordination.tools.feature import AGENT_TOOLS, TASK_MAIL, TaskSocket, load_task_mail
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.mcp.tools import OPERATIONS, TOOLS
 from node.hooks.task_socket import FETCH_MAIL, MAIL_MARK
+from node.sessions.feature import CALLERS
 from node.tasks.agent.task_gate import TOOLS_FILE, has_tools
 from node.tasks.feature import TASKS
 from node.tasks.state.task import Task
@@ -80,9 +82,8 @@ class _Server:
         id_, chain = self.served.task.text_id, read_chain(call.caller.pid)
         if (LINUX or chain) and not any(process.task == id_ for process in chain):
             raise Refused("this socket serves only the agent of its task", reason="caller_unknown")
-        return CallingAgent(
-            chain[0].key if chain else ProcessKey(0, 0), task=id_, project=self.served.task.spec.project or None
-        )
+        agent, spec = CallingAgent(chain[0].key if chain else ProcessKey(0, 0), task=id_), self.served.task.spec
+        return self.node.get(CALLERS).in_project(agent, spec.project or None, identity_of_task(spec))
 
     async def _serve(self, call: Call) -> object:
         async with aclosing(self.node.get(TASKS).watch(self.served.task.key)) as states:

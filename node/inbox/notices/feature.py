@@ -12,6 +12,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.supervisor import Supervisor
+from node.hooks.gate.projects.clones import restricted_by_name
 from node.inbox.notices.notices import Notices
 from node.inbox.notices.rule_handlers import RuleHandlers
 from node.sessions.feature import FLEET, SAY, WATCHER
@@ -19,7 +20,8 @@ from node.sessions.feature import FLEET, SAY, WATCHER
 
 def _open(node: Node, nursery: Supervisor) -> Notices:
     me, queue = base32(node.replica.me.node), node.get(SAY).delivery.queue
-    notices = Notices(me, node.home.notices_file, node.get(FLEET).rows, queue, os.environ, read_clock)
+    clones_of = partial(restricted_by_name, node.home.gate_dir)
+    notices = Notices(me, node.home.notices_file, node.get(FLEET).rows, queue, os.environ, read_clock, clones_of)
     node.warnings.append(notices.warnings)
     changes = partial(node.replica.changes, {SESSION, MEMBER_CHANGED, WAITING})
     nursery.keep_running("notifications", notices.run, node.get(WATCHER).changes, changes)

@@ -16,6 +16,7 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, OurFault
 from node.base.config.gate_rules import SESSION_ACTS, masked, parse_rule_untrusted
+from node.base.config.project_names import names_of
 from node.base.home.lock import write_note
 from node.base.supervisor import contained
 from node.base.system.files import read_plain
@@ -69,7 +70,9 @@ class Notices:
         say: Callable[[str, str, str], Awaitable[object]],
         environ: Mapping[str, str],
         clock: Callable[[], Now],
+        clones_of: Callable[[str], Sequence[str]] = names_of,
     ) -> None:
+        self._clones_of = clones_of
         self._path, self._rows, self._say, self._environ, self._clock = path, rows, say, dict(environ), clock
         self._schedule = Schedule(me, sent_untrusted(read_plain(path, SENT_BYTES_MAX) or b""))
         self._item_schedule = ItemSchedule(self._schedule.sent)
@@ -123,7 +126,7 @@ class Notices:
     def use(self, lines: Iterable[str]) -> None:
         """Follow the ``when`` lines among the valid lines of the setting ``rules`` from now on."""
         found = [
-            (number, Trigger(rule))
+            (number, Trigger(rule, self._clones_of))
             for number, rule in enumerate(map(parse_rule_untrusted, lines), 1)
             if rule.action == "when"
         ]

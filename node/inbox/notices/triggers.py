@@ -7,7 +7,7 @@ typing or has just had one, is sent later if the period still lasts.
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
 from typing import Any, NamedTuple
@@ -16,6 +16,7 @@ from mesh.base.clock import Now, parse_rfc3339_ms
 from mesh.base.crypto import digest
 from node.base.config.gate_rules import SESSION_ACTS, Rule, format_rule
 from node.base.config.project_names import names_of
+from node.sessions.share.named_repositories import RESTRICTING_ACTS
 from node.sessions.status.summary import BACKGROUND_WAIT_S
 
 QUIET_S = 30.0
@@ -51,12 +52,14 @@ class Trigger:
         tells_of_turns: It sends a notice of a finished turn, and does nothing to the session.
     """
 
-    def __init__(self, rule: Rule) -> None:
+    def __init__(self, rule: Rule, clones_of: Callable[[str], Sequence[str]] = names_of) -> None:
         self.line, self.pairs = str(rule), rule.pairs
         self.id = digest(
             format_rule("when", dict(sorted(rule.pairs.items()))).encode(), size=16, person=b"hivemesh-notice"
         ).hex()
         self.kind, _, self.target = rule.pairs["then"].partition(":")
+        # A line that only restricts also holds in a clone with another name.
+        self._names_of = clones_of if self.kind in RESTRICTING_ACTS else names_of
         words = [rule.pairs[name] for name in ("status", "health") if name in rule.pairs]
         self.event = " ".join(
             words + [f"{name}={rule.pairs[name]}" for name in (*_THRESHOLDS, "conflict") if name in rule.pairs]
@@ -82,7 +85,7 @@ class Trigger:
                 "project" not in pairs
                 or (
                     row["project"] is not None
-                    and any(fnmatchcase(one, pairs["project"]) for one in names_of(row["project"]))
+                    and any(fnmatchcase(one, pairs["project"]) for one in self._names_of(row["project"]))
                 )
             )
             and ("branch" not in pairs or (row["branch"] is not None and fnmatchcase(row["branch"], pairs["branch"])))

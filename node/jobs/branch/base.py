@@ -17,6 +17,8 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
+from node.hooks.gate.projects.identity import identity_of_roots, joined, quick_identity, valid_marks
+from node.hooks.gate.work_tree import TreeFinder, resolved
 from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.state.job import Job
@@ -41,6 +43,7 @@ class Base(Struct, frozen=True, omit_defaults=True):
         repository_id: In hex; empty if the root commits are unknown.
         folder: The user's current folder, relative to ``top``.
         at_s: Time of the start.
+        identity: Marks of its place and origin, by which a shallow clone is known.
     """
 
     top: str
@@ -54,6 +57,7 @@ class Base(Struct, frozen=True, omit_defaults=True):
     user_name: str = ""
     user_email: str = ""
     at_s: int = 0
+    identity: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -190,7 +194,13 @@ def _base(snapshot: Snapshot, branch: str, cwd: Path, at_s: int) -> Base:
         user_name=as_text(repository.user_name),
         user_email=as_text(repository.user_email),
         at_s=at_s,
+        identity=quick_identity(TreeFinder().nearest(resolved(str(repository.top)))),
     )
+
+
+def identity_of_base(base: Base) -> str:
+    """Return the marks of a job's repository."""
+    return joined(valid_marks(base.identity), identity_of_roots(bytes.fromhex(base.repository_id)))
 
 
 def as_text(name: str) -> str:

@@ -81,6 +81,7 @@ def parse_job_transfer_untrusted(args: Json) -> JobTransfer:
     is_named = (
         base.project.isprintable()
         and len(base.project.encode()) <= 200
+        and len(base.identity) <= 32
         and re.fullmatch(r"([0-9a-f]{32})?", base.repository_id)
     )
     is_bounded = (

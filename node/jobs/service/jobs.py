@@ -24,7 +24,7 @@ from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs import engine, view
-from node.jobs.branch.base import Base, retake_base, take_base
+from node.jobs.branch.base import Base, identity_of_base, retake_base, take_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.history.history import History
 from node.jobs.plan.profile import Profile
@@ -733,6 +733,7 @@ _STOPPED_ACTIONS = [
 def _more_fields(job: Job, origin: Origin) -> Json:
     return {
         "repository": None if origin.given_by else origin.base.top or None,
+        "identity": identity_of_base(origin.base) or None,
         "created": rfc3339(int(job.created * 1000) or None),
         "ended": rfc3339(int(job.ended * 1000) or None) if job.state in ENDED else None,
         "needs_person": engine.needs_person(job),

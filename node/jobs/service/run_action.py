@@ -15,6 +15,7 @@ from mesh.base.errors import MeshError, Refused
 from node.base.supervisor import Supervisor
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.jobs.branch.accept import explaining_faults
+from node.jobs.branch.base import identity_of_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.rebase import rebase
 from node.jobs.history.estimate import Remaining, estimate_text
@@ -63,6 +64,7 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         # A commit that was named may be the work of another job.
         base="" if origin.is_from_ref and origin.stack is None else job.base,
         first_commit=job.base,
+        identity=identity_of_base(origin.base) if origin.given_by else "",
         is_auto=job.settings.is_auto,
     )
 

@@ -24,6 +24,7 @@ class JobSite:
         setup: That key of its profile.
         base: The commit of the user's own tree; only what its setup makes is cached for other commits.
         first_commit: The job's base, whoever made it; its agents get their instructions from it.
+        identity: Marks of the repository if another machine has it, and ``top`` is only a copy of its commits.
         is_auto: ``--auto`` is given.
     """
 
@@ -37,6 +38,7 @@ class JobSite:
     base: str = ""
     first_commit: str = ""
     is_auto: bool = False
+    identity: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -198,7 +198,7 @@ class StepSubmitter:
                 f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
                 reason="disk_full",
             )
-        spec = await with_identity(spec, known.repository.top, context, slot.node)
+        spec = await with_identity(spec, known.repository.top, context, slot.node, site.identity)
         async with _new_folder(context, key) as folder:
             spec, now_ms = (
                 replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")),

@@ -46,7 +46,7 @@ class ReviewHandlers:
         """
         asked = call.optional_text("project", bytes_max=256)
         project = typed_project(asked) if asked else call.agent.project if call.agent else None
-        call.check_read(project, "this decision")
+        call.check_read_entry(project, "this decision")
         await self.journal.flush()
         return {"project": project}
 
@@ -84,7 +84,7 @@ class ReviewHandlers:
     async def project_insights(self, call: Call) -> object:
         """List the insights that the caller may read: an agent those of its project."""
         rows: Any = await self.insights(call)
-        return [row for row in rows if call.may_read(row["project"])]
+        return [row for row in rows if call.may_read_entry(row["project"])]
 
     async def count_new(self, call: Call) -> object:
         """Count the insights of the last search that were not shown."""

@@ -140,6 +140,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     everywhere.on_grant.append(budgets.wake)
     ledger.limits = budgets.listed
     node.get(NOTICES).act_by(acts.act)
+    node.get(WATCHER).extensions.append(budgets.with_halt)
     life.vetoes.append(budgets.veto)
     node.get(QUOTA).listeners.append(wake_if_used)
     node.warnings.append(budgets.warnings)

@@ -7,7 +7,7 @@ from __future__ import annotations
 import math
 from collections.abc import Callable, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 import trio
@@ -36,6 +36,7 @@ from node.limits.budgets.sandboxes import Sandboxes, subject_of
 from node.limits.budgets.stored_state import Memory
 from node.limits.pauses import store_brakes
 from node.limits.spend.use import Ledger
+from node.sessions.status.summary import HEALTH_MAX, SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.state.task import Task
 
@@ -90,6 +91,7 @@ class Budgets:
     _callers: dict[tuple[str, str], _Caller] = field(default_factory=dict)
     _stored: dict[str, Any] | None = None
     _held: dict[str, Standing] = field(default_factory=dict)
+    _halted: dict[tuple[str, str], str] = field(default_factory=dict)
     _changed: Wakeup = field(default_factory=Wakeup)
 
     @property
@@ -339,6 +341,7 @@ class Budgets:
         found = [
             (subject, one) for subject, one in found if not one.doubt or one.is_reached or subject[:2] in self._callers
         ]
+        self._mark_halted(found)
         general = self._general()
         of_sessions = [*general, *(one for _, one in found)]
         of_tasks = {task.text_id: self._of_task(task) for task in tasks}
@@ -375,6 +378,21 @@ class Budgets:
         if self.sandboxes.outdated:
             return RETRY_S
         return PERIOD_S if self.is_used else math.inf
+
+    def _mark_halted(self, found: list[tuple[Subject, Standing]]) -> None:
+        reached = [(subject[:2], one.line.then) for subject, one in found if one.is_reached]
+        halted = {key: "paused" for key, then in reached if then == "pause"}
+        halted |= {key: "stopped" for key, then in reached if then in ("stop", "end")}
+        if halted != self._halted:
+            self._halted = halted
+            self.watcher.announce()
+
+    def with_halt(self, state: SessionState) -> SessionState:
+        """Mark a running session whose calls a limit denies, since its ended turn looks like any other."""
+        word = self._halted.get((state.body.agent, state.body.session))
+        if word is None or not state.alive:
+            return state
+        return replace(state, body=replace(state.body, health=(word, "at_limit", *state.body.health)[:HEALTH_MAX]))
 
     def _of_task(self, task: Task) -> list[Standing]:
         subject = subject_of(task)

@@ -36,6 +36,7 @@ class Published:
         may_set: It has the right to brake; else its holds only confirm those of others.
         may_end: It has the role that may end holds of other machines.
         is_me: They are this machine's own, and bring back what a restored task store lacks.
+        clones: Identity and name of the repositories of its held projects.
     """
 
     holds: tuple[Hold, ...] = ()
@@ -43,6 +44,7 @@ class Published:
     may_end: bool = False
     is_me: bool = False
     may_set: bool = True
+    clones: tuple[tuple[str, str], ...] = ()
 
 
 def is_wide(hold: Hold) -> bool:
@@ -95,9 +97,9 @@ def news(stored: StoredHolds, published: Iterable[Published], my_name: str = "")
 
 
 def pages(holds: Sequence[Hold]) -> list[HoldBody]:
-    """Spread holds over records, in their order; if those are too many, without the reasons."""
+    """Spread holds over records, in their order; if those are too many, without reasons and repositories."""
     found = _pages(holds)
-    return found if len(found) < PAGES_MAX else _pages([replace(one, reason="") for one in holds])
+    return found if len(found) < PAGES_MAX else _pages([replace(one, reason="", repositories=()) for one in holds])
 
 
 def _pages(holds: Sequence[Hold]) -> list[HoldBody]:

@@ -127,11 +127,19 @@ class HoldRecords:
         """Return what each machine of this owner has published, this one included."""
         return {
             author.node: Published(
-                tuple(hold for key, body in found.items() if key <= ENDS_KEY for hold in body.holds),
+                tuple(
+                    replace(hold, repositories=())
+                    for key, body in found.items()
+                    if key <= ENDS_KEY
+                    for hold in body.holds
+                ),
                 found.get(ENDS_KEY, HoldBody()).ends,
                 may_end="member" in author.roles,
                 is_me=author.node == self._pages.directory.me.node,
                 may_set=not author.roles.isdisjoint(roles_for(BRAKE)),
+                clones=tuple(
+                    (one, hold.target) for body in found.values() for hold in body.holds for one in hold.repositories
+                ),
             )
             for author, found in self._pages.read()
         }

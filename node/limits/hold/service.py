@@ -19,9 +19,11 @@ from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
 from mesh.records.kinds import ACCEPTANCE, HOLD
 from node.base.journal.journal import Journal
-from node.base.messages.hold import ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
+from node.base.messages.hold import HELD_REPOSITORIES_MAX, PROJECT, ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
 from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
 from node.base.wakeup import Wakeup
+from node.hooks.gate.projects.clones import note_clones, read_clones
+from node.hooks.gate.projects.identity import portable
 from node.limits.hold.merge import (
     PAGES_MAX,
     Published,
@@ -106,6 +108,8 @@ class Holds:
             before = self.published, self._unstored
             try:
                 self.published = self.records.read()
+                if clones := [pair for one in self.published.values() if one.may_set for pair in one.clones]:
+                    note_clones(self.context.settings.gate_dir, clones)
                 self._unstored, ends = news(
                     self.context.store.holds(), self.published.values(), plain(self.context.directory.me.name, 64)
                 )
@@ -149,11 +153,19 @@ class Holds:
                 replace(stored, in_force=tuple(one for one in stored.in_force if one.scope != SESSION)),
             )
         if self.context.directory.me.is_in:
+            stored = replace(stored, in_force=tuple(map(self._with_repositories, stored.in_force)))
             await self.records.publish(
                 bodies(stored, (one for one in self.published.values() if not one.is_me), now_ms), now_ms
             )
         if unpaused is not None:
             raise unpaused
+
+    def _with_repositories(self, hold: Hold) -> Hold:
+        """Name a held project's repositories, so that the hold also covers a clone that has another name elsewhere."""
+        if hold.scope != PROJECT:
+            return hold
+        known = read_clones(self.context.settings.gate_dir).repositories(hold.target)
+        return replace(hold, repositories=tuple(filter(None, map(portable, known)))[-HELD_REPOSITORIES_MAX:])
 
     async def _pause(self, in_force: Sequence[Hold]) -> None:
         held = {one.target.partition(":")[::2]: one for one in in_force if one.scope == SESSION}

@@ -11,12 +11,16 @@ from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.projects.owners import named_tree
 from node.hooks.gate.repository import remembered_folders
 
+RESTRICTING_ACTS = ("pause", "stop", "end")
+"""Values of ``then`` with which a ``when`` line only restricts."""
+
 
 def project_of_line(line: str) -> str:
     """Return the project that a valid line restricts; empty if it names none, or a pattern."""
     rule = parse_rule_untrusted(line).compiled("rule ")
     name: str = rule.get("project", "")
-    return name if rule["action"] in ("deny", "ask", "limit") and "*" not in name else ""
+    restricts = rule["action"] in ("deny", "ask", "limit") or rule.get("then") in RESTRICTING_ACTS
+    return name if restricts and "*" not in name else ""
 
 
 def note_named(gate_dir: str, names: Iterable[str], folder: str | None) -> None:

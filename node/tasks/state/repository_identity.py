@@ -21,13 +21,15 @@ IDENTITY_REVISION = 5
 """Revision in the presence of workers that know the field; older ones would compute another hash of the task."""
 
 
-async def with_identity(spec: TaskSpec, folder: Path | None, context: TaskContext, worker: NodeId) -> TaskSpec:
-    """Add the identity of the repository around a folder, if the worker is the user's own."""
+async def with_identity(
+    spec: TaskSpec, folder: Path | None, context: TaskContext, worker: NodeId, stated: str = ""
+) -> TaskSpec:
+    """Add the identity of the repository around a folder, or the stated one, if the worker is the user's own."""
     member = context.directory.member(worker)
     knows_field = worker == context.me or (member is not None and (member.revision or 0) >= IDENTITY_REVISION)
     if not (spec.project and folder and knows_field and context.is_mine(worker)):
         return spec
-    return replace(spec, identity=await trio.to_thread.run_sync(_identity_at, folder, abandon_on_cancel=True))
+    return replace(spec, identity=stated or await trio.to_thread.run_sync(_identity_at, folder, abandon_on_cancel=True))
 
 
 def _identity_at(folder: Path) -> str:

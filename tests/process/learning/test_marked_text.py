@@ -13,9 +13,10 @@ from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.models import models
 from tests.features.fleet import open_fleet
 from tests.features.sessions.test_projects import make, questions
-from tests.process.coordination import Fleet, operate
+from tests.process.coordination import Fleet, Session, operate
 from tests.process.lessons import hook
 from tests.process.nodes import Node, git, until
+from tests.process.notes import Clone, share_notes
 
 pytestmark = needs("claude")
 SIDES = ("client", "public")
@@ -35,14 +36,17 @@ def test_each_mark_is_only_where_it_belongs(tmp_path: Path):
             laptop.run("lesson", "add", f"Remember zz{side}zz.", "--project", "api", cwd=folder)
         laptop.run("share", "index", "build", cwd=folders["client"])
 
-        check_sessions(fleet, folders)
+        sessions = check_sessions(fleet, folders)
+        check_mail_and_history(laptop, sessions)
         check_colleague(laptop, folders["public"])
         check_carried_files(laptop, mini, folders)
+        check_jobs(laptop, sessions)
+        check_memory(laptop, mini, folders)
         with open_agents(mini) as agents:
             check_providers(laptop, mini, agents, folders)
 
 
-def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> None:
+def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> dict[str, Session]:
     laptop, mini = fleet.nodes
     sessions = {side: fleet.session(laptop, folder) for side, folder in folders.items()}
     for side, session in sessions.items():
@@ -70,6 +74,57 @@ def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> None:
         (session.folder / "CLAUDE.md").unlink()
         quotes = session.begin_call("query.ask", project="api", question="secret word", limit=5, node="laptop")
         assert marks(quotes.result()) == {side} & {"client"}
+    return sessions
+
+
+def check_mail_and_history(laptop: Node, sessions: dict[str, Session]) -> None:
+    laptop.run("rule", "add", 'ask command="deploy *"')
+    for side, session in sessions.items():
+        session.call("role.bind", role="tester")
+        call = {"tool_name": "Bash", "tool_input": {"command": f"deploy zz{side}zz"}, "permission_mode": "dontAsk"}
+        session.hook("PreToolUse", **call)
+    sent = [
+        laptop.ask("mail", "send", "tester", f"Test zz{side}zz.", cwd=session.folder)["message"]
+        for side, session in sessions.items()
+    ]
+    until("a person sees both", lambda: marks(operate(laptop, "inbox")) == set(SIDES))
+    for side, session in sessions.items():
+        found = {
+            "mail": session.call("mail.read", peek=True),
+            "each message": [session.begin_call("mail.show", message=one).result() for one in sent],
+            "inbox": session.call("inbox"),
+            "events": session.run("events", "--since", "1h", "--json").out,
+        }
+        assert {name: marks(text) for name, text in found.items()} == {name: {side} for name in found}
+        assert "two repositories are named api" in session.run("rule", "log", code=5).err
+
+
+def check_jobs(laptop: Node, sessions: dict[str, Session]) -> None:
+    """Jobs that shallow clones give to ``mini``, which carries the client's file."""
+    jobs = {}
+    for side in SIDES:
+        plan = laptop.user / f"zz{side}zz.toml"
+        plan.write_text('[[task]]\nname = "one"\non = "mini"\nrun = "cat .env > found; echo end >> found"\n')
+        tree = laptop.user / f"shallow/{side}/api"
+        jobs[side] = job = laptop.ask("job", "run", str(plan), "--on", "mini", "--detach", cwd=tree)["job"]
+        until("it is ready", lambda job=job: operate(laptop, "job.show", job=job)["state"] == "ready")
+        assert ("+zzclientzz" in laptop.run("diff", job, cwd=tree).out) == (side == "client")
+    for side, session in sessions.items():
+        shown = [session.begin_call("job.show", job=job).result() for job in jobs.values()]
+        assert marks(session.call("job.list")) == marks(shown) == {side}
+
+
+def check_memory(laptop: Node, mini: Node, folders: dict[str, Path]) -> None:
+    share_notes(laptop, mini)
+    share_notes(mini, laptop)
+    copies = {}
+    for side, folder in folders.items():
+        origin = f"https://example.com/{side}/api"
+        here, copies[side] = (Clone(node, folder, f"noted/{side}/api", origin) for node in (laptop, mini))
+        here.write(**{side: f"zz{side}zz\n"})
+        here.look()
+    for side, there in copies.items():
+        there.wait_for(**{side: f"zz{side}zz\n"})
 
 
 def check_colleague(laptop: Node, public: Path) -> None:
@@ -128,4 +183,11 @@ def check_providers(laptop: Node, mini: Node, agents: Agents, folders: dict[str,
 
         agents.models.seen.clear()
         laptop.run("delegate", "mini", "--agent", "claude", "SAY hello", cwd=folders["public"])
+        assert marks(agents.models.seen) == {"public"}
+
+        agents.models.seen.clear()
+        (plan := laptop.user / "plan.toml").write_text('[[task]]\nname = "one"\nagent = "claude"\nprompt = "Say hi."\n')
+        job = laptop.ask("job", "run", str(plan), "--on", "mini", "--detach", cwd=laptop.user / "shallow/public/api")
+        until("its agent has begun", lambda: agents.models.heard("Say hi."))
+        laptop.run("job", "cancel", job["job"], "--yes")
         assert marks(agents.models.seen) == {"public"}
