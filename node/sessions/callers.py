@@ -8,7 +8,6 @@ from __future__ import annotations
 
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
-from functools import partial
 
 from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
@@ -98,9 +97,7 @@ class Callers:
         sure = None
         if any(differs(repository, one) for one in known):
             sure = frozenset(body.session for body in bodies if is_same(body.repository, repository))
-        return replace(
-            agent, project=project, repository=repository, is_namesake=partial(differs, repository), sure_sessions=sure
-        )
+        return replace(agent, project=project, repository=repository, sure_sessions=sure)
 
     async def run(self) -> None:
         """Remember the first project of each running session, until cancelled; an agent can rename its own in git's

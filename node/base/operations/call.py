@@ -11,6 +11,7 @@ from typing import Any, NoReturn
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, outside
+from node.base.config.repository_marks import differs
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.operations.protocol import DATA_BYTES_MAX, OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, VERSION
 
@@ -116,7 +117,7 @@ class Call:
         """Return whether the caller may read a project's texts: a person those of all, an agent those of its own."""
         if self.agent is None:
             return True
-        return project is not None and project == self.agent.project and not self.agent.is_namesake(repository)
+        return project is not None and project == self.agent.project and not differs(self.agent.repository, repository)
 
     def may_read_entry(self, project: object, *, session: object = None, repository: str = "") -> bool:
         """Do as :meth:`may_read` does for an entry that may name only its project or session.

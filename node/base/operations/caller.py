@@ -106,7 +106,6 @@ class CallingAgent:
         address: Proven id of its session or task, to which the agents that it starts can write; set only by
             ``submit_task``.
         repository: Identity of its project's repository; empty if there is none, or it is not known.
-        is_namesake: Tells whether an identity is that of another repository than its own.
         sure_sessions: If another repository has its project's name, the sessions known to be of its own; else None.
     """
 
@@ -118,7 +117,6 @@ class CallingAgent:
     project: str | None = None
     address: str = ""
     repository: str = ""
-    is_namesake: Callable[[str], bool] = field(default=lambda _: False, compare=False, repr=False)
     sure_sessions: frozenset[str] | None = field(default=None, compare=False, repr=False)
 
 

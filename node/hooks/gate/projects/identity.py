@@ -11,6 +11,8 @@ from __future__ import annotations
 import os
 import time
 
+from node.base.config.repository_marks import differs as differs
+from node.base.config.repository_marks import is_same_or_copy as is_same_or_copy
 from node.base.storage.checksummed import digest
 from node.hooks.gate.work_tree import WorkTree, resolved
 
@@ -32,23 +34,6 @@ _roots: dict[str, tuple[str, str, float]] = {}
 def is_same(one: str, other: str) -> bool:
     """Return whether two identities are known to be of one repository; a permission needs this."""
     return any(mark[0] in "por" for mark in set(one.split()) & set(other.split()))
-
-
-def differs(one: str, other: str) -> bool:
-    """Return whether two identities are known to be of different repositories; an older machine states none.
-
-    Files that were copied to another machine and committed anew there are not known to be another project.
-    """
-    if is_same_or_copy(one, other):
-        return False
-    ours, theirs = ({mark[0] for mark in identity.split()} for identity in (one, other))
-    return bool(ours & theirs & set("ro"))
-
-
-def is_same_or_copy(one: str, other: str) -> bool:
-    """Do as :func:`is_same` does, but also accept the same first files on another machine, if neither has an origin."""
-    common = {mark[0] for mark in set(one.split()) & set(other.split())}
-    return bool(common & set("por")) or common == {"t"}
 
 
 def joined(*identities: str) -> str:
