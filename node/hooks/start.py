@@ -3,10 +3,12 @@
 Python compiles a script at every start and a module only once, so all the work is in ``node.hooks.program``.
 """
 
+import gc
 import os
 import sys
 
 if __name__ == "__main__":
+    gc.set_threshold(100_000)  # Most hooks end before that, and their imports leave no garbage.
     packages = __file__.rsplit("/", 3)[0]
     sys.path.append(packages)
     folder = os.stat(packages).st_ino

@@ -17,7 +17,8 @@ import tempfile
 from collections import defaultdict
 from pathlib import Path
 
-ROUNDS, WARM_UPS = 11, 2
+ROUNDS, WARM_UPS = 21, 2
+WRITE_RULES = "import sys; from node.hooks.gate.compiled import write_compiled; write_compiled(sys.argv[1], ())"
 
 
 def used_ms(words: list[str], cwd: Path, feed: bytes = b"") -> float:
@@ -38,7 +39,7 @@ def hooks_ms(checkout: Path, home: str, top: Path, command: str) -> float:
 
 
 def main() -> None:
-    """Print the first time and the median of each subject."""
+    """Print the first time, the minimum and the median of each subject."""
     other, top = (Path(word).resolve() for word in sys.argv[1:3])
     edited, times = top / sys.argv[3], defaultdict(list)
     original = edited.read_bytes()
@@ -47,14 +48,16 @@ def main() -> None:
             for number in range(WARM_UPS + ROUNDS):
                 edited.write_bytes(original + b"\n" * (number + 1))
                 for name, checkout in (("other", other), ("this", Path(__file__).parents[2])):
-                    os.makedirs(home := f"{homes}/{name}", exist_ok=True)
+                    if not os.path.isdir(home := f"{homes}/{name}"):
+                        used_ms([sys.executable, "-S", "-c", WRITE_RULES, f"{home}/gate"], checkout)
                     for command in ("ls", "npm test"):
                         times[f"{command}, {name}"].append(hooks_ms(checkout, home, top, command))
                 times["git status"].append(used_ms(["git", "status"], top))
         finally:
             edited.write_bytes(original)
     for subject, all_ms in sorted(times.items()):
-        print(f"{subject:16} first {all_ms[0]:5.0f} ms, then {statistics.median(all_ms[WARM_UPS:]):4.0f} ms")
+        median_ms = statistics.median(all_ms[WARM_UPS:])
+        print(f"{subject:16} first {all_ms[0]:5.0f} ms, least {min(all_ms):6.1f} ms, median {median_ms:6.1f} ms")
 
 
 if __name__ == "__main__":

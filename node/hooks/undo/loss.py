@@ -36,6 +36,8 @@ IGNORED_FILES_MAX = 200
 """Size of an ignored file or folder, and files in such a folder, above which it is saved after all other work."""
 IGNORED_SEEN_MAX = 2_000
 """Files of an ignored folder at which the hook looks, from its top down; the rest is left out."""
+FREE_BYTES_MIN = 200_000_000
+"""Free space on the disk that a hook's copies leave, as tasks do."""
 
 
 class Loss:
@@ -89,7 +91,7 @@ class Limits:
     Args:
         bytes_max: Size of all that is saved.
         seconds: Time to find and copy it.
-        space_bytes: Size of all copies of the project, if a setting gives one.
+        space_bytes: Size of all copies, if a setting gives one.
     """
 
     __slots__ = ("bytes_max", "seconds", "space_bytes")
@@ -139,6 +141,12 @@ class Deadline:
     def missed(self) -> NotSaved:
         """Return the error for a saving that took too long."""
         return NotSaved(f"saving takes more than {self._seconds:g} s")
+
+
+def spare_bytes(folder: str) -> int:
+    """Return the space that a hook's copies may take on a folder's disk; raises OSError."""
+    disk = os.statvfs(folder)
+    return max(0, disk.f_bavail * disk.f_frsize - FREE_BYTES_MIN) if disk.f_blocks else 1 << 62  # Some report no size.
 
 
 def new_id() -> str:

@@ -28,6 +28,7 @@ from node.hooks.undo.loss import (
     NotSaved,
     mark_of,
     new_id,
+    spare_bytes,
 )
 from node.hooks.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_only_copies
 from node.hooks.undo.repository import SUBMODULE, tree_around
@@ -233,8 +234,11 @@ def _store(
         space_bytes, new = (limits and limits.space_bytes) or STORE_BYTES_MAX, Copy(id_, "", at_ms, **about)
         fits = make_room(store, at_ms, found.size, kind=kind, spared=spared, like=new, space_bytes=space_bytes)
         if limits and not fits:
-            raise NotSaved("this project's copies of the last day fill undo.copies_bytes_max")
+            raise NotSaved("the copies of the last day fill undo.copies_bytes_max")
         os.makedirs(store, 0o700, exist_ok=True)
+        added = (one.st_size for path, one in found.files.items() if (path, mark_of(one)) not in (stored or ()))
+        if limits and sum(added) > spare_bytes(store):
+            raise NotSaved("the disk is nearly full")
         os.mkdir(folder, 0o700)
         size = sum(_pack(part, f"{folder}/{number}.pack") for number, part in enumerate(found.parts))
         files = _copy_files(found, tree.top, f"{folder}/files", deadline, stored or {}, link=kind == MOVED)

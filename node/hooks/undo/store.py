@@ -20,7 +20,7 @@ from node.base.storage.checksummed import read_object
 KEPT_MS = 14 * 86_400_000
 STORE_BYTES_MAX = 5_000_000_000
 COPIES_MAX = 2_000
-"""Default size of one project's copies, and their number; above either, the oldest make room."""
+"""Default size of the copies, and their number; above either, the project that has the most loses its oldest."""
 MOVED_BYTES_MAX = 20_000_000_000
 """The same size for trees that HiveMesh has moved here. They count apart, so that a task cannot push out a person's
 work.
@@ -30,6 +30,8 @@ MOVED, ROUTINE = "-moved", "-routine"
 YOUNG_MS = 86_400_000
 """Age below which no copy makes room for another, so that an agent cannot push out the work that it has just destroyed.
 """
+OVERFILLED_MAX = 2
+"""Factor by which all copies may exceed their bounds while the largest project has only such young ones."""
 NAMES_MAX = 1_000
 """Names that the list shows of one copy."""
 NAME_PATTERN = r"(\d{13})-(\d+)-(u[a-z2-7]{7})(-moved|-routine)?"
@@ -113,9 +115,9 @@ def _read(stored: _Stored) -> Copy:
     return Copy(stored.id, stored.folder, stored.at_ms, **about | {"files": tuple(about.get("files", ()))})
 
 
-def _account(copy: Copy) -> tuple[str, bool]:
-    """Return what copies have in common that share their space: the repository, and that an agent caused them."""
-    return copy.repository or copy.path, copy.by not in ("hivemesh", "you")
+def _is_own(copy: Copy) -> bool:
+    """Return whether one of HiveMesh's commands made a copy. These count apart from those of agents' calls."""
+    return copy.by in ("hivemesh", "you")
 
 
 def make_room(
@@ -131,8 +133,7 @@ def make_room(
     """Delete expired copies and what a killed saving left, and old copies of its kind until one more fits; return
     whether it does.
 
-    The copy with the id ``spared`` stays. With ``like``, the new copy, only those of its project count and make room;
-    moved trees all count together. With neither that nor a size, copies only expire.
+    The copy with the id ``spared`` stays. ``like`` is the new copy. With neither that nor a size, copies only expire.
     """
     for match in _matching(store, PART_PATTERN):
         if now_ms - int(match[1]) > YOUNG_MS:
@@ -148,17 +149,32 @@ def make_room(
         elif one.kind == kind and (like or size):
             alike.append(one)
 
-    def fits(copies: list[_Stored]) -> bool:
-        return size + sum(one.size for one in copies) <= bytes_max and len(copies) < COPIES_MAX
+    def load(copies: list[_Stored], *, with_new: bool = True) -> float:
+        """Return the part of the bounds that some copies fill."""
+        total, count = sum(one.size for one in copies), len(copies)
+        return (
+            max((total + size) / bytes_max, (count + 1) / COPIES_MAX)
+            if with_new
+            else max(total / bytes_max, count / COPIES_MAX)
+        )
 
-    if like and kind != MOVED and not fits(alike):
-        alike = [one for one in alike if _account(_read(one)) == _account(like)]
-    if not fits([one for one in alike if now_ms - one.at_ms < YOUNG_MS]):
+    if load(alike) <= 1:
+        return True
+    own, projects = "", {"": list(alike)}
+    if like and kind != MOVED:
+        projects = {(own := like.repository or like.path): []}
+        for one in alike:
+            if _is_own(copy := _read(one)) == _is_own(like):
+                projects.setdefault(copy.repository or copy.path, []).append(one)
+        alike = [one for copies in projects.values() for one in copies]
+    if load([one for one in projects[own] if now_ms - one.at_ms < YOUNG_MS]) > 1:
         return False
-    for one in list(alike):
-        if fits(alike):
-            break
-        if one.id != spared:
-            shutil.rmtree(one.folder, ignore_errors=True)
-            alike.remove(one)
+    while load(alike) > 1:
+        largest = max(projects, key=lambda name: load(projects[name], with_new=name == own))
+        if old := next((one for one in projects[largest] if now_ms - one.at_ms >= YOUNG_MS and one.id != spared), None):
+            shutil.rmtree(old.folder, ignore_errors=True)
+            projects[largest].remove(old)
+            alike.remove(old)
+        else:  # Its copies of the last day stay, and must neither push out nor block those of smaller projects.
+            return load(alike) <= OVERFILLED_MAX
     return True

@@ -1,4 +1,4 @@
-"""Keeps the snapshots of each work tree within their bounds. No tree makes room for another."""
+"""Keeps the snapshots within their bounds. The largest work trees make room, so none pushes out a smaller one."""
 
 from __future__ import annotations
 
@@ -43,16 +43,39 @@ def _is_expired(name: str, now_ms: int) -> bool:
     return name < str(now_ms - KEPT_MS)
 
 
-def prune(tree: TreeStore, state: dict[str, Any], now_ms: int) -> None:
+def share_space(store: str, own: TreeStore, state: dict[str, Any], now_ms: int) -> None:
+    """Cut the largest trees to one size at which all fit; ``own`` is locked, and has the state. Raises OSError."""
+    used = {tree.folder: tree.used_bytes() for tree in TreeStore.all_in(store)}
+    share = left = state["space_bytes"]
+    for number, size in enumerate(sorted(used.values())):
+        if size > (share := left // (len(used) - number)):
+            break
+        left -= size
+    if used.pop(own.folder) > share or state["calls"] > tree_store.CALLS_MAX:
+        prune(own, state, now_ms, share)
+    for tree in (TreeStore(folder) for folder, size in used.items() if size > share):
+        with suppress(NotSaved):  # It is in use, and its own hook comes here too.
+            lock = tree.lock(Deadline(0))
+            try:
+                prune(tree, other := tree.read_cache("state"), now_ms, share)
+                is_idle = not any(os.path.lexists(call["marker"]) for call in other.get("open", {}).values())
+                if is_idle and tree.used_bytes() > share:  # Its latest snapshot alone is too large.
+                    os.truncate(f"{tree.folder}/state", 0)
+                    prune(tree, {}, now_ms, share)
+            finally:
+                os.close(lock)
+
+
+def prune(tree: TreeStore, state: dict[str, Any], now_ms: int, share_bytes: float = float("inf")) -> None:
     """Delete old records of a locked tree, and then each content that nothing needs; raises OSError."""
     with os.scandir(f"{tree.folder}/objects") as entries:
         sizes = {entry.name: on_disk(entry.stat().st_size) for entry in entries}
     records = {name: tree.read_call(name) or {} for name in tree.calls()}
-    running, space_bytes = state.get("open", {}), _FILLED * state.get("space_bytes", tree_store.SPACE_BYTES)
+    running, space_bytes = state.get("open", {}), _FILLED * share_bytes
     needed = set(_in_snapshot(tree, state.get("snapshot", "")))
     for call in running.values():
         needed.update(_in_changes(call["changes"]))
-    used, count, newest = sum(sizes.get(one, 0) for one in needed), 0, max(records, default="")
+    used, count, newest = sum(sizes.get(one, 0) for one in needed), 0, max(records, default="") if state else ""
     # Calls that destroyed work outlast the others, but may not take all the room from the recent ones.
     destructive = set([name for name in records if records[name].get("destroyed")][-tree_store.CALLS_MAX // 2 :])
     for name in sorted(records, key=lambda name: (name in running or name == newest, name in destructive, name))[::-1]:
@@ -69,10 +92,12 @@ def prune(tree: TreeStore, state: dict[str, Any], now_ms: int) -> None:
             tree.drop_call(name)
     for object_id in sizes.keys() - needed:
         os.unlink(tree.path_of(object_id))
-    if state and count:
-        tree.write_cache("state", state | {"used_bytes": used, "calls": count})
-    elif not count:
+    if not count:
         shutil.rmtree(tree.folder)
+        return
+    tree.write_cache("used", {"bytes": used})
+    if state:
+        tree.write_cache("state", state | {"used_bytes": used, "calls": count})
 
 
 def _in_snapshot(tree: TreeStore, object_id: str) -> Iterator[str]:

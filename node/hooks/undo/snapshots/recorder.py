@@ -27,6 +27,8 @@ PAUSE_S = 300
 STALLS_MAX = 3
 """Seconds without snapshots of a work tree, after so many scans in a row ran out of time without getting further."""
 BETWEEN_CALLS, WHILE_WAITING = "between calls", "while a prompt waited"
+_NOTED_PARTS = 1_000
+"""A tree's size is compared with the others' whenever it has grown by one of so many parts of the space."""
 _TOLD_MAX = 32
 """Sessions of which it is remembered what they were told; an earlier one is told again."""
 
@@ -47,7 +49,7 @@ class Recorder:
         store: The home's ``undo_dir``.
         top: The work tree, or a project's folder without git.
         seconds: Time for the lock, and again for a scan.
-        space_bytes: Size of all its snapshots; by default as before.
+        space_bytes: Size of the snapshots of all work trees; by default as before.
 
     Raises:
         NotSaved: The lock is not free in time.
@@ -64,7 +66,9 @@ class Recorder:
         if not state or not os.path.exists(self._store.path_of(state["snapshot"])):
             self._state = state = new_state()
             state.update(open={}, told={}, idle=("", ""), stalls=0, paused_s=0, is_caught_up=False)
-            state.update(space_bytes=tree_store.SPACE_BYTES, used_bytes=0, calls=len(self._store.calls()))
+            state.update(
+                space_bytes=tree_store.SPACE_BYTES, used_bytes=self._store.used_bytes(), calls=len(self._store.calls())
+            )
         state["space_bytes"] = self._space_bytes or state["space_bytes"]
         self._open: dict[str, OpenCall] = state["open"]
         return self
@@ -75,12 +79,19 @@ class Recorder:
                 state = self._state
                 state["used_bytes"] += self._store.added_bytes
                 self._store.write_cache("state", state)
-                if state["used_bytes"] > state["space_bytes"] or state["calls"] > tree_store.CALLS_MAX:
-                    from node.hooks.undo.snapshots.prune import prune  # slow to import
-
-                    prune(self._store, state, time.time_ns() // 1_000_000)
+                self._keep_bounds()
         finally:
             os.close(self._lock)
+
+    def _keep_bounds(self) -> None:
+        state, noted = self._state, self._store.used_bytes()
+        is_full = state["calls"] > tree_store.CALLS_MAX or state["used_bytes"] > state["space_bytes"]
+        if is_full or not noted or state["used_bytes"] - noted > state["space_bytes"] // _NOTED_PARTS:
+            self._store.write_cache("used", {"bytes": state["used_bytes"]})
+            if is_full or sum(tree.used_bytes() for tree in TreeStore.all_in(self._root)) > state["space_bytes"]:
+                from node.hooks.undo.snapshots.prune import share_space  # slow to import
+
+                share_space(self._root, self._store, state, time.time_ns() // 1_000_000)
 
     @property
     def nested(self) -> list[str]:

@@ -6,6 +6,7 @@ a record for each call. The other files only make the next scan fast, and are ma
 
 from __future__ import annotations
 
+import errno
 import fcntl
 import marshal
 import os
@@ -15,6 +16,7 @@ from zlib import crc32
 from node.base.storage.checksummed import digest, read_object, write_object
 from node.base.system.disk import make_folders, read_start, replace_file
 from node.base.system.fast_json import dumps, loads
+from node.hooks.undo.loss import spare_bytes
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -107,6 +109,8 @@ class TreeStore:
         """Store a content unless it is there, and return its id."""
         path = self.path_of(object_id := blob_id(data, digits))
         if not os.path.exists(path) or os.path.getsize(path) != len(data):  # A power cut may leave it empty.
+            if len(data) > spare_bytes(self.folder):
+                raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
             self.added_bytes += on_disk(replace_file(path, data, durable=False))
         return object_id
 
@@ -122,6 +126,10 @@ class TreeStore:
     def get_snapshot(self, object_id: str) -> dict[str, Any]:
         """Read a snapshot's ``files``, ``staged`` and ``left_out``; empty if it is damaged or there is none."""
         return {"files": {}, "staged": {}, "left_out": {}, **loads(self.get(object_id) or b"{}")}
+
+    def used_bytes(self) -> int:
+        """Return the space that it took when that was last noted."""
+        return int(self.read_cache("used").get("bytes", 0))
 
     def calls(self) -> list[str]:
         """List the records, oldest first; their names are ``TIME-ID``."""
@@ -142,13 +150,13 @@ class TreeStore:
             os.unlink(path)
 
     def read_cache(self, name: str) -> dict[str, Any]:
-        """Read ``state`` or ``tracked``; empty if it is missing or damaged."""
+        """Read ``state``, ``tracked`` or ``used``; empty if it is missing or damaged."""
         data = read_start(f"{self.folder}/{name}", _FILE_BYTES_MAX) or b""
         body = memoryview(data)[5:]
         return marshal.loads(body) if data[:5] == _FORMAT + crc32(body).to_bytes(4) else {}
 
     def write_cache(self, name: str, value: dict[str, Any]) -> None:
-        """Store ``state`` or ``tracked``. As JSON, those of a large project would take longer than its scan."""
+        """Store ``state``, ``tracked`` or ``used``. As JSON, a large state would take longer than its scan."""
         body = marshal.dumps(value, 4)
         replace_file(f"{self.folder}/{name}", [_FORMAT, crc32(body).to_bytes(4), body], durable=False)
 

@@ -268,14 +268,20 @@ def test_a_branch_does_not_rest_on_its_own_remote_one_and_a_tag_is_not_pushed(cl
     assert "data/clone/.git/" in names(clean, "data")
 
 
-def test_a_project_makes_room_only_among_its_own_copies(clean: Path, tmp_path: Path, monkeypatch) -> None:
+def test_the_project_that_has_the_most_makes_room(clean: Path, tmp_path: Path, monkeypatch) -> None:
     def save(top: Path, text: str) -> store.Copy | None:
         (top / "draft").write_text(60 * text)
         return set_aside(
-            f"{tmp_path}/undo", Loss([f"{top}/draft"]), what=text, by="claude", limits=Limits(999, 60, 100)
+            f"{tmp_path}/undo", Loss([f"{top}/draft"]), what=text, by="claude", limits=Limits(999, 60, 150)
         )
 
     monkeypatch.setattr(store, "YOUNG_MS", 0)
     shell(clean, "git init -q ../other")
     other, _, newest = save(clean.with_name("other"), "a"), save(clean, "b"), save(clean, "c")
     assert store.list_copies(f"{tmp_path}/undo") == [newest, other]
+
+    monkeypatch.setattr(store, "YOUNG_MS", DAY_MS)
+    shell(clean, "git init -q ../third")
+    assert all([save(clean, "d"), save(clean.with_name("other"), "e"), save(clean.with_name("third"), "f")])
+    with pytest.raises(NotSaved, match="of the last day fill"):
+        save(clean.with_name("third"), "g")

@@ -315,3 +315,24 @@ def test_a_person_who_types_the_plain_form_is_offered_to_keep_later_work(agent, 
         monkeypatch.setattr(Console, name, lambda *_, value=value, **__: value)
     assert "replaces later work in:\n  b\n" in call_here(Path(agent.home.data_dir), "undo", id_).err
     assert shell(shop, "cat a b") == f"mine\n{text}"
+
+
+def test_all_projects_together_keep_to_the_space_and_the_largest_makes_room(agent, shop):
+    shell(shop, "git init -q ../other")
+    other = Watched(Path(agent.home.data_dir), shop.with_name("other"))
+    agent.settings = other.settings = {"snapshots_bytes_max": 1_000_000}
+    large, small = (
+        [session.script("head -c 100000 /dev/urandom > a") for _ in range(count)]
+        for session, count in ((agent, 8), (other, 4))
+    )
+    listed = {row["id"] for row in agent.undo("--all")}
+    assert ({*small[1:], large[-1]} <= listed, large[1] in listed) == (True, False)
+    assert sum(path.stat().st_size for path in Path(agent.home.undo_dir).glob("tree-*/*/*")) <= 1_000_000
+
+
+def test_a_nearly_full_disk_is_not_filled_and_that_is_said(agent, shop, monkeypatch):
+    monkeypatch.setattr("node.hooks.undo.loss.FREE_BYTES_MIN", 1 << 62)
+    shell(shop, "echo mine > c")
+    agent.begin("rm c")
+    assert ("no space" in agent.told, "the disk is nearly full" in agent.asked) == (True, True)
+    assert "check the disk" in BackgroundSnapshots(agent.home.undo_dir, None).warnings()[0]
