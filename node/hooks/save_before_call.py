@@ -179,13 +179,13 @@ class BeforeCall:
             return
         self._what, self._fields["named"] = discards.what, [path for loss in discards.losses for path in loss.paths]
         # These are slow to import.
-        from node.hooks.undo.ref_patterns import with_matching_refs
+        from node.hooks.undo.revisions import completed
         from node.hooks.undo.save import save_only_copies
 
         limits = Limits(SAVE_BYTES_MAX, SAVE_S, self._settings.get("copies_bytes_max"))
         saved = save_only_copies(
             self._home.undo_dir,
-            with_matching_refs(discards.losses, SAVE_S),
+            completed(discards, SAVE_S),
             what=discards.what,
             by=self._by,
             limits=limits,

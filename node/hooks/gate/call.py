@@ -251,13 +251,17 @@ class Call:
         )
 
     def needs_own_copy(self, path: str) -> bool:
-        """Check for a file with settings, or one that may be too large for a snapshot."""
-        return os.path.isfile(path) and (is_settings(path) or os.path.getsize(path) > COMPARED_BYTES_MAX)
+        """Check for a file with settings, or one that a snapshot may lack: a large one, or one among dotfiles."""
+        if not os.path.isfile(path):
+            return False
+        tree = self.repository_of(os.path.dirname(path))
+        is_dotfile = tree is not None and f"{self.home}/".startswith(f"{tree.top}/")
+        return is_dotfile or is_settings(path) or os.path.getsize(path) > COMPARED_BYTES_MAX
 
     def is_loose(self, path: str) -> bool:
-        """Check for a file that is no scratch file, and lies in no repository but one of dotfiles."""
+        """Check for a file that is no scratch file, and lies in no repository."""
         tree = self.repository_of(os.path.dirname(path))
-        return os.path.isfile(path) and not self._is_scratch_file(path) and (tree is None or tree.top == self.home)
+        return os.path.isfile(path) and not self._is_scratch_file(path) and tree is None
 
     def loses_lines(self, path: str) -> bool:
         """Check that writing a whole file drops over a quarter of its lines, and so is no ordinary edit."""

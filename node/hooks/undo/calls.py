@@ -40,11 +40,13 @@ class Discards:
     Attributes:
         whats: The commands that do it, without secrets.
         losses: Their refs may have ``*`` for unknown parts.
+        revisions: Revisions whose files replace untracked ones at the paths of a loss.
     """
 
     def __init__(self) -> None:
         self.whats: list[str] = []
         self.losses: list[Loss] = []
+        self.revisions: list[tuple[str, Loss]] = []
 
     def add(self, what: str, loss: Loss) -> None:
         """Add a command's loss."""
@@ -236,7 +238,11 @@ class _Reader:
             path for pathspec in _included(effect.pathspecs) for path in _pathspec_paths(pathspec, folder, tree.top)
         ]
         if paths or refs or (effect.staged and not effect.pathspecs):
-            self.found.add(what, Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs))
+            self.found.add(
+                what, loss := Loss(paths, [kind for kind in wanted if wanted[kind]], tree.top, effect.staged, refs)
+            )
+            if paths and effect.revision not in ("", "HEAD") and is_known(effect.revision):
+                self.found.revisions.append((effect.revision, loss))
 
     def _linked_trees(self, tree: WorkTree, folder: str, name: str) -> list[str]:
         """Find the work trees that a word of ``git worktree`` may mean: a path, or the end of one."""

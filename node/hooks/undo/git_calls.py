@@ -27,6 +27,7 @@ class GitEffect:
         untracked: Files that git neither tracks nor ignores.
         ignored: Ignored files.
         staged: It resets the index.
+        revision: Its files replace untracked ones of the same name.
         refs: Branches and stashes that it deletes or replaces.
         submodules: It acts in the submodules, and not in the work tree itself.
         work_trees: Linked work trees that it removes, as they are named.
@@ -40,6 +41,7 @@ class GitEffect:
         untracked: bool = False,
         ignored: bool = False,
         staged: bool = False,
+        revision: str = "",
         refs: Sequence[str] = (),
         work_trees: Sequence[str] = (),
         submodules: bool = False,
@@ -49,6 +51,7 @@ class GitEffect:
         self.untracked = untracked
         self.ignored = ignored
         self.staged = staged
+        self.revision = revision
         self.refs = refs
         self.work_trees = work_trees
         self.submodules = submodules
@@ -70,8 +73,8 @@ def is_known(word: str) -> bool:
     return not is_unknown(word) and NAME not in word and not is_glob(word)
 
 
-def _whole() -> GitEffect:
-    return GitEffect([TOP], staged=True)
+def _whole(revision: str = "") -> GitEffect:
+    return GitEffect([TOP], staged=True, revision=revision)
 
 
 def _pathspecs(given: Arguments, operands: list[str]) -> list[str]:
@@ -88,24 +91,26 @@ def _checkout(command: Invocation, operands: list[str], folder: str) -> GitEffec
         )
     revision, paths = "".join(operands[:before][:1]), _pathspecs(given, operands[before:])
     if given.has("--force", "-m", "--merge") and not paths:
-        return _whole()
-    return GitEffect(paths, staged=bool(revision)) if paths else None
+        return _whole(revision)
+    return GitEffect(paths, staged=bool(revision), revision=revision) if paths else None
 
 
-def _reset(given: Arguments, _: list[str]) -> GitEffect | None:
+def _reset(given: Arguments, operands: list[str]) -> GitEffect | None:
     if given.has("--hard", "--merge") or given.open:
-        return _whole()
+        return _whole("".join(operands[:1]))
     return None if given.has("--soft") else GitEffect(staged=True)
 
 
 def _restore(given: Arguments, operands: list[str]) -> GitEffect:
     if given.has("--staged") and not given.has("--worktree"):
         return GitEffect(_pathspecs(given, operands), edited=False, staged=True)
-    return GitEffect(_pathspecs(given, operands), staged=given.has("--staged"))
+    return GitEffect(
+        _pathspecs(given, operands), staged=given.has("--staged"), revision="".join(given.values("--source")[-1:])
+    )
 
 
-def _switch(given: Arguments, _: list[str]) -> GitEffect | None:
-    return _whole() if given.has("-f", "--force", "--discard-changes", "-m", "--merge") else None
+def _switch(given: Arguments, operands: list[str]) -> GitEffect | None:
+    return _whole("".join(operands[-1:])) if given.has("-f", "--force", "--discard-changes", "-m", "--merge") else None
 
 
 def _clean(given: Arguments, operands: list[str]) -> GitEffect:

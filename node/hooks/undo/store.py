@@ -120,6 +120,16 @@ def _is_own(copy: Copy) -> bool:
     return copy.by in ("hivemesh", "you")
 
 
+def _delete_leftovers(store: str, now_ms: int) -> None:
+    for match in _matching(store, PART_PATTERN):
+        if now_ms - int(match[1]) > YOUNG_MS:
+            shutil.rmtree(f"{store}/{match[0]}", ignore_errors=True)
+    for match in _matching(store, SEEN_PATTERN):
+        with suppress(OSError):
+            if now_ms - 1000 * os.lstat(f"{store}/{match[0]}").st_mtime > KEPT_MS:
+                os.unlink(f"{store}/{match[0]}")
+
+
 def make_room(
     store: str,
     now_ms: int,
@@ -135,13 +145,7 @@ def make_room(
 
     The copy with the id ``spared`` stays. ``like`` is the new copy. With neither that nor a size, copies only expire.
     """
-    for match in _matching(store, PART_PATTERN):
-        if now_ms - int(match[1]) > YOUNG_MS:
-            shutil.rmtree(f"{store}/{match[0]}", ignore_errors=True)
-    for match in _matching(store, SEEN_PATTERN):
-        with suppress(OSError):
-            if now_ms - 1000 * os.lstat(f"{store}/{match[0]}").st_mtime > KEPT_MS:
-                os.unlink(f"{store}/{match[0]}")
+    _delete_leftovers(store, now_ms)
     bytes_max, alike = MOVED_BYTES_MAX if kind == MOVED else space_bytes, []
     for one in _stored(store):
         if one.id != spared and now_ms - one.at_ms >= KEPT_MS:

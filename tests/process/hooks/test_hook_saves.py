@@ -1,4 +1,4 @@
-"""The hook sets aside what a call discards (``node.hooks.save_before_call``, ``node.hooks.undo.ref_patterns``), or
+"""The hook sets aside what a call discards (``node.hooks.save_before_call``, ``node.hooks.undo.revisions``), or
 says that it has not (``node.hooks.unsaved``, ``node.inbox.sources.unsaved``)."""
 
 from __future__ import annotations

@@ -336,3 +336,18 @@ def test_a_nearly_full_disk_is_not_filled_and_that_is_said(agent, shop, monkeypa
     agent.begin("rm c")
     assert ("no space" in agent.told, "the disk is nearly full" in agent.asked) == (True, True)
     assert "check the disk" in BackgroundSnapshots(agent.home.undo_dir, None).warnings()[0]
+
+
+def test_a_file_too_large_for_a_snapshot_is_saved_before_a_revision_replaces_it(agent, shop, monkeypatch):
+    monkeypatch.setattr(selection, "BYTES_MAX", 100)
+    shell(shop, "git rm -q a; git commit -qm b; seq 99 | tee a b")
+    agent.undo(agent.run("git reset --hard HEAD~"), "--changed")
+    assert shell(shop, "cat a b") == 2 * shell(shop, "seq 99")
+
+
+def test_an_ignored_dotfile_is_saved_before_it_is_rewritten_although_its_folder_is_no_project(agent, shop):
+    shell(shop.parent, "git init -q; echo '*' > .gitignore; mkdir -p .config/nvim; echo mine > .config/nvim/init")
+    agent.folder = shop.parent / ".config/nvim"
+    id_ = agent.begin({"file_path": "init", "content": "mine\nmore\n"}, "Write")
+    shell(agent.folder, "echo more >> init")
+    assert agent.undo(agent.end(id_), "--changed")["restored"] == [".config/nvim/init"]

@@ -1,0 +1,56 @@
+"""Completes what a call discards with the parts that only git can name."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from hive.shell.placeholders import fits
+from node.hooks.gate.work_tree import WorkTree, is_within
+from node.hooks.undo.calls import Discards
+from node.hooks.undo.loss import IGNORED, UNTRACKED, Deadline, GitError, Loss
+from node.hooks.undo.repository import Repository
+
+
+def completed(discards: Discards, seconds: float) -> list[Loss]:
+    """Return the losses with the refs that their wildcards mean, and with the untracked files that a revision's files
+    replace.
+
+    Raises:
+        NotSaved: The time is over.
+    """
+    deadline, losses = Deadline(seconds), list(discards.losses)
+    for loss in discards.losses:
+        if patterns := [ref for ref in loss.refs if "*" in ref]:
+            with suppress(GitError):
+                repository = Repository(WorkTree(loss.work_tree), deadline)
+                # Git deletes no branch that is checked out.
+                refs = repository.refs().keys() - {f"refs/heads/{repository.tree.branch()}"}
+                losses.append(
+                    Loss(
+                        work_tree=loss.work_tree,
+                        refs=sorted(ref for ref in refs if any(fits(pattern, ref) for pattern in patterns)),
+                    )
+                )
+    for revision, loss in discards.revisions:
+        with suppress(GitError):  # Then the agent's command does not find the revision either.
+            words = (
+                "diff-index",
+                "--cached",
+                "--name-only",
+                "--no-renames",
+                "--diff-filter=D",
+                "-z",
+                "--end-of-options",
+                revision,
+                "--",
+            )
+            names = os.fsdecode(Repository(WorkTree(loss.work_tree), deadline).run(*words)).split("\0")[:-1]
+            paths = [path for name in names if os.path.lexists(path := f"{loss.work_tree}/{name}")]
+            losses.append(
+                Loss(
+                    [path for path in paths if any(is_within(path, place) for place in loss.paths)],
+                    (UNTRACKED, IGNORED),
+                )
+            )
+    return losses
