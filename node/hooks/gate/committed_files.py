@@ -13,7 +13,21 @@ from collections.abc import Sequence
 
 from node.base.system.processes import descendants, stat_fields
 from node.hooks.gate.git_programs import git_programs
-from node.hooks.gate.work_tree import WorkTree
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Protocol
+
+    class WorkTree(Protocol):
+        """The part of :class:`node.hooks.gate.work_tree.WorkTree` that is needed here; that module uses this one."""
+
+        top: str
+        git_dir: str
+        common_dir: str
+
+        def extensions(self) -> str:
+            """Return the extensions of the repository's format."""
+
 
 ASLEEP_S = 0.1
 """Seconds that git may sleep on Linux, as it does on a named pipe; waiting for the processor or the disk does not
@@ -104,17 +118,19 @@ def are_merged(tree: WorkTree, refs: Sequence[str], into: str, timeout_s: float)
     return True
 
 
-@functools.lru_cache(256)
-def read_ref(top: str, name: str, _version: str) -> str:
+def read_ref(tree: WorkTree, name: str, version: str) -> str:
     """Return what the file of a ref would hold: ``ref: TARGET``, an id, or nothing, also for a detached HEAD.
 
     The answer is kept for a version of the repository's refs. Raises as :func:`read_committed` does.
     """
-    tree = WorkTree(top)
     _check_start(tree, REF_S)
+    return _ask_ref(tuple(git_command(tree)), name, version)
 
+
+@functools.lru_cache(256)
+def _ask_ref(command: tuple[str, ...], name: str, _version: str) -> str:
     def git(*words: str) -> str:
-        return os.fsdecode(_run([*git_command(tree), *words], b"", _LIST_BYTES_MAX, REF_S)).strip()
+        return os.fsdecode(_run([*command, *words], b"", _LIST_BYTES_MAX, REF_S)).strip()
 
     if name == "HEAD":
         branch = git("branch", "--show-current")
@@ -136,12 +152,12 @@ def git_command(tree: WorkTree) -> list[str]:
     Raises:
         OSError: Git is not installed.
     """
-    return _command(_find_git(tree), tree)
+    return _command(_find_git(tree), tree.git_dir)
 
 
-def _command(program: str, tree: WorkTree) -> list[str]:
+def _command(program: str, git_dir: str) -> list[str]:
     settings = [word for setting in _SETTINGS for word in ("-c", setting)]
-    return [program, "--no-pager", f"--git-dir={tree.git_dir}", *settings]
+    return [program, "--no-pager", f"--git-dir={git_dir}", *settings]
 
 
 def _find_git(tree: WorkTree) -> str:
@@ -151,15 +167,14 @@ def _find_git(tree: WorkTree) -> str:
         raise OSError("git is not installed")
     if len(programs) == 1 or not (extensions := tree.extensions()):
         return programs[0]
-    return _first_that_opens(tree.top, extensions, tuple(programs))
+    return _first_that_opens(tree.git_dir, extensions, tuple(programs))
 
 
 @functools.lru_cache(64)
-def _first_that_opens(top: str, _extensions: str, programs: tuple[str, ...]) -> str:
-    tree = WorkTree(top)
+def _first_that_opens(git_dir: str, _extensions: str, programs: tuple[str, ...]) -> str:
     for program in programs:
         try:
-            _run([*_command(program, tree), "rev-parse", "--git-dir"], b"", _LIST_BYTES_MAX, REF_S)
+            _run([*_command(program, git_dir), "rev-parse", "--git-dir"], b"", _LIST_BYTES_MAX, REF_S)
         except OSError:
             continue
         return program

@@ -131,7 +131,7 @@ class WorkTree:
         from node.hooks.gate.committed_files import read_ref  # slow to import
 
         try:
-            return read_ref(self.top, name, self.head_version())
+            return read_ref(self, name, self.head_version())
         except (OSError, ValueError):
             self.has_unread_refs = True
             return ""

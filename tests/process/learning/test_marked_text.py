@@ -37,7 +37,7 @@ def test_each_mark_is_only_where_it_belongs(tmp_path: Path):
         laptop.run("share", "index", "build", cwd=folders["client"])
 
         sessions = check_sessions(fleet, folders)
-        check_mail_and_history(laptop, sessions)
+        check_mail_and_history(fleet, sessions)
         check_colleague(laptop, folders["public"])
         check_carried_files(laptop, mini, folders)
         check_jobs(laptop, sessions)
@@ -77,14 +77,15 @@ def check_sessions(fleet: Fleet, folders: dict[str, Path]) -> dict[str, Session]
     return sessions
 
 
-def check_mail_and_history(laptop: Node, sessions: dict[str, Session]) -> None:
+def check_mail_and_history(fleet: Fleet, sessions: dict[str, Session]) -> None:
+    laptop = fleet.nodes[0]
     laptop.run("rule", "add", 'ask command="deploy *"')
     for side, session in sessions.items():
         session.call("role.bind", role="tester")
         call = {"tool_name": "Bash", "tool_input": {"command": f"deploy zz{side}zz"}, "permission_mode": "dontAsk"}
         session.hook("PreToolUse", **call)
     sent = [
-        laptop.ask("mail", "send", "tester", f"Test zz{side}zz.", cwd=session.folder)["message"]
+        fleet.session(laptop, session.folder).call("mail.send", to="tester", text=f"Test zz{side}zz.")["message"]
         for side, session in sessions.items()
     ]
     until("a person sees both", lambda: marks(operate(laptop, "inbox")) == set(SIDES))

@@ -100,7 +100,7 @@ def test_a_workers_records_set_no_hold_and_nobody_vouches_for_a_reason_given_in_
 def test_a_project_is_held_alone_and_a_session_holds_no_task():
     machine = Machine()
     put_holds(machine.db, [hold(1, PROJECT, "shop"), hold(2, SESSION, "web")], (), 0)
-    assert [hold_on(machine.db, name) for name in ("shop", "web", "")] == [hold(1, PROJECT, "shop"), None, None]
+    assert [hold_on(machine.db, [name]) for name in ("shop", "web", "")] == [hold(1, PROJECT, "shop"), None, None]
 
 
 def test_records_stay_within_what_released_versions_keep_and_carry_the_fleets_hold_first():
