@@ -11,7 +11,7 @@ from typing import Any, NoReturn
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, outside
-from node.base.config.repository_marks import differs
+from node.base.config.repository_marks import differs, is_same_or_copy
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.operations.protocol import DATA_BYTES_MAX, OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, VERSION
 
@@ -124,8 +124,10 @@ class Call:
 
         Where two repositories have the name, such an entry could be of either, so its session must be known.
         """
-        if self.agent is None or self.agent.sure_sessions is None or repository:
+        if self.agent is None or self.agent.sure_sessions is None:
             return self.may_read(project, repository)
+        if repository:
+            return self.may_read(project) and is_same_or_copy(self.agent.repository, repository)
         return self.may_read(project) and isinstance(session, str) and session in self.agent.sure_sessions
 
     def check_read_entry(self, project: object, what: str, repository: str = "") -> None:

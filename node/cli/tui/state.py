@@ -118,7 +118,8 @@ def read_state(home: Home) -> FleetState:
         call(home, "tasks"),
         call(home, "peers"),
     ]
-    state = FleetState(status["node"], *found, warnings=status.get("warnings", []))
+    state = FleetState(status["node"], *found)
+    state.warnings = status.get("warnings", [])
     with suppress(NodeError):
         brief: Any = call(home, "hold.status", HOLD_ARGS)
         state.holds = brief["holds"]

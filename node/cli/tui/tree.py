@@ -202,6 +202,8 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
             subagents = list(_subagents(key, row, view.folded, is_recent))
             hidden = len(subagents) * (key in view.folded)
             place = _place(state, view, row, everywhere=title == NEEDS_YOU)
+            halts = [word for word in ("stopped", "paused") if word in row.get("health", ())]
+            place = " · ".join(filter(None, (*halts[:1], place)))
             below.append(
                 Entry(
                     key,

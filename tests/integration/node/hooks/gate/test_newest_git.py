@@ -63,7 +63,7 @@ def test_a_hook_finds_the_git_of_the_node_and_asks_without_any(gate, monkeypatch
     assert "newer git" in reason
     assert ".hivemesh" not in reason
     gate.check("ls")  # From here on the commit's rules are known.
-    committed_files.read_ref.cache_clear()
+    committed_files._ask_ref.cache_clear()
     with monkeypatch.context() as agent:
         agent.setenv("PATH", "")
         assert [gate.verdict("touch x"), gate.verdict("git commit")] == ["none", "ask"]
