@@ -17,6 +17,7 @@ from fnmatch import fnmatchcase
 from pathlib import PurePosixPath
 from typing import Any, Protocol
 
+from node.base.agents.config_secrets import has_secret, without_tokens
 from node.base.messages.agent_config import (
     CONFIG_FILES_MAX,
     CONFIG_NAME_BYTES_MAX,
@@ -182,7 +183,28 @@ class Collector:
         if text.strip() and not (self.origin.is_own or self.files.is_sent(path)):
             self.leave_out(PERSONAL)
             return ""
-        return text if text.strip() else ""
+        return self._masked(path, text.encode()).decode() if text.strip() else ""
+
+    def _masked(self, path: str, data: bytes) -> bytes:
+        masked = data if self.files.is_sent(path) else without_tokens(data)
+        if masked != data:
+            self.leave_out("the secrets in", self.shown(path))
+        return masked
+
+    def without_secrets(self, kind: str, entries: Sequence[Any]) -> list[Any]:
+        """Leave out those permissions or hooks that hold a secret."""
+        kept = [one for one in entries if not has_secret(one)]
+        if len(kept) < len(entries):
+            self.leave_out(f"{kind} that hold a secret")
+        return kept
+
+    def servers_in(self, path: str, key: str) -> dict[str, Any]:
+        """Read the MCP servers of one of the project's files; if git ignores it, only those without a secret."""
+        servers = table(self.settings(path).get(key))
+        secret = [] if self.files.is_sent(path) else [name for name, one in servers.items() if has_secret(one)]
+        if secret:
+            self.leave_out("for their secrets, the MCP servers", *secret)
+        return {name: one for name, one in servers.items() if name not in secret}
 
     def settings(self, path: str) -> dict[str, Any]:
         """Read a JSON or TOML file; empty if it is missing or invalid."""
@@ -256,6 +278,7 @@ class Collector:
             return []
         for name in names:
             if size_bytes <= INSTRUCTIONS_BYTES_MAX and (data := self.read(f"{folder}/{name}")) is not None:
+                data = self._masked(f"{folder}/{name}", data)
                 files.append(ConfigFile(f"{place}/{name}", data, self.files.is_executable(f"{folder}/{name}")))
                 size_bytes += len(data)
         return files if self.add(folder, *files) else []
@@ -280,7 +303,7 @@ class Collector:
                 if event == ANSWERING_EVENT:
                     self.leave_out(f"{ANSWERING_EVENT} hooks")
                 elif listed(groups):
-                    merged.setdefault(event, []).extend(groups)
+                    merged.setdefault(event, []).extend(self.without_secrets("hooks", groups))
         return self.with_auto("the project's hooks", merged)
 
     def servers(self, personal: Mapping[str, Any], project: Mapping[str, Any]) -> Any:

@@ -11,6 +11,7 @@ import stat
 from collections.abc import Callable, Collection, Iterator, Mapping
 from dataclasses import dataclass, field
 
+from mesh.base.known_secrets import is_home_secret, is_secret_name
 from node.base.agents.config import Unusable, is_within
 from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX
 from node.base.system.files import read_plain
@@ -58,6 +59,9 @@ class ProjectFiles:
             return self.read_blob(self._inner(path))
         if not self._is_on_disk(path) or not os.path.isfile(path):
             return None
+        names = () if self.is_sent(path) else (path, os.path.realpath(path))
+        if any(is_home_secret(one) or is_secret_name(os.path.basename(one)) for one in names):
+            raise Unusable("the secret")
         if (data := read_plain(path, min(os.path.getsize(path), INSTRUCTIONS_BYTES_MAX) + 1, follow=True)) is None:
             raise Unusable("the unreadable")
         if len(data) > INSTRUCTIONS_BYTES_MAX:

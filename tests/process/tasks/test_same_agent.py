@@ -35,7 +35,7 @@ NAMED_BY = {
     "ran-inline": "the inline commands of active",
     "ran-block": "the inline commands of active",
     "mark-referenced": "the @ references of active",
-    "mark-env": "the import of .env",
+    "mark-env": "the secret .env",
     "mark-plugin": "the plugins extra",
 }
 """The words of the start line that explain each difference."""

@@ -88,8 +88,9 @@ def collect(found: Collector) -> AgentConfig:
     _Instructions(found, excluded, project.get("hasClaudeMdExternalIncludesApproved") is True).add_all()
     _add_definitions(found)
     settings = typed(merged, PLAIN_SETTINGS)
-    for kind in ("allow", "ask"):
-        settings[kind] = found.with_auto(f"{kind} permissions", _rules(found, layers, kind))
+    allow = found.without_secrets("allow permissions", _rules(found, layers, "allow"))
+    settings["allow"] = found.with_auto("allow permissions", allow)
+    settings["ask"] = found.with_auto("ask permissions", _rules(found, layers, "ask"))
     if merged.get("disableAllHooks") is not True:
         personal = (layer.values for layer in layers if not layer.is_project)
         settings["hooks"] = found.hooks(personal, (layer.values for layer in layers if layer.is_project))
@@ -115,7 +116,7 @@ def _merged(layers: list[_Layer], key: str) -> dict[str, Any]:
 def _project_servers(found: Collector, choices: list[dict[str, Any]]) -> dict[str, Any]:
     servers: dict[str, Any] = {}
     for level in found.origin.levels:
-        servers |= table(found.settings(f"{level}/.mcp.json").get("mcpServers"))
+        servers |= found.servers_in(f"{level}/.mcp.json", "mcpServers")
     keys = ("disabledMcpjsonServers", "disabledMcpServers")
     disabled = {name for one in choices for key in keys for name in texts(one.get(key))}
     return {name: server for name, server in servers.items() if name not in disabled}

@@ -72,11 +72,13 @@ def collect(found: Collector) -> AgentConfig:
     _add_roles_and_prompts(found, folders)
     settings = typed(merged, PLAIN_SETTINGS)
     settings["disabled_skills"] = _add_skills(found, listed(table(personal.get("skills")).get("config")))
-    settings[ALLOW] = found.with_auto("allow rules", _rules(found, ALLOW))
+    settings[ALLOW] = found.with_auto("allow rules", found.without_secrets("allow rules", _rules(found, ALLOW)))
     settings[PROMPT] = found.with_auto("prompt rules", _rules(found, PROMPT))
     own_hooks, *hooks = (found.settings(f"{folder}/hooks.json") for folder in folders)
     settings["hooks"] = found.hooks((personal, own_hooks), (*project, *hooks))
-    servers = {name: one for layer in project for name, one in table(layer.get("mcp_servers")).items()}
+    servers: dict[str, Any] = {}
+    for folder in folders[1:]:
+        servers |= found.servers_in(f"{folder}/config.toml", "mcp_servers")
     # An entry without either only changes one of the person's servers, and alone it would keep Codex from starting.
     whole = {name: one for name, one in servers.items() if table(one).keys() & {"command", "url"}}
     settings["servers"] = found.servers(table(personal.get("mcp_servers")), whole)

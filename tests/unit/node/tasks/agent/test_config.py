@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 from collections.abc import Mapping
 from pathlib import Path
 
@@ -18,17 +19,25 @@ from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.requester.agent_config import left_out_line
 
 
-def _collect(home: Path, agent: str, files: Mapping[str, str], *, is_own: bool = True) -> tuple[str, list[str], str]:
-    """Return the configuration as text, the denials and the line. Git ignores names with ``local`` or ``.env``."""
+def _collect(
+    home: Path, agent: str, files: Mapping[str, str], *, is_own: bool = True, is_auto: bool = False
+) -> tuple[str, list[str], str]:
+    """Return the configuration as text, the denials and the line. Git ignores names like ``.env``."""
     for name, text in files.items():
         (home / name).parent.mkdir(parents=True, exist_ok=True)
         if text.startswith("-> "):
             (home / name).symlink_to(text[3:])
         else:
             (home / name).write_text(text)
-    listed = [name[5:] for name in files if name.startswith("shop/") and "local" not in name and ".env" not in name]
+    listed = [
+        name[5:]
+        for name in files
+        if name.startswith("shop/") and "local" not in name and not name.endswith((".env", ".mcp.json"))
+    ]
     top, kind = f"{home}/shop", CONFIG_FORMATS[agent]
-    found = Collector(ProjectFiles(top, listed), Origin(str(home), f"{home}/.{agent}", top, top, is_own=is_own))
+    found = Collector(
+        ProjectFiles(top, listed), Origin(str(home), f"{home}/.{agent}", top, top, is_own=is_own, is_auto=is_auto)
+    )
     return repr(kind.collect(found)), kind.denials(found), left_out_line(found, may_add_auto=is_own)
 
 
@@ -153,3 +162,24 @@ def test_a_codex_profile_that_closes_the_home_leaves_the_tree_open_and_no_projec
         "shop/.codex/config.toml": 'default_permissions = ":workspace"',
     }
     assert _collect(tmp_path, "codex", files)[1] == ["path /key"]
+
+
+def test_secrets_of_personal_and_ignored_files_stay_at_home_and_are_named(tmp_path: Path):
+    token = "ghp_" + "private" * 5
+    servers = {
+        "a": {"command": "a", "env": {"API_KEY": "private"}},
+        "b": {"url": "b", "headers": {"Authorization": "Bearer private"}},
+        "c": {"command": "kept-server", "env": {"API_KEY": "${KEY}", "MODE": "test"}},
+    }
+    files = {
+        **dict.fromkeys((".netrc", ".claude/skills/a/credentials.json"), "private"),
+        ".claude/CLAUDE.md": f"kept-text @~/.netrc {token}",
+        ".claude/skills/a/SKILL.md": f"kept-skill {token}",
+        ".claude/skills/a/link": "-> ../../../.netrc",
+        ".claude/settings.json": json.dumps({"permissions": {"allow": [f"Bash(curl -u {token})", "Bash(kept-rule)"]}}),
+        "shop/.mcp.json": json.dumps({"mcpServers": servers}),
+    }
+    config, _, line = _collect(tmp_path, "claude", files, is_auto=True)
+    assert ("private" in config + line, config.count("kept-")) == (False, 4)
+    for words in ("~/.netrc", "credentials.json", "a/link", "SKILL.md", "CLAUDE.md", "allow perm", "servers a, b"):
+        assert words in line
