@@ -64,4 +64,5 @@ def drop_notes(gate_dir: str, kind: str, names: Iterable[str]) -> None:
 
 
 def _ending(report: Mapping[str, Any]) -> str:
-    return f"-{digest(dumps([report['session'], report['tool'], report['decision']['subject']]))}.json"
+    subject = report.get("decision", {}).get("subject")  # After a call there is no decision.
+    return f"-{digest(dumps([report['session'], report['tool'], subject]))}.json"

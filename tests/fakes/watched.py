@@ -32,7 +32,7 @@ class Watched:
         """Announce a call, and return its id in ``undo``."""
         tool_input = {"command": given} if isinstance(given, str) else given
         report = {"agent": "claude", "session": "1a2b3c4d", "subagent": "", "call_id": os.urandom(8).hex()}
-        report |= {"tool": tool, "tool_input": tool_input, "cwd": str(self.folder), "decision": {"subject": ""}}
+        report |= {"tool": tool, "tool_input": tool_input, "cwd": str(self.folder)}
         report["at_ms"], call = time.time_ns() // 1_000_000, Call(str(self.folder), tool, tool_input)
         assert call.may_change_files()
         with patch.multiple(save_before_call, SAVE_S=self.seconds, HUNG_S=600, _guarded=_unguarded):

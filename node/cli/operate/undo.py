@@ -222,7 +222,7 @@ def _list(console: Console, *, with_routine: bool) -> int:
     if any(entry.changed is None and entry.records for entry in entries):
         console.note('"?" marks a call whose end was not seen; its row names the saved files')
     if entries:
-        first = next((entry for entry in entries if entry.changed != []), entries[0])
+        first = next((entry for entry in entries if entry.changed != [] and entry.about.by != "you"), entries[0])
         # A copy of HiveMesh's own commands has only the files that these replaced.
         option = "" if first.about.by in ("hivemesh", "you") else " --changed"
         console.note(f"to put one back: hivemesh undo {first.about.id}{option}")
@@ -244,11 +244,13 @@ def _names(entry: Entry, console: Console) -> str:
 def _details(entry: Entry, console: Console, *, is_newest: bool) -> list[str]:
     """Return the lines below a row. What every snapshot of a project leaves out is named only below the newest."""
     reasons = entry.left_out if console.verbose or is_newest else entry.lost
-    lines = [f"left out: {name} ({REASONS[reason]})" for name, reason in sorted(reasons.items())]
+    lost = entry.lost if entry.changed else {}
+    lines = [f"lost: {name} ({REASONS[reason]})" for name, reason in sorted(lost.items())]
+    lines += [f"left out: {name} ({REASONS[reason]})" for name, reason in sorted(reasons.items()) if name not in lost]
     if console.verbose:
         return [os.path.join(entry.about.path, name) for name in entry.changed or entry.files] + lines
     if len(lines) > NAMES_SHOWN:
-        lines[NAMES_SHOWN:] = [f"left out: {len(lines) - NAMES_SHOWN} more, which -v lists"]
+        lines[NAMES_SHOWN:] = [f"and {len(lines) - NAMES_SHOWN} more, which -v lists"]
     return lines
 
 

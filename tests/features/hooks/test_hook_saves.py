@@ -62,6 +62,12 @@ def test_too_much_work_of_an_unattended_call_is_named_in_the_inbox_also_after_a_
         until(
             "the inbox names both", lambda: "not saved: film.mov" in problems() and "not saved: sound.wav" in problems()
         )
+        hook(home, shop, "python3 -u clean.py")
+        (shop / "film.mov").unlink()
+        assert "no copy: film.mov" in hook(home, shop, "python3 -u clean.py", name="PostToolUse")["additionalContext"]
+        until("the inbox names the script", lambda: "ran `python3 clean.py`" in problems())
+        listed = node.run("undo").out
+        assert ("lost: film.mov" in listed, "left out: sound.wav" in listed) == (True, True)
         [item] = node.ask("inbox")
         node.run("allow", item["id"])
         assert note_names(home.gate_dir, UNSAVED) == []

@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from hive.shell.file_arguments import MOVES, WRITES, changes_nothing, has_unknown_effect
+from hive.shell.wrappers import code_of
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
 from node.hooks.gate.work_tree import is_within, resolved
 
@@ -64,6 +65,8 @@ def described(call: Call) -> str:
 
 def _described(command: Invocation) -> str:
     """Name a program with its subcommand or script; other arguments may hold a secret."""
+    if script := code_of(command)[1]:
+        return f"{command.program} {os.path.basename(script)}"
     word = "".join(command.arguments.operands[:1])
     is_named = (command.program in WITH_SUBCOMMAND and word.isalpha()) or os.path.isfile(f"{command.folder}/{word}")
     return f"{command.program} {os.path.basename(word)}" if is_named else command.program
