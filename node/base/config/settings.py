@@ -284,7 +284,7 @@ SETTINGS: tuple[Setting, ...] = (
         "undo.snapshots_bytes_max",
         "number",
         2_000_000_000,
-        "Bytes of one work tree's snapshots; the oldest are deleted, first those of calls that destroyed nothing.",
+        "Bytes of all snapshots; the work tree that uses the most loses its oldest.",
         1_000_000,
         16 << 40,
     ),
@@ -292,8 +292,8 @@ SETTINGS: tuple[Setting, ...] = (
         "undo.copies_bytes_max",
         "number",
         5_000_000_000,
-        "Bytes of one project's copies from before commands such as rm; the oldest are deleted, but none of the last "
-        "day.",
+        "Bytes of all copies from before commands such as rm; the project that uses the most loses its oldest, but "
+        "none of the last day.",
         1_000_000,
         16 << 40,
     ),
