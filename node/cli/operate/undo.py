@@ -16,7 +16,7 @@ from mesh.base.ids import find_by_id
 from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
 from node.base.operations.operation import Operation
 from node.cli.console import Console, age, counted, shown
-from node.cli.table import Column, print_table
+from node.cli.table import Column, print_table, table_lines
 from node.hooks.gate.work_tree import is_within, resolved, working_folder
 from node.hooks.save_before_call import SAVE_S
 from node.hooks.undo.history import Entry, list_entries
@@ -25,7 +25,7 @@ from node.hooks.undo.repository import tree_around
 from node.hooks.undo.restore import preview, restore
 from node.hooks.undo.revert import DAMAGED, WHY_LEFT, Reversal
 from node.hooks.undo.snapshots.prune import expire
-from node.hooks.undo.snapshots.recorder import Recorder
+from node.hooks.undo.snapshots.recorder import WHILE_WAITING, Recorder
 from node.hooks.undo.snapshots.tree_store import TreeStore
 from node.hooks.undo.store import NAMES_MAX, make_room
 
@@ -217,12 +217,21 @@ def _list(console: Console, *, with_routine: bool) -> int:
     ]
     below = [_details(entry, console, is_newest=newest[entry.about.path] is entry) for entry in entries]
     empty = "no call is known to have discarded work" if visible else "nothing was set aside on this machine"
-    print_table(console, HEADS, rows, empty=empty, below=below if any(below) else ())
+    if console.verbose or not rows:
+        print_table(console, HEADS, rows, empty=empty, below=below)
+    else:  # ``print_table`` fits no table to the terminal that has lines below its rows.
+        lines = table_lines(HEADS, rows, columns=console.columns, colour=console.coloured)
+        for line, details in zip(lines, [[], *below], strict=True):
+            console.line(line)
+            for detail in details:
+                console.text(f"    {shown(detail)}")
     console.flush()
     if any(entry.changed is None and entry.records for entry in entries):
-        console.note('"?" marks a call whose end was not seen; its row names the saved files')
-    if entries:
-        first = next((entry for entry in entries if entry.changed != [] and entry.about.by != "you"), entries[0])
+        console.note('"?" marks the saved files of a call that was refused, interrupted or still runs')
+    offered = [
+        one for one in entries if one.changed != [] and one.about.by != "you" and one.about.what != WHILE_WAITING
+    ]
+    if first := next(iter(offered), None):
         # A copy of HiveMesh's own commands has only the files that these replaced.
         option = "" if first.about.by in ("hivemesh", "you") else " --changed"
         console.note(f"to put one back: hivemesh undo {first.about.id}{option}")

@@ -28,7 +28,7 @@ REASONS = {
     UNREADABLE: "cannot be read",
     OUTPUT: "build output",
     NO_SPACE: "no space for a copy",
-    NO_REPOSITORY: "its repository was deleted",
+    NO_REPOSITORY: "a repository, with its committed files",
 }
 """The reasons for which a file or folder is left out of a copy, with their words for a person."""
 IGNORED_BYTES_MAX = 10_000_000

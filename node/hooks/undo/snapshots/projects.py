@@ -65,7 +65,7 @@ def described(call: Call) -> str:
 
 def _described(command: Invocation) -> str:
     """Name a program with its subcommand or script; other arguments may hold a secret."""
-    if script := code_of(command)[1]:
+    if (script := code_of(command)[1]) and script.endswith((".py", ".sh", ".js", ".mjs", ".ts", ".rb", ".pl")):
         return f"{command.program} {os.path.basename(script)}"
     word = "".join(command.arguments.operands[:1])
     is_named = (command.program in WITH_SUBCOMMAND and word.isalpha()) or os.path.isfile(f"{command.folder}/{word}")

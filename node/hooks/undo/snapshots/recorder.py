@@ -13,7 +13,17 @@ import time
 from node.base.storage.checksummed import digest, write_object
 from node.hooks.undo.loss import NO_SPACE, TOO_SLOW, Deadline, new_id
 from node.hooks.undo.snapshots import selection, tree_store
-from node.hooks.undo.snapshots.changes import ID, MODE, PLACE, SAVED, assign, destroyed_by, simplified, split_at_start
+from node.hooks.undo.snapshots.changes import (
+    ID,
+    MODE,
+    PLACE,
+    SAVED,
+    SIZE,
+    assign,
+    destroyed_by,
+    simplified,
+    split_at_start,
+)
 from node.hooks.undo.snapshots.scan import MARK, Scan, new_state
 from node.hooks.undo.snapshots.tree_store import UNPROTECTED, TreeStore
 
@@ -27,6 +37,8 @@ PAUSE_S = 300
 STALLS_MAX = 3
 """Seconds without snapshots of a work tree, after so many scans in a row ran out of time without getting further."""
 BETWEEN_CALLS, WHILE_WAITING = "between calls", "while a prompt waited"
+_COMPARED_BYTES_MAX = 4 << 20
+"""Bytes of a call's files that are compared to tell a replacement from an edit; further ones count as edited."""
 _NOTED_PARTS = 1_000
 """A tree's size is compared with the others' whenever it has grown by one of so many parts of the space."""
 _TOLD_MAX = 32
@@ -191,7 +203,7 @@ class Recorder:
             record["renewed"] = _last_saved(waiting)
             self._record_others(WHILE_WAITING, waiting)
         changes, unstaged = simplified(changes), self._unstaged(record)
-        destroyed = self._destroyed(changes)
+        destroyed = self._destroyed(changes, is_edit=call["scope"] is not None)
         if not changes and not unstaged and call["scope"] is None:
             # The snapshot stays, since a program may go on in the background; but one record of it is enough.
             if state["idle"][1] == record["snapshot"]:
@@ -202,9 +214,28 @@ class Recorder:
         self._store.write_call(name, record | ending)
         return destroyed
 
-    def _destroyed(self, changes: Changes) -> dict[str, Version]:
-        ignored = self._state["ignored"]
-        return {name: old for name, old in destroyed_by(changes).items() if not selection.is_output(name, ignored)}
+    def _destroyed(self, changes: Changes, *, is_edit: bool = False) -> dict[str, Version]:
+        ignored, found = self._state["ignored"], destroyed_by(changes)
+        if not is_edit:
+            found |= self._replaced(changes)
+        return {name: old for name, old in found.items() if not selection.is_output(name, ignored)}
+
+    def _replaced(self, changes: Changes) -> dict[str, Version]:
+        """Find the saved texts of which under a quarter of the words is left. Programs rewrite ignored files all the
+        time, so of those only settings count.
+        """
+        found, bytes_left = {}, _COMPARED_BYTES_MAX
+        for name, steps in changes.items():
+            old, new = steps[-1]["old"], steps[-1]["new"]
+            if not (old and new and old[PLACE] == new[PLACE] == SAVED) or old[SIZE] + new[SIZE] > bytes_left:
+                continue
+            if "/.env" in f"/{name}" or not selection.ignored_root(name, self._state["ignored"]):
+                bytes_left -= old[SIZE] + new[SIZE]
+                before, after = (self._store.get(version[ID]) or b"" for version in (old, new))
+                words = set(before.split())
+                if b"\0" not in before and 4 * len(words.intersection(after.split())) < len(words):
+                    found[name] = old
+        return found
 
     def _unstaged(self, record: dict[str, Any]) -> dict[str, str]:
         """Find the staged versions that are now neither staged nor committed; returns the entries in their place."""

@@ -261,7 +261,7 @@ def test_a_deleted_repository_comes_back_but_never_over_one_that_has_gone_on(age
 
 def test_each_content_is_stored_once_and_a_project_makes_room_only_among_its_own(agent, shop, monkeypatch):
     shell(shop, "git init -q ../other; echo mine | tee ../other/a c; seq 9000 | tee large same")
-    other = Watched(Path(agent.home.data_dir), shop.with_name("other")).script("echo > a")
+    other = Watched(Path(agent.home.data_dir), shop.with_name("other")).script("echo more >> a")
     accident, agent.settings = agent.script("rm c"), {"snapshots_bytes_max": 200_000}
     ids = [agent.script("echo more >> a") for _ in range(20)]
     listed = {row["id"] for row in agent.undo("--all")}
@@ -351,3 +351,10 @@ def test_an_ignored_dotfile_is_saved_before_it_is_rewritten_although_its_folder_
     id_ = agent.begin({"file_path": "init", "content": "mine\nmore\n"}, "Write")
     shell(agent.folder, "echo more >> init")
     assert agent.undo(agent.end(id_), "--changed")["restored"] == [".config/nvim/init"]
+
+
+def test_a_script_that_replaces_a_text_has_destroyed_it_and_one_that_edits_it_has_not(agent, shop):
+    shell(shop, "mkdir data; seq 40 | tee .env notes a data/cache")
+    id_ = agent.script("echo junk | tee .env notes data/cache; seq 30 > a")
+    assert "removed: .env, notes. " in agent.told
+    assert id_ in call_here(Path(agent.home.data_dir), "undo").out
