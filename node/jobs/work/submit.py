@@ -38,7 +38,7 @@ from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
 from node.tasks.environment.installers import INSTALLERS
-from node.tasks.requester.auto_setup import find_installs
+from node.tasks.requester.auto_setup import find_installs, local_python
 from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
@@ -128,11 +128,13 @@ class StepSubmitter:
         """Return the setup script and the automatic setup of a task, by the profile and the task's own commit."""
         repository = await self.repository(site)
         if site.setup not in ("", NONE, AUTO):
-            return b"", AutoSetup((_own_install(site.setup),))
+            own = (_own_install(site.setup),)
+            return b"", AutoSetup(own, local_python(repository.top, own))
         script = await self.setup_of(repository, commit)
         if site.setup != AUTO:
             return script, None
-        return script, AutoSetup(() if script else await self.installs_of(repository, commit, folder))
+        installs = () if script else await self.installs_of(repository, commit, folder)
+        return script, AutoSetup(installs, local_python(repository.top, installs))
 
     async def draft(self, site: JobSite, action: RunAgent | RunCommand, stall_s: int) -> TaskSpec:
         """Build the specification of an action's task, without its content and what depends on its machine.

@@ -89,7 +89,7 @@ async def decide_auto_setup(
         # Scripts and the answers of 0.3.0 keep the Python that they had.
         is_new_answer = stored_options(context.store, snapshot.repository) != CloneOptions()
         if is_new_answer and (revision_of(context, worker) or 0) >= ACCESS_REVISION:
-            return AutoSetup(installs, _local_python(snapshot.repository.top, installs)), ()
+            return AutoSetup(installs, local_python(snapshot.repository.top, installs)), ()
         return AutoSetup(installs), ()
     if stored is None and choice.may_ask:
         listed = ", ".join(
@@ -106,10 +106,10 @@ async def decide_auto_setup(
     return None, ()
 
 
-def _local_python(top: Path, installs: Iterable[Install]) -> str:
-    """Return the series of the virtual environment beside a Python install; empty without one."""
+def local_python(top: Path, installs: Iterable[Install]) -> str:
+    """Return the series of the virtual environment beside a Python install or a user's own; empty without one."""
     for install in installs:
-        if INSTALLERS[install.tool].language != PYTHON:
+        if install.tool in INSTALLERS and INSTALLERS[install.tool].language != PYTHON:
             continue
         for name in (".venv", "venv", "env"):
             if found := _VENV_VERSION.search(read_plain(top / install.folder / name / "pyvenv.cfg", 8192) or b""):
