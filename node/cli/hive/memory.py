@@ -65,7 +65,10 @@ def _print_project(console: Console, found: Any) -> None:
     for problem in found["problems"]:
         _say(console, f"problem: {problem}")
     no_room = [one["name"] for one in found["held"] if one.get("no_room")]
+    asked = {name for one in found["waiting"] for name in one["names"]}
     for one in found["held"]:
+        if one.get("waits") and one["name"] in asked:
+            continue
         if len(no_room) == 1 or not one.get("no_room"):
             _say(console, f"held back: {one['name']} {one['reason']}")
     if len(no_room) > 1:

@@ -67,6 +67,7 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
                 "folder": _printable(str(path)),
                 "reason": _printable(reason),
                 "no_room": reason == NO_ROOM,
+                "waits": one.doubted is not None and name in one.doubted.files,
             }
             for path, one in mine.items()
             for name, reason in sorted(one.held.items())

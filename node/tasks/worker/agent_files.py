@@ -7,7 +7,6 @@ Those outside the tree and those that look secret become another, which never le
 from __future__ import annotations
 
 import os
-import stat
 from collections.abc import Collection
 from contextlib import suppress
 from dataclasses import replace
@@ -17,7 +16,6 @@ from trio.to_thread import run_sync
 
 from mesh.base.known_secrets import is_secret_name
 from mesh.base.printable import escaped_exactly
-from node.base.git.index import read_index
 from node.base.messages.output import NAMED_MAX, LeftOutput, LeftPaths, OutputCopy
 from node.hooks.undo.build_output import is_named_like_output, is_tool_file
 from node.hooks.undo.loss import DELETED, IGNORED, LIKELY_OUTPUT, Loss, NotSaved
@@ -31,13 +29,11 @@ from node.tasks.state.left_output import bounded, folders_of, group_files, paren
 from node.tasks.state.task import Task
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.setup_cache import read_made
-from node.tasks.worker.uncollected import MARK, is_kept, list_ignored
+from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
 from node.tasks.worker.workspace.output import list_files, move_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
-
-_INDEX_BYTES_MAX = 256 << 20
 
 
 async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent) -> WorkerEvent:
@@ -49,12 +45,18 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
     ignored = other = None
     names: list[str] = []
     try:
-        names, unreadable = await _find(context, task, folder)
-        note = ""
+        sizes, unreadable = await _find(context, task, folder)
+        names, note = list(sizes), ""
         if not context.is_mine(task.key.requester):  # Another person's tasks must not fill the store.
             names, note = [], _some("not in the result, and deleted on the worker", [*names, *unreadable])
         elif unreadable:
             note = _some("cannot be read, and was not set aside", unreadable)
+        if is_kept(folder):  # The whole tree stays where it is.
+            staying = {one.removeprefix("tree/"): sizes[one] for one in names if one.startswith("tree/")}
+            names = [one for one in names if not one.startswith("tree/")]
+            if staying and isinstance(event, Exited):
+                paths = await run_sync(_summary, task, folder / IGNORED_FILES, staying)
+                event = replace(event, left=LeftOutput(paths, LeftPaths(), ()))
         sendable = {one for one in names if one.startswith("tree/") and not is_secret_name(os.path.basename(one))}
         inner = [one.removeprefix("tree/") for one in sendable]
         ignored = await run_sync(_set_aside, context, task, folder / "tree", inner, folder / IGNORED_FILES)
@@ -86,21 +88,21 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
     return replace(event, note=note + event.note)
 
 
-async def _find(context: TaskContext, task: Task, folder: Path) -> tuple[list[str], list[str]]:
-    """List the files to keep and the folders that cannot be read, by their paths in the task's folder."""
+async def _find(context: TaskContext, task: Task, folder: Path) -> tuple[dict[str, int], list[str]]:
+    """List the files to keep, with their sizes, and the folders that cannot be read, by their paths in the task's folder."""
     spec, tree = task.spec, str(folder / "tree")
-    if is_kept(folder) or workspace_name(folder):
+    if workspace_name(folder):
         loss = Loss(ignored=())
     elif spec.tree is None:
         loss = Loss([tree], DELETED, ignored=())
     else:
         loss = Loss([tree], {IGNORED, LIKELY_OUTPUT}, ignored=await list_ignored(context, folder))
 
-    def find() -> tuple[list[str], list[str]]:
+    def find() -> tuple[dict[str, int], list[str]]:
         found = find_home_files(folder, context.settings.keep, with_conversation=False)
         found.add(find_only_copies(loss))
         made, is_artifact = read_made(folder), matcher(from_top(spec.artifacts, spec.folder))
-        elsewhere = {f"tree/{one}" for one in (*_tracked(folder, task), *(made[0] if made else ()))}
+        elsewhere = {f"tree/{one}" for one in (*tracked_files(folder, task), *(made[0] if made else ()))}
         if spec.step:
             elsewhere.update(f"home/{name}" for name in spec.step.letters)
 
@@ -112,7 +114,7 @@ async def _find(context: TaskContext, task: Task, folder: Path) -> tuple[list[st
             [name for path in paths if is_wanted(name := path.removeprefix(f"{folder}/"))]
             for paths in (sizes_since(found.files, _started_ns(folder)), found.left_out)
         )
-        return written, unreadable
+        return {name: found.files[f"{folder}/{name}"].st_size for name in written}, unreadable
 
     return await run_sync(find)
 
@@ -123,15 +125,6 @@ def _started_ns(folder: Path) -> int:
         with suppress(FileNotFoundError):
             return (folder / name).lstat().st_mtime_ns
     return 0
-
-
-def _tracked(folder: Path, task: Task) -> Collection[str]:
-    """List the files of the task's index, which are in the result even if a pattern ignores them."""
-    index = folder / "repo" / "index"
-    with suppress(OSError, ValueError):  # Without the list, more is kept.
-        if task.spec.tree and stat.S_ISREG((found := index.lstat()).st_mode) and found.st_size <= _INDEX_BYTES_MAX:
-            return read_index(index, id_bytes=len(task.spec.tree) // 2)
-    return ()
 
 
 def _set_aside(
@@ -145,15 +138,17 @@ def _set_aside(
         return None
     what = f"the end of task {task.text_id[:12]}"
     id_ = adopt(str(context.undo_dir), str(files.parent), found, path=str(place), what=what, project=task.spec.project)
-    # A few files are named one by one, and many by the folder that has nothing else.
-    shared = folders_of(found)
-    if len(found) > NAMED_MAX:
-        shared = {"tree", "home", "tmp"} if place.name == OTHER_FILES else folders_of(_tracked(place.parent, task))
+    return OutputCopy(id_, "agent", "", b"", _summary(task, place, sizes_since(found)))
+
+
+def _summary(task: Task, place: Path, sizes: dict[str, int]) -> LeftPaths:
+    """Name a few files one by one, and many by the folder that has nothing else."""
+    shared = folders_of(sizes)
+    if len(sizes) > NAMED_MAX:
+        shared = {"tree", "home", "tmp"} if place.name == OTHER_FILES else folders_of(tracked_files(place.parent, task))
     # Build output last, or it would hide a small source file.
-    groups = sorted(
-        group_files(sizes_since(found), shared), key=lambda one: is_named_like_output(os.fsdecode(one.path))
-    )
-    return OutputCopy(id_, "agent", "", b"", bounded(groups))
+    groups = sorted(group_files(sizes, shared), key=lambda one: is_named_like_output(os.fsdecode(one.path)))
+    return bounded(groups)
 
 
 def _without(lost: LeftPaths, names: list[str]) -> LeftPaths:

@@ -9,7 +9,9 @@ from __future__ import annotations
 
 import logging
 import os
+import stat
 import tempfile
+from collections.abc import Collection
 from contextlib import suppress
 from functools import partial
 from pathlib import Path
@@ -19,6 +21,7 @@ import trio
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import make_bare
+from node.base.git.index import read_index
 from node.base.system.cache import kept_at, superfluous
 from node.base.system.files import read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
@@ -41,6 +44,7 @@ WORK = ("repo", "tree", WORKSPACE)
 """Directories of a task that stay."""
 NAMED_MAX = 5
 """Number of files that the note for the user names; further ones are only counted."""
+_INDEX_BYTES_MAX = 256 << 20
 _LIST_S = 60.0  # A task's .gitignore may be a pipe.
 
 _log = logging.getLogger(__name__)
@@ -234,6 +238,15 @@ async def list_ignored(context: TaskContext, folder: Path) -> list[str]:
         listed = await context.isolated_git.run(args, cwd=empty)
         return [f"{folder}/tree/{os.fsdecode(name).rstrip('/')}" for name in listed.split(b"\0") if name]
     return [f"{folder}/tree"]
+
+
+def tracked_files(folder: Path, task: Task) -> Collection[str]:
+    """List the files of the task's index, which are in the result even if a pattern ignores them."""
+    index = folder / "repo" / "index"
+    with suppress(OSError, ValueError):  # Without the list, more is kept.
+        if task.spec.tree and stat.S_ISREG((found := index.lstat()).st_mode) and found.st_size <= _INDEX_BYTES_MAX:
+            return read_index(index, id_bytes=len(task.spec.tree) // 2)
+    return ()
 
 
 def _kept_in(tasks_dir: Path) -> list[Path]:

@@ -385,3 +385,14 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
         assert "over 64 MiB" in laptop.run("say", task["task"], "DO sh more.sh").err
         assert "42th" in json.dumps(scene.models.seen[-1][2]), "the plan goes along with the conversation"
         assert laptop.ask("tasks")[0]["output_set_aside"] == []
+
+
+@needs("codex")
+def test_ignored_files_are_named_and_fetched_from_a_tree_that_stays(scene: Scene):
+    laptop, top = scene.laptop, repository(scene.laptop, "nesting")
+    (top / ".gitignore").write_text("out/\n")
+    prompt = "DO git init -q sub; mkdir out; echo s | tee sub/s.py out/report.md"
+    said = laptop.run("delegate", "mini", "--agent", "codex", prompt, cwd=top, code=None).err
+    assert "left on mini: out/report.md" in said
+    laptop.run("apply", laptop.ask("tasks")[0]["task"], "--artifact", "out", cwd=top)
+    assert (top / "out/report.md").read_text() == "s\n"

@@ -32,7 +32,7 @@ from node.base.system.open_at import open_file
 from node.hooks.undo.store import list_copies
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
-from node.tasks.worker.uncollected import is_kept
+from node.tasks.worker.uncollected import is_kept, tracked_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.output import find_matches
@@ -105,6 +105,8 @@ class FileSender:
         """List the places that may have a task's files, the oldest first, each with the paths that were sent to it."""
         context = self.context
         own, place, in_use = context.folder_of(task.key), place_of(context, name), context.folder / name
+        if not name and is_kept(own) and context.is_mine(task.key.requester):
+            return [(own / "tree", set(tracked_files(own, task)))]
         if not name:
             path = str(own.parent.resolve() / own.name / IGNORED_FILES)
             return [
