@@ -128,6 +128,7 @@ class Git:
         config: Mapping[str, str] | None = None,
         feed: bytes = b"",
         stdout_bytes_max: int = STDOUT_BYTES_MAX,
+        warnings: list[bytes] | None = None,
     ) -> bytes:
         """Run one git command to its end.
 
@@ -138,6 +139,7 @@ class Git:
             config: Additional configuration, applied after the fixed overrides.
             feed: Standard input.
             stdout_bytes_max: Largest output; more is refused.
+            warnings: Gets the standard error of a command that succeeds.
 
         Returns:
             Standard output.
@@ -150,7 +152,9 @@ class Git:
         """
         with tempfile.TemporaryFile() as out:
             try:
-                async with self.open(args, cwd=cwd, env=env, config=config, stdout=out.fileno()) as process:
+                async with self.open(
+                    args, cwd=cwd, env=env, config=config, stdout=out.fileno(), warnings=warnings
+                ) as process:
                     await feed_all(process, feed)
             except GitFailed as failed:
                 out.seek(0)
@@ -173,6 +177,7 @@ class Git:
         stdout: int = subprocess.DEVNULL,
         wrap: tuple[str, ...] = (),
         time_limit_s: float | None = None,
+        warnings: list[bytes] | None = None,
     ) -> AsyncIterator[trio.Process]:
         """Run a git command while the caller writes to its standard input.
 
@@ -186,6 +191,7 @@ class Git:
             stdout: DEVNULL, a descriptor, or PIPE if the caller reads it.
             wrap: Command that sets limits and then executes git.
             time_limit_s: Time limit, if the input may take longer than a usual command.
+            warnings: As for :meth:`run`.
 
         Yields:
             The process, with an open standard input.
@@ -219,6 +225,9 @@ class Git:
                 raise GitFailed(
                     process.returncode or 0, errors.read(STDERR_BYTES_MAX).decode("utf-8", "replace").strip()
                 )
+            if warnings is not None:
+                errors.seek(0)
+                warnings.append(errors.read(STDERR_BYTES_MAX))
 
     async def _start(
         self, command: list[str], cwd: Path | None, env: dict[str, str], stdout: int, stderr: int

@@ -47,6 +47,7 @@ SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
 _GITLINK = b"160000"
 _OTHERS = ("-o", "--exclude-standard")
+_UNREADABLE = re.compile(rb"(?m)^warning: could not open directory '(.+)/': ")
 _COMMITTED = re.compile(rb"^committer .* ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
 
 _MISSING = re.compile(
@@ -282,6 +283,7 @@ class _Stage:
         self._below: dict[bytes, _Stage] = {}
         self._absent: list[bytes] = []
         self._nested: list[bytes] = []
+        self._warnings: list[bytes] = []
         self._others: list[bytes] = []
         self._untracked: list[bytes] = []
         self._local: list[bytes] = []
@@ -302,6 +304,7 @@ class _Stage:
             env=self._env,
             config={**self._repository.filters, "core.ignoreStat": "false"},
             feed=feed,
+            warnings=self._warnings,
         )
 
     async def prepare(self) -> None:
@@ -597,6 +600,8 @@ class _Stage:
             )
         if nested := self._all(lambda stage: stage._nested):
             notes.append(f"repositories inside this one are not sent: {_some(nested)}")
+        if unreadable := self._all(lambda stage: sorted(set(_UNREADABLE.findall(b"".join(stage._warnings))))):
+            notes.append(f"folders that cannot be read are not sent: {_some(unreadable)}")
         if clashes := case_clashes(
             [*self._all(lambda stage: stage._paths), *self._all(lambda stage: stage._untracked)]
         ):

@@ -504,7 +504,8 @@ def _print_result(task: Mapping[str, Any], console: Console) -> None:
         if found.get("artifacts") and task.get("artifacts_in"):
             console.note(f"artifacts are in {shown(task['artifacts_in'])}", quotes=True)
     elif found and task.get("agent"):
-        console.note(f"the agent changed no files{cost}")
+        changed = "only files that git ignores" if task.get("left") else "no files"
+        console.note(f"the agent changed {changed}{cost}")
     elif cost:
         console.note(cost.removeprefix(", "))
     if task.get("state") == "done" and task.get("detail"):

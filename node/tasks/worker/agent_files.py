@@ -89,7 +89,7 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
 
 
 async def _find(context: TaskContext, task: Task, folder: Path) -> tuple[dict[str, int], list[str]]:
-    """List the files to keep, with their sizes, and the folders that cannot be read, by their paths in the task's folder."""
+    """List the files to keep, with their sizes, and the unreadable folders, by their paths in the task's folder."""
     spec, tree = task.spec, str(folder / "tree")
     if workspace_name(folder):
         loss = Loss(ignored=())

@@ -5,13 +5,14 @@ from __future__ import annotations
 import os
 import shlex
 import subprocess
+from functools import partialmethod
 from pathlib import Path
 
 import pytest
 
 from mesh.base.errors import Refused
 from node.base.git.bare import SHARED_BYTES_MIN
-from node.base.git.command import GitFailed
+from node.base.git.command import Git, GitFailed
 from node.base.git.snapshot import explain, take_snapshot
 from tests.integration.node.base.git.test_repository import find, make, own_git, sh, snap, state_of, unpack
 
@@ -68,6 +69,16 @@ async def test_a_submodule_without_a_checkout_is_named(tmp_path: Path):
     with pytest.raises(Refused, match="submodule vendor does not have the recorded commit abababababab") as refused:
         await snap(app, ref="HEAD")
     assert refused.value.reason == "submodule"
+
+
+async def test_an_unreadable_folder_is_named(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    top = make(tmp_path / "top", {"a": "1\n"})
+    (top / "locked").mkdir(mode=0)
+    if os.geteuid() == 0:  # Root reads everything.
+        monkeypatch.setattr(Git, "open", partialmethod(Git.open, wrap=("setpriv", "--bounding-set=-all")))
+    notes = (await snap(top)).notes
+    (top / "locked").rmdir()
+    assert notes == ("folders that cannot be read are not sent: locked",)
 
 
 async def test_a_nested_repository_is_left_out_and_named(tmp_path: Path):
