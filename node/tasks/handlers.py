@@ -131,7 +131,11 @@ class TaskHandlers:
         if not agent:
             project = read_place(cwd).project or ""
             agent, why = last_agent(project, self.used_agents())
-            await call.event({"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"})
+            answers = ("may_install", "must_not_install", *(flag for flag, _ in TREE_QUESTIONS.values()))
+            if not any(map(call.flag, answers)):  # Else the same command has printed it before its question.
+                await call.event(
+                    {"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"}
+                )
         agent_request = AgentRequest(
             call.text("prompt", bytes_max=ARGV_BYTES_MAX),
             agent,

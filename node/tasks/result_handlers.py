@@ -28,6 +28,7 @@ from node.tasks.apply.apply import on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
 from node.tasks.apply.plan import check_plan, name_some
 from node.tasks.apply.receive_files import Received
+from node.tasks.requester.resume import newest_task
 from node.tasks.service import Tasks
 from node.tasks.state.set_aside import copy_json
 from node.tasks.state.start_conditions import ResultCheck
@@ -117,6 +118,17 @@ def _earlier(tasks: Tasks, task: Task) -> list[str]:
     return found
 
 
+def _check_no_follow_up(tasks: Tasks, task: Task) -> None:
+    """Refuse an applied task with the id of its follow-up, since ``say`` takes either and ``apply`` does not."""
+    results = tasks.results
+    if task.spec.agent is None or not (top := results.applied_in(task)):
+        return
+    last = results.last_change(newest_task(tasks.context, task))
+    if last is not None and results.applied_in(last) is None:
+        hint = f"for those of its follow-up: hivemesh apply {last.text_id[:12]}"
+        raise Refused(f"the changes of that task are already applied in {top}", reason="applied", hint=hint)
+
+
 async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
     """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are
     then refused.
@@ -137,6 +149,8 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
             )
             made = {"task": task.text_id, "branch": branch, "commit": commit, "command": command}
             return made | {"runs_later": later, "earlier": earlier}
+        if not undo:
+            _check_no_follow_up(tasks, task)
         job = await results.plan(task, cwd, undo=undo)
         shown = {"task": task.text_id, "top": job.note.top, "tree": job.plan.after, **job.plan.json()}
         await call.event({"kind": "plan", **shown})

@@ -22,8 +22,11 @@ from node.base.git.repository import find_repository
 from node.base.git.snapshot import setup_in
 from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
+from node.base.git.unpack import list_tree
+from node.base.messages.extra_files import some_paths
 from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
+from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config
@@ -139,6 +142,11 @@ async def _continue(
     try:
         earlier = await _with_present_tree(context, submitter, before, follow_up, folder)
         origin = os.fsencode(follow_up.applied_in) if earlier and follow_up.applied_in else before.origin
+        prompt = follow_up.prompt
+        if earlier is not None:
+            prompt += await _edits_note(context, before, str(earlier.tree), folder / "sent")
+            if len(prompt.encode()) > PROMPT_BYTES_MAX:
+                prompt = follow_up.prompt
         earlier = earlier or await _with_agents_tree(context, before, folder)
         tree = earlier.tree
         auto_setup = before.spec.auto_setup
@@ -150,7 +158,7 @@ async def _continue(
             earlier,
             lessons="",
             auto_setup=auto_setup,
-            agent=dataclasses.replace(agent_request, prompt=follow_up.prompt, rules=rules, continues=before.key.task),
+            agent=dataclasses.replace(agent_request, prompt=prompt, rules=rules, continues=before.key.task),
         )
         now_ms = context.now_ms()
         until_ms = now_ms + int(context.times.reach_s * 1000)
@@ -212,6 +220,22 @@ async def _with_present_tree(
     for note in ("the agent continues on your files as they are now", *snapshot.notes, *link_notes):
         follow_up.note(note)
     return present
+
+
+async def _edits_note(context: TaskContext, before: Task, tree: str, sent: Path) -> str:
+    """Tell the agent which files differ from those that it left, or it would write them again from memory."""
+    git = context.isolated_git
+    try:
+        if before.result and before.result.tip:
+            old = await list_tree(git, context.folder_of(before.key) / "back", before.result.tip, ["."])
+        else:
+            old = await list_tree(git, sent_tree(context, before), str(before.spec.tree), ["."])
+        changed = sorted({path for path, _ in old.items() ^ (await list_tree(git, sent, tree, ["."])).items()})
+    except (GitFailed, OSError):
+        changed = ["any file"]
+    if not changed:
+        return ""
+    return f"\n\nHiveMesh: your user applied your work and edited it. Read again before you edit: {some_paths(changed)}"
 
 
 def _check_owner(context: TaskContext, before: Task, follow_up: FollowUp) -> None:

@@ -209,8 +209,9 @@ def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
     assert "without your later edits" in notes
     (shop / ".env").unlink()
     assert say()[0][0] == "agent, person"
+    assert operate(laptop, "tasks")[0]["prompt"].endswith("Read again before you edit: b.txt")
     laptop.run("say", first, program('write("b.txt", open("b.txt").read() + ", agent")'))
-    laptop.run("apply", operate(laptop, "tasks")[0]["task"])
+    laptop.run("apply", laptop.fault("apply", first, code=5)["hint"].split()[-1])
     assert (shop / "b.txt").read_text() == "agent, person, agent"
 
 
