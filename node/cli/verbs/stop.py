@@ -69,7 +69,12 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
 def _stop_one(console: Console, target: Target, reason: str | None) -> Stopped:
     if target.kind == "item":
         raise misfit(target, "does not run", f"to refuse it: hivemesh deny {target.short_name}")
-    if target.kind == "task" and target.facts.get("job") and target.facts["state"] not in FINAL:
+    if (
+        target.kind == "task"
+        and target.facts.get("job")
+        and target.facts["state"] not in FINAL
+        and _has_running_job(console, target)
+    ):
         target = Target("job", target.facts["job"], facts=target.facts, step=target.facts["step"] or "")
     if target.kind == "job":
         did, back = _pause_job(console, target, reason)
@@ -82,6 +87,14 @@ def _stop_one(console: Console, target: Target, reason: str | None) -> Stopped:
     else:
         did, back = _end_terminal(console, target)
     return _result(target, did, back)
+
+
+def _has_running_job(console: Console, task: Target) -> bool:
+    """Tell whether a task has a job to pause; the proof of a profile and the check of ``job accept`` have none."""
+    if task.facts["job"].startswith("profile-"):
+        return False
+    job: Any = call(console.home, "job.show", {"job": task.facts["job"]}, timeout_s=ORDER_S)
+    return job["state"] not in ENDED
 
 
 def _result(target: Target, did: str, back: str) -> Stopped:

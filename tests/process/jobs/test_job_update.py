@@ -95,6 +95,25 @@ def test_an_interrupted_accept_goes_on_with_its_check(fleet):
     assert (found["merge_checked"], found["untested"], fleet.models.counts["merge"]) == (True, [], 1)
 
 
+@pytest.mark.parametrize("owner", ["accept", "profile"])
+def test_stop_cancels_a_check_that_has_no_running_job(fleet, owner):
+    top, check = fleet.repository(owner, FILES), "test ! -e other || sleep 300"
+    job = ready_job(fleet, top, verify=check) if owner == "accept" else ""
+    commit(fleet, top, other="1\n")
+    words = ("accept", job) if job else ("profile", "edit", "check", check, "--yes")
+    stopped = []
+
+    def stop_checks() -> bool:
+        for task in {one["task"] for one in fleet.call("tasks") if one["state"] == "running"}:
+            stopped.append(fleet.home.ask("stop", task)[0]["kind"])
+        return command.poll() is not None
+
+    command = fleet.home.begin("job", *words, cwd=top)
+    until("the command has ended", stop_checks, 120)
+    command.communicate()
+    assert (set(stopped), command.returncode != 0) == ({"task"}, True)
+
+
 def test_accept_says_what_it_left_out_and_an_applied_job_waits_no_longer(fleet):
     top = fleet.repository("unchecked", FILES)
     job = ready_job(fleet, top)

@@ -13,7 +13,7 @@ from node.jobs.plan.profile_keys import ITEMS_MAX
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests, text_of
 from node.jobs.profile.detect.files import INSTRUCTIONS, JUSTFILES, MAKEFILES, Files, is_ci_file
 from node.jobs.profile.detect.instructions import stated_tests
-from node.jobs.profile.detect.linters import find_linters, tools_of
+from node.jobs.profile.detect.linters import find_linters, tools_of, without_venv
 from node.tasks.environment.detect import parse_json, table
 from node.tasks.environment.installers import INSTALLERS, LOCKS
 
@@ -267,7 +267,8 @@ def _linters(files: Files, from_ci: list[Check]) -> tuple[Check, ...]:
     )
     for check in chain(from_ci, usual):
         if not (tools := {(_folder_of(check.command), tool) for tool in tools_of(check.command)}) <= known:
-            chosen.append(check)
+            project = dict(files.below).get(_folder_of(check.command), files)
+            chosen.append(check._replace(command=without_venv(check.command, project)))
             known |= tools
         if len(chosen) == LINTERS_MAX:
             break

@@ -40,7 +40,7 @@ MANIFESTS = (
 )
 WORKFLOWS = ".github/workflows"
 INSTRUCTIONS = ("AGENTS.md", "CLAUDE.md", ".claude/CLAUDE.md")
-HINTS = (".pre-commit-config.yaml", "mypy.ini", ".mypy.ini", *INSTRUCTIONS)
+HINTS = (".pre-commit-config.yaml", "mypy.ini", ".mypy.ini", ".flake8", *INSTRUCTIONS)
 """Files that only name linters or a test command; a change in them leaves a profile as it is."""
 
 

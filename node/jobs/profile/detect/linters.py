@@ -59,6 +59,32 @@ def find_linters(files: Files, manager: str, ci: str) -> Iterator[tuple[str, str
         yield "go vet ./...", "go.mod"
 
 
+def without_venv(command: str, files: Files) -> str:
+    """Keep flake8 out of the ``.venv`` that a setup makes. CI has none in its tree, and other linters skip it."""
+
+    def exclude(call: re.Match[str]) -> str:
+        text, count = re.subn(r"""(--(?:extend-)?exclude(?:=| +)['"]*)""", r"\1.venv,", call[0])
+        if count:
+            return text
+        # The option replaces the setting, so it repeats that.
+        patterns = ",".join(dict.fromkeys((".venv", *_flake8_excludes(files))))
+        if "config" in text or not re.fullmatch(r"[\w.,*/-]{1,300}", patterns):
+            return text
+        return text.replace("flake8", f"flake8 --extend-exclude={patterns}", 1)
+
+    return re.sub(r"(?<![\w.-])(?<!-e )(?<!-s )(?<!make )(?<!--with )flake8(?![\w./=-])[^&|;]*", exclude, command)
+
+
+def _flake8_excludes(files: Files) -> list[str]:
+    for name in ("setup.cfg", "tox.ini", ".flake8"):
+        _, head, rest = text_of(files.contents.get(name, b"")).partition("[flake8]")
+        if head:
+            lines = (line for line in rest.partition("\n[")[0].splitlines() if line.strip()[:1] not in ("", "#", ";"))
+            found = re.search(r"(?m)^extend[-_]exclude *[=:](.*(?:\n[ \t].*)*)", "\n".join(lines))
+            return found[1].replace(",", " ").split() if found else []
+    return []
+
+
 def pinned_versions(files: Files) -> dict[str, str]:
     """Return the versions of the linters that pre-commit installs by itself, by their programs."""
     found: dict[str, str] = {}

@@ -140,6 +140,14 @@ def package(**scripts: str) -> dict[str, str]:
             {**workflow("echo rustfmt clippy"), "Cargo.toml": ""},
             ["cargo clippy --all-targets", "cargo fmt --all --check"],
         ),
+        (workflow("flake8 --exclude env --ignore E501 ."), ["flake8 --exclude .venv,env --ignore E501 ."]),
+        (
+            {
+                **workflow("flake8 ."),
+                ".flake8": "[flake8]\r\nextend-exclude =\r\n  a,\r\n  # why\r\n  *_pb2.py\r\nx = 1",
+            },
+            ["flake8 --extend-exclude=.venv,a,*_pb2.py ."],
+        ),
         ({"Cargo.toml": "", "go.mod": ""}, ["go vet ./..."]),
         ({"pyproject.toml": '[tool.poe.tasks]\nlint = "ruff format --check ."\n'}, ["ruff format --check ."]),
         ({"tox.ini": "[testenv:x]\ndeps =\n  flake8\ncommands =\n  mypy {posargs:src}\n  black {x}\n"}, ["mypy src"]),
