@@ -255,8 +255,10 @@ class Hook:
             os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")
         ):
             from node.hooks.gate.pauses import prompt_refusal
+            from node.hooks.stop_reason import is_codex_exec
 
             session, headless = self._report["session"], self._report["interactive"] is False
+            headless = headless or (self._agent == CODEX and is_codex_exec(self._node.parents.pids))
             if refusal := prompt_refusal(gate_dir, self._agent, session, self._report["cwd"], headless=headless):
                 self._reply("stop", refusal)
         # The notes of other machines must be in place before Claude Code reads them.

@@ -27,3 +27,16 @@ def take_reason(gate_dir: str, session: str) -> str:
     if reason := (entry.read() or {}).get("reason", ""):
         entry.change(lambda _: {})
     return str(reason)
+
+
+def is_codex_exec(parents: list[int]) -> bool:
+    """Tell by the arguments of a hook's nearest Codex process that no person attends it; False without ``/proc``."""
+    for pid in parents:
+        try:
+            with open(f"/proc/{pid}/cmdline", "rb") as file:
+                program, *words = file.read(1 << 16).split(b"\0")
+        except OSError:
+            break
+        if program.rpartition(b"/")[2].startswith(b"codex"):
+            return b"exec" in words or b"e" in words[:1]
+    return False

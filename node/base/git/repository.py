@@ -182,6 +182,12 @@ def _refuse_unless_absent(failed: GitFailed, cwd: Path) -> None:
             reason=BROKEN,
             hint="if the repository was moved, run in it: git worktree repair DIRECTORY; " + NO_TREE,
         )
+    if "unknown repository extension" in failed.text:
+        raise Refused(
+            "this repository needs a newer git than the one with which HiveMesh was started",
+            reason="git",
+            hint="in a shell where git status works: hivemesh down && hivemesh up -d",
+        )
     raise Refused(
         f"git cannot read this repository: {last_line(failed.text)}", reason="git", hint="see git status, " + NO_TREE
     )

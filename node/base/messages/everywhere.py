@@ -51,8 +51,8 @@ class Gap:
     """Agents that a machine's rules do not reach, for one kind of cause.
 
     Attributes:
-        first: Name of the first such login, session or task.
-        count: Their number.
+        first: Name of the first such login, session or task; all names if they fit.
+        count: One more than the number of those that are not named.
     """
 
     kind: Annotated[str, Size(1, 16)]

@@ -15,6 +15,7 @@ from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.offline_change import open_change, write_journal
 from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.rules.unmatched import find_unmatched
 from node.hooks.gate.work_tree import working_folder
 from node.inbox.notices.rule_handlers import changes
 from node.sessions.share.named_repositories import note_named, project_of_line
@@ -31,7 +32,8 @@ _STATES = {
     "unheard": "{name} has not confirmed this yet; to check: hivemesh rule",
     "too_old": "{name} is not bound: it is too old; to fix: hivemesh machine update {quoted}",
     "refused": "{name} is not bound: this machine is neither member nor viewer; type the command on one that is",
-    "lifted": "{name} is not bound by a line that was removed elsewhere; to bind it, add the line again",
+    "lifted": "{name} is not bound by a line that was removed there, but kept here; compare `hivemesh rule` on both, "
+    "then remove it here or add it again",
 }
 
 
@@ -105,7 +107,9 @@ def _print_gaps(console: Console, machine: dict[str, Any]) -> None:
     for gap in gaps or ():
         console.warn(shown(f"  {gap['text']}"))
         if gap["fix"]:
-            console.warn(shown(f"    to fix{', type there' if gap['fix_on'] else ''}: {gap['fix']}"))
+            console.warn(
+                shown(f"    to fix{', type there' if gap['fix_on'] else ''}: {gap['fix']}"), quotes=bool(gap["fix_on"])
+            )
 
 
 def _check_enforced_here(console: Console) -> bool:
@@ -125,7 +129,7 @@ def print_local(console: Console, *lines: str) -> None:
         reach = "set only on this machine"
     else:
         reach = "binds only this machine" if len(rules) == 1 else "they bind only this machine"
-    if all(map(why_local, rules)):
+    if all(why_local(rule) or find_unmatched(rule.text) for rule in rules):
         console.note(reach)
     elif len(rules) > 1:
         console.note(f"{reach}; to bind all, repeat this with --everywhere")

@@ -173,8 +173,6 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     _make_home(console)
     for key, folders in settings_with(logins, _settings(console)).items():
         _set(console, key, ",".join(folders))
-    if logins and lock_holder(console.home) is not None:
-        console.warn("to count their sessions, restart the node: hivemesh down, then hivemesh up -d")
     for key, value in (("sessions.answer_from", arguments.answer_from), ("runs", arguments.runs)):
         if value is not None:
             _set(console, key, value)
@@ -182,15 +180,18 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
     if arguments.status_line is not None:
         _set_status_line(console, plugins, plan, wanted=arguments.status_line)
     answer = _changes(plan)
-    _settle_cap(console, cap, has_hooks=bool(plan))
+    # Other commands print --all-logins as a fix, so it asks about nothing else.
+    _settle_cap(console, cap, has_hooks=bool(plan) and not arguments.all_logins)
     if arguments.role is not None:
         _print(console, bind_folder(console, arguments.role))
     if arguments.service:
         install_service(console)
         _print(console, "the node starts at login")
-    if console.may_ask() and not console.yes:
+    if console.may_ask() and not console.yes and not arguments.all_logins:
         _ask_rest(arguments, console, has_hooks=bool(plan))
         _offer_model(console)
+    if logins and lock_holder(console.home) is not None:
+        console.warn("to count their sessions, restart the node: hivemesh down, then hivemesh up -d")
     if lock_holder(console.home) is None:
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     return answer

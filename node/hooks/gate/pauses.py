@@ -28,6 +28,7 @@ EVERY_SESSION = "*"
 """Key of the pauses in the gate of a sandbox, whose agent may give its session any id."""
 ACTS = ("ask", "pause", "stop", "end")
 """Values of a limit's ``then``, the mildest first."""
+_WAY_ON = " A person can let it go on in `hivemesh inbox`, or change the line."
 END_TURN = "This session is paused: end your turn."
 
 
@@ -116,7 +117,7 @@ def limit_outcome(lines: list[Json], reached: list[Json]) -> Json | None:
     because = [(by_text[one["rule"]]["id"], one["rule"]) for one in found]
     if first["then"] == "ask":
         return outcome("ask", "limit", because, why)
-    why += f" A person can let it go on in `hivemesh inbox`, or change the line. {END_TURN}"
+    why += f"{_WAY_ON} {END_TURN}"
     return {**outcome("deny", "limit", because, why), "ends_turn": True, "refuses_prompts": first["then"] != "pause"}
 
 
@@ -128,7 +129,7 @@ def _before(limit: Json | None, decided: Json, *, task: bool) -> Json:
             "ask",
             limit["source"],
             [(one["id"], one["text"]) for one in limit["because"]],
-            limit["reason"].partition(": ")[2].removesuffix(f" {END_TURN}"),
+            limit["reason"].partition(": ")[2].removesuffix(f" {END_TURN}").removesuffix(_WAY_ON),
         )
     if limit is None or (limit["verdict"] == "ask" and decided["verdict"] == "deny"):
         return decided

@@ -180,5 +180,5 @@ def _work(origin: Origin, owns: Sequence[str] | None) -> Work:
         origin.project,
         languages_of(origin.folder),
         paths if all(paths) else (),
-        repository_at(origin.folder, origin.project),
+        origin.identity or repository_at(origin.folder, origin.project),
     )

@@ -14,6 +14,7 @@ class Origin(Struct, frozen=True):
         repository: The repository's id, or its top folder if it has none.
         folder: The top folder of its work tree.
         text: The job's goal or name.
+        identity: Marks of the repository, if ``folder`` is only a copy of another machine's commits.
     """
 
     job: str
@@ -21,3 +22,4 @@ class Origin(Struct, frozen=True):
     project: str
     folder: str
     text: str = ""
+    identity: str = ""

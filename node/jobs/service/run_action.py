@@ -49,7 +49,9 @@ from node.tasks.state.context import TaskContext
 
 def history_origin(job: Job, origin: Origin) -> HistoryOrigin:
     """Return a job as the history knows it."""
-    return HistoryOrigin(job.id, origin.base.repository_id or origin.base.top, job.project, origin.base.top, job.text)
+    base = origin.base
+    identity = identity_of_base(base) if origin.given_by else ""
+    return HistoryOrigin(job.id, base.repository_id or base.top, job.project, base.top, job.text, identity)
 
 
 def site_of(job: Job, origin: Origin) -> JobSite:

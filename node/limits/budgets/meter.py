@@ -173,7 +173,10 @@ class Meter:
                     * _amount(standing.line, self._ledger.since(at_ms, _project(standing)))
                     / (now.wall_ms - at_ms)
                 )
-        return eta_band_s(standing.bound - standing.used, rates)
+        band = eta_band_s(standing.bound - standing.used, rates)
+        if band and standing.until_ms and now.wall_ms + 1_000 * band[0] > standing.until_ms:
+            return None  # Its count begins anew before that.
+        return band
 
 
 def _project(standing: Standing) -> str | None:

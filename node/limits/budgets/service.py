@@ -31,6 +31,7 @@ from node.limits.budgets.limit_lines import (
     named_lines_untrusted,
 )
 from node.limits.budgets.meter import Meter
+from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import Questions, described
 from node.limits.budgets.sandboxes import Sandboxes, subject_of
 from node.limits.budgets.stored_state import Memory
@@ -91,6 +92,7 @@ class Budgets:
     _callers: dict[tuple[str, str], _Caller] = field(default_factory=dict)
     _stored: dict[str, Any] | None = None
     _held: dict[str, Standing] = field(default_factory=dict)
+    _polling: Polling = field(default_factory=Polling)
     _halted: dict[tuple[str, str], str] = field(default_factory=dict)
     _changed: Wakeup = field(default_factory=Wakeup)
 
@@ -363,6 +365,7 @@ class Budgets:
             self.look_at_queue()
         for subject, one in found:
             await self._react(subject, one, running)
+        self._end_polling(tasks, of_tasks)
         await self.memory.save()
         listed = [Subject(state.body.agent, state.body.session, state.body.project) for state in self.watcher.listed()]
         await self.questions.update(held, [*listed, *map(subject_of, running)])
@@ -378,6 +381,20 @@ class Budgets:
         if self.sandboxes.outdated:
             return RETRY_S
         return PERIOD_S if self.is_used else math.inf
+
+    def _end_polling(self, tasks: list[Task], standings: dict[str, list[Standing]]) -> None:
+        waiting = {
+            task.text_id: (subject_of(task), one.line)
+            for task in tasks
+            for one in standings[task.text_id]
+            if one.is_reached
+            and one.line.then == "pause"
+            and subject_of(task).agent == CODEX
+            and self.sandboxes.is_asking(task)
+        }
+        tokens = {id_: self.meter.own_use(subject).tokens for id_, (subject, _) in waiting.items()}
+        for id_ in self._polling.overdue(tokens):
+            self.acts.nursery.start_soon(self._end, *waiting[id_])
 
     def _mark_halted(self, found: list[tuple[Subject, Standing]]) -> None:
         reached = [(subject[:2], one.line.then) for subject, one in found if one.is_reached]

@@ -16,18 +16,21 @@ UNGUARDED = "unguarded"
 OTHER_AGENT = "other_agent"
 COMMAND = "command"
 OUTDATED = "outdated"
+UNCOUNTED = "uncounted"
+RESTART = "hivemesh down && hivemesh up -d"
 UNCHECKED = "unchecked"
 UNREPORTED = "unreported"
 """Stands for the report that a machine of 0.3.0 does not make."""
 
 _WORDS = {
-    NO_HOOKS: ("{} has no hooks when started by hand", ADD_LOGINS),
+    NO_HOOKS: ("no hooks for sessions started by hand: {}", ADD_LOGINS),
     BROKEN_HOOKS: ("the hooks of {} do not work", "hivemesh doctor"),
     UNGUARDED: ("session {} runs without hooks; restart it", None),
     OTHER_AGENT: ("{} takes no hooks; use Claude Code or Codex", None),
     COMMAND: ("task {} runs an agent without hooks; use delegate for it", None),
     OUTDATED: ("the rules for {} cannot be written", "hivemesh doctor"),
-    UNCHECKED: ("its hooks have not been checked yet", "hivemesh doctor"),
+    UNCOUNTED: ("limits count the login {} only after a restart of HiveMesh", RESTART),
+    UNCHECKED: ("its hooks could not be checked yet", "hivemesh doctor"),
     UNREPORTED: (
         "it runs 0.3.0, which gives no new rule to running tasks or sandboxed terminals, and may lack hooks",
         None,
@@ -40,6 +43,8 @@ def gaps_of(kind: str, names: Sequence[str]) -> list[Gap]:
     """Return the gap that stands for all things of one kind; none without any."""
     if not names:
         return []
+    if len((listed := ", ".join(names)).encode(errors="replace")) <= GAP_NAME_BYTES_MAX:
+        names = [listed]
     return [Gap(kind, plain(names[0], GAP_NAME_BYTES_MAX), min(len(names), GAP_COUNT_MAX))]
 
 

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from functools import partial
+from itertools import chain
 
 from mesh.base.clock import read_clock
 from node.base.features import Feature, Node
@@ -12,7 +13,9 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.purposes import PURPOSE_CLOCK
 from node.base.supervisor import Supervisor
 from node.base.system.build import software
+from node.hooks.plugins.logins import named_folders
 from node.limits.everywhere.feature import EVERYWHERE
+from node.limits.everywhere.gaps import RESTART, UNCOUNTED, gaps_of
 from node.machines.doctor.handlers import DoctorHandler, sandbox_warnings
 from node.machines.doctor.watch_protections import ProtectionWatch
 from node.machines.feature import MACHINES
@@ -46,8 +49,14 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
     async def for_fleet() -> list[str]:
         return [*await watch.refresh(), *everywhere.warnings_of_others()]
 
+    def uncounted() -> list[str]:
+        """List the logins that were added since the start, when the watched folders were fixed."""
+        return [one.name for one in chain(*named_folders(node.live.current).values()) if one not in watched]
+
+    watched = set(chain(*named_folders(node.live.current).values()))
+    node.warnings.append(lambda: [f"the login {name} is not counted yet; to fix: {RESTART}" for name in uncounted()])
     everywhere = node.get(EVERYWHERE)
-    everywhere.gap_sources.append(lambda: watch.gaps)
+    everywhere.gap_sources.append(lambda: [*watch.gaps, *gaps_of(UNCOUNTED, uncounted())])
     everywhere.check_hooks, watch.on_look = watch.refresh, everywhere.follow_gaps
     watch.is_heard = lambda state: node.get(WATCHER).hook_state(state.body.agent, state.body.session) is not None
     node.wrap("status", after_look)

@@ -9,6 +9,7 @@ from node.base.agents.catalog import KNOWN
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
+from node.base.system.process_table import process_table
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import logins_without_hooks
@@ -17,13 +18,10 @@ from node.hooks.protocol import CODEX, EVENTS
 from node.limits.everywhere.gaps import BROKEN_HOOKS, NO_HOOKS, OTHER_AGENT, UNGUARDED, gaps_of
 from node.sessions.status.summary import SessionState
 
-START_SLACK_MS = 1_000
-"""Error of a process's start time, which Linux derives from a boot time in whole seconds."""
-
 
 def _title(plugin: Plugin) -> str:
     title, folder = TITLES[plugin.agent], plugin.folder.name
-    return title if folder == KNOWN[plugin.agent].folder else f"{title} ({folder})"
+    return title if folder == KNOWN[plugin.agent].folder else folder
 
 
 def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
@@ -35,12 +33,8 @@ def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
 
 
 def _began_before(pid: int, at_ms: int) -> bool:
-    import psutil
-
-    try:
-        return bool(1_000 * psutil.Process(pid).create_time() + START_SLACK_MS < at_ms)
-    except psutil.Error:
-        return False  # It has ended.
+    facts = process_table().facts(pid)
+    return facts is not None and 0 < facts.started_ms < at_ms
 
 
 def hook_gaps(

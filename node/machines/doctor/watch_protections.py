@@ -98,8 +98,16 @@ class ProtectionWatch:
             done, self._done = self._done, trio.Event()
             running = [state for state in self._sessions() if state.alive]
             self._heard = {state.body.session for state in running if self.is_heard(state)}
-            self._found = await trio.to_thread.run_sync(self.look, self._settings(), running, abandon_on_cancel=True)
-            done.set()
+            try:
+                self._found = await trio.to_thread.run_sync(
+                    self.look, self._settings(), running, abandon_on_cancel=True
+                )
+            except Exception:
+                self.gaps = [Gap(UNCHECKED, "", 1)]  # The earlier report may no longer be true.
+                self.on_look()
+                raise
+            finally:
+                done.set()
             self.on_look()
 
     def look(self, settings: Settings, running: Sequence[SessionState]) -> list[str]:

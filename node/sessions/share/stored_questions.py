@@ -5,9 +5,11 @@ from __future__ import annotations
 import shlex
 
 from mesh.base.errors import OurFault, Usage
-from node.hooks.gate.projects.identity import identify, is_same_or_copy
+from node.hooks.gate.projects.identity import identify, is_same, is_same_or_copy, quick_identity
 from node.hooks.gate.projects.owners import FILE_NAME, Name, change_names, folder_of, named_tree, read_names
 from node.hooks.gate.projects.stored_by_name import CARRY, LESSONS, candidates
+from node.hooks.gate.repository import remembered_folders
+from node.hooks.gate.work_tree import WorkTree
 
 TITLES = {CARRY: "carried files", LESSONS: "lessons without a repository"}
 """By subject, which is also the flag of ``rule assign``."""
@@ -20,7 +22,7 @@ def stored_questions(gate_dir: str, name: str, subject: str, known: Name) -> lis
         return []
     questions = []
     for label, identity in found.items():
-        place = label if label.startswith("/") else f"the repository {label}, which has no known folder here"
+        place = label if label.startswith("/") else _described(gate_dir, label, identity)
         is_owner = any(is_same_or_copy(one, identity) for one in owners)
         questions.append(
             f"are the {TITLES[subject]} of {name} for {place}? "
@@ -28,6 +30,14 @@ def stored_questions(gate_dir: str, name: str, subject: str, known: Name) -> lis
             f"If so: hivemesh rule assign {shlex.quote(label)} --project {name} --{subject}"
         )
     return questions
+
+
+def _described(gate_dir: str, label: str, identity: str) -> str:
+    """Name a repository by a clone here that has another name, or else say how to recognise its id."""
+    for folder in remembered_folders(gate_dir):
+        if is_same(quick_identity(WorkTree(folder)), identity):
+            return f"the repository of {folder}"
+    return f"the repository {label} of another machine (a task that lacks carried files prints its repository's id)"
 
 
 def assign_stored(gate_dir: str, name: str, subject: str, place: str) -> str:

@@ -126,3 +126,14 @@ def test_a_webhook_hears_of_80_percent_and_of_what_is_only_suggested(node: Node)
         verdict(one.spend(850_000), "none")
         for text in ("$2.55 of $3.00", "type there: /compact", "session.restart"):
             until(f"it has heard {text}", lambda text=text: text in str(heard))
+
+
+def test_a_login_that_is_not_counted_yet_is_named(tmp_path):
+    with open_network(tmp_path) as network:
+        node = started(network, "mini")
+        (node.user / ".claude-work").mkdir()
+        (node.user / ".claude-work/.credentials.json").write_text("{}")
+        node.run("init", "--yes", "--all-logins")
+        said = node.run("spend", "limit", "5", "--per", "day").err
+        assert "binds" not in said
+        assert "the login .claude-work only after a restart" in said

@@ -133,7 +133,7 @@ def test_a_machine_without_hooks_is_named_with_a_fix_that_works(fleet):
     assert said == [
         "binds laptop, tower",
         "not enforced for all agents on mini:",
-        "  Claude Code has no hooks when started by hand",
+        "  no hooks for sessions started by hand: Claude Code",
         "    to fix, type there: hivemesh init --all-logins",
     ]
     for command in ("rule", "status", "fleet"):

@@ -75,7 +75,9 @@ def test_a_headless_run_at_a_limit_says_why_and_costs_nothing(pair: list[Machine
             "the hook's file has it",
             lambda: "project=headless" in str(read_brakes(f"{laptop.node.home}/gate", LIMITS).get("reached")),
         )
-        assert "is reached" in laptop.agents.headless("claude", top, "SAY unpaid").out
+        for agent in ("claude", "codex"):
+            refused = laptop.agents.headless(agent, top, "SAY unpaid")
+            assert "is reached" in refused.out + refused.err, refused.err
         assert not laptop.agents.models.heard("SAY unpaid")
 
 

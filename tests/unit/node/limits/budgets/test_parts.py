@@ -16,6 +16,7 @@ from node.cli.setup.weekly_cap import cap_line
 from node.hooks import count_before_limit
 from node.hooks.gate.check import meet
 from node.hooks.gate.pauses import LIMITS, PAUSES, pause_outcome, prompt_refusal
+from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import described
 from node.limits.pauses import Pauses, store_brakes
 from tests.fakes.gate import Gate
@@ -93,3 +94,9 @@ def test_the_weekly_cap_is_an_amount_or_none():
     assert (cap_line(" $2.50"), cap_line("0.00")) == ("limit usd=2.50 per=week then=pause", "")
     with pytest.raises(Usage):
         cap_line("5 then=end")
+
+
+def test_a_task_that_spends_three_times_in_one_wait_is_named_once():
+    polling = Polling()
+    looks = [{"a": 1}, {"a": 2}, {"a": 3}, {}, *({"a": tokens} for tokens in (4, 4, 5, 6, 7, 7, 8))]
+    assert [look for look in looks if polling.overdue(look)] == [{"a": 7}]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import sys
 import time
 from dataclasses import astuple
 from types import SimpleNamespace
@@ -24,6 +25,8 @@ from node.machines.doctor.watch_protections import ProtectionWatch
 @pytest.fixture
 def plugin(tmp_path, monkeypatch) -> Plugin:
     monkeypatch.setenv("HOME", str(tmp_path))
+    if sys.platform == "linux":
+        monkeypatch.setitem(sys.modules, "psutil", None)  # Only the tests install it there.
     for name in (".claude", "home"):
         (tmp_path / name).mkdir()
     return Plugin(find_home(str(tmp_path / "home"), {}), Receipt("claude", str(tmp_path / ".claude")))
@@ -64,6 +67,6 @@ def test_hooks_that_are_unchecked_missing_working_or_switched_off(plugin):
 
 def test_the_longest_report_fits_a_record_and_an_unknown_kind_is_shown():
     kinds = (gaps.NO_HOOKS, gaps.BROKEN_HOOKS, gaps.UNGUARDED, gaps.OTHER_AGENT, gaps.COMMAND, gaps.OUTDATED)
-    found = tuple(gap for kind in kinds for gap in gaps.gaps_of(kind, ["x" * 200] * 1_000))
+    found = tuple(gap for kind in (*kinds, gaps.UNCOUNTED) for gap in gaps.gaps_of(kind, ["x" * 200] * 1_000))
     assert len(encode(RulesBody(report=Enforcement(bytes(8), found)))) <= BODY_BYTES_MAX
     assert gaps.gap_json(Gap("later", "a\nb", 2), "mini", is_here=False)["text"].endswith("a b (and 1 more)")
