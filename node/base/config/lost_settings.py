@@ -10,6 +10,7 @@ from __future__ import annotations
 import json
 import os
 import shlex
+import threading
 from collections.abc import Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -42,6 +43,8 @@ PROTECTIVE = (
 """Settings whose defaults may allow more than the values that a person chose."""
 LOST_MAX = 5
 """Files of lost settings; with a further one the oldest is deleted."""
+REMEMBERING = threading.RLock()
+"""Held while a setting is removed, so that another thread does not take the emptied file for a loss."""
 
 
 def _lines(value: object) -> list[str]:
@@ -92,7 +95,7 @@ def remember_settings(home: Home, *, hook_is_older: bool = True, may_be_empty: b
     last_file = Path(home.gate_dir, "last-settings.toml")
     if not last_file.parent.is_dir():
         return
-    with suppress(MeshError, OSError):
+    with REMEMBERING, suppress(MeshError, OSError):
         keys, last = read_keys(home.config_file), None
         with suppress(MeshError):
             last = read_keys(last_file) if last_file.exists() else None

@@ -18,7 +18,7 @@ from mesh.link.address import Address, read_url
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
-from node.base.config.lost_settings import remember_settings
+from node.base.config.lost_settings import REMEMBERING, remember_settings
 from node.base.config.policy_rules import PolicyRule, read_line
 from node.base.config.setting import LISTS, Setting, check_value, read_typed
 from node.base.config.shared_rules import read_shared
@@ -1032,8 +1032,9 @@ def unset_setting(home: Home, key: str) -> Value | None:
     """Remove a setting from the file, and return its default; raises as :func:`set_setting` does."""
     default = value_of(default_settings(home, os.environ), key)
     remember_settings(home)
-    remove_key(home.config_file, key)
-    remember_settings(home, may_be_empty=True)
+    with REMEMBERING:
+        remove_key(home.config_file, key)
+        remember_settings(home, may_be_empty=True)
     return default
 
 

@@ -29,10 +29,16 @@ def pair(tmp_path: Path) -> Iterator[list[Node]]:
         yield fleet.nodes
 
 
+def clone(node: Node) -> Path:
+    """Make a machine's clone; a lesson does not reach another repository of the same name."""
+    shop = repository(node)
+    git(node, shop, "remote", "add", "origin", "https://example.com/ana/shop")
+    return shop
+
+
 def proposed(laptop: Node, mini: Node, sessions: int = 2) -> dict[str, Any]:
     """Let sessions of the laptop fail; returns the proposal as the other machine lists it."""
-    shop = repository(laptop)
-    git(laptop, shop, "remote", "add", "origin", "https://example.com/ana/shop")
+    shop = clone(laptop)
     for number in range(sessions):
         made = Claude(str(uuid.uuid4()), str(shop), at_ms=int(time.time() * 1000) - 600_000 + number)
         made.prompt()
@@ -54,7 +60,7 @@ def call(node: Node, cwd: Path, session: str, command: str = "gh pr diff 7 --sta
 
 def test_one_yes_has_the_cure_told_once_on_all_machines_until_it_proves_useless(pair: list[Node]) -> None:
     laptop, mini = pair
-    item, shop = proposed(laptop, mini), repository(mini)
+    item, shop = proposed(laptop, mini), clone(mini)
     assert all(
         text in item["command"] for text in ("Seen in 2 sessions", f"output: {ERROR}", "then: gh pr diff --name-only")
     )

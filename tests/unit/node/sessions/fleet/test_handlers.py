@@ -22,7 +22,7 @@ async def gone(kind: object) -> None:
     raise Unreachable("the caller went away")
 
 
-CALL: Any = SimpleNamespace(flag=lambda name: True, optional_text=lambda *a, **k: None, event=gone)
+CALL: Any = SimpleNamespace(flag=lambda name: True, optional_text=lambda *a, **k: None, event=gone, agent=None)
 
 
 def watching_fleet(replica: Any) -> Awaitable[object]:
