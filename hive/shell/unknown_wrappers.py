@@ -73,7 +73,7 @@ def _may_wrap(command: Invocation) -> bool:
     name = command.program
     if name in ("npm", "pnpm", "yarn"):  # with options in front of the verb, which hide it from the list of wrappers
         return "exec" in command.arguments.operands[:3]
-    if name in SHELLS or name.rstrip("0123456789.") in ("python", "node"):
+    if name in (*SHELLS, "source", ".") or name.rstrip("0123456789.") in ("python", "node"):
         return code_of(command)[1] is not None
     if name in OPTIONS or name in DATABASE_CLIENTS or is_known_program(name):
         return False

@@ -255,11 +255,14 @@ class Hook:
             os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")
         ):
             from node.hooks.gate.pauses import prompt_refusal
-            from node.hooks.stop_reason import is_codex_exec
+            from node.hooks.stop_reason import find_codex_exec, tell_codex_exec
 
             session, headless = self._report["session"], self._report["interactive"] is False
-            headless = headless or (self._agent == CODEX and is_codex_exec(self._node.parents.pids))
+            codex_exec = find_codex_exec(self._node.parents.pids) if self._agent == CODEX else 0
+            headless = headless or bool(codex_exec)
             if refusal := prompt_refusal(gate_dir, self._agent, session, self._report["cwd"], headless=headless):
+                if codex_exec:
+                    tell_codex_exec(codex_exec, refusal)
                 self._reply("stop", refusal)
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0

@@ -6,6 +6,8 @@ Without a person, Claude Code prints neither ``stopReason`` nor ``systemMessage`
 
 from __future__ import annotations
 
+import os
+
 from node.hooks.gate.seen_repository_rules import Entry
 
 
@@ -29,8 +31,8 @@ def take_reason(gate_dir: str, session: str) -> str:
     return str(reason)
 
 
-def is_codex_exec(parents: list[int]) -> bool:
-    """Tell by the arguments of a hook's nearest Codex process that no person attends it; False without ``/proc``."""
+def find_codex_exec(parents: list[int]) -> int:
+    """Return a hook's nearest Codex process if that is ``codex exec``; else, and without ``/proc``, 0."""
     for pid in parents:
         try:
             with open(f"/proc/{pid}/cmdline", "rb") as file:
@@ -38,5 +40,14 @@ def is_codex_exec(parents: list[int]) -> bool:
         except OSError:
             break
         if program.rpartition(b"/")[2].startswith(b"codex"):
-            return b"exec" in words or b"e" in words[:1]
-    return False
+            return pid if b"exec" in words or b"e" in words[:1] else 0
+    return 0
+
+
+def tell_codex_exec(pid: int, reason: str) -> None:
+    """Write a refusal to the standard error of ``codex exec``, which itself prints only that a hook has blocked."""
+    try:
+        with open(os.open(f"/proc/{pid}/fd/2", os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK | os.O_NOCTTY), "wb") as file:
+            file.write(f"{reason}\n".encode(errors="replace"))
+    except OSError:
+        return  # It is a socket, or full; the inbox has the reason too.

@@ -57,7 +57,9 @@ def change_everywhere(console: Console, add: Sequence[str] = (), remove: Sequenc
                 "to fix that, repeat this in its folder"
             )
     if lock_holder(home) is not None:
-        found: Any = call(home, "rules.everywhere", {"add": list(add), "remove": list(remove)})
+        found: Any = call(
+            home, "rules.everywhere", {"add": list(add), "remove": list(remove), "folder": working_folder()}
+        )
         return list(found)
     refuse_agents_here("rules everywhere", home)
     with open_change(console):
@@ -71,7 +73,7 @@ def ask_machines(console: Console, lines: Sequence[str]) -> Machines:
     """Return where some lines for all machines hold."""
     if lock_holder(console.home) is None:
         return None
-    found: Any = call(console.home, "rules.machines", {"lines": list(lines)})
+    found: Any = call(console.home, "rules.machines", {"lines": list(lines), "folder": working_folder()})
     return list(found)
 
 

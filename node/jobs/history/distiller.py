@@ -105,7 +105,7 @@ class Distiller:
         )
         if (reports := await self._helper(origin, action)) is None:
             return False
-        repository = await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
+        repository = origin.identity or await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
         await self._curator.count(
             [
                 Finding(

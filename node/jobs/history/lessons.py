@@ -99,7 +99,7 @@ class JobLessons:
     async def count_failure(self, origin: Origin, step: str, diagnosis: Diagnosis) -> None:
         """Count the causes of a failed check, each once in a job; from the second job on it is a known failure."""
         now_ms = self._now_ms()
-        repository = await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
+        repository = origin.identity or await trio.to_thread.run_sync(repository_at, origin.folder, origin.project)
         findings = [
             Finding(
                 source_id(origin.job, cause.pattern),

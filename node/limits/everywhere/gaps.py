@@ -18,6 +18,7 @@ COMMAND = "command"
 OUTDATED = "outdated"
 UNCOUNTED = "uncounted"
 RESTART = "hivemesh down && hivemesh up -d"
+SWITCHED_OFF = "switched_off"
 UNCHECKED = "unchecked"
 UNREPORTED = "unreported"
 """Stands for the report that a machine of 0.3.0 does not make."""
@@ -30,6 +31,7 @@ _WORDS = {
     COMMAND: ("task {} runs an agent without hooks; use delegate for it", None),
     OUTDATED: ("the rules for {} cannot be written", "hivemesh doctor"),
     UNCOUNTED: ("limits count the login {} only after a restart of HiveMesh", RESTART),
+    SWITCHED_OFF: ("a file in .claude of {} has disableAllHooks; remove that key", None),
     UNCHECKED: ("its hooks could not be checked yet", "hivemesh doctor"),
     UNREPORTED: (
         "it runs 0.3.0, which gives no new rule to running tasks or sandboxed terminals, and may lack hooks",

@@ -48,6 +48,7 @@ class Everywhere:
         gap_sources: Each lists agents of this machine that the rules do not reach.
         check_hooks: Brings the gaps of the hooks up to date.
         on_grant: Receives the functions to call when another machine's allowances have changed.
+        typed_in: The folder of the last command about rules, whose own settings may switch hooks off.
         trouble: The error of the last try to store or publish, or empty.
     """
 
@@ -62,6 +63,7 @@ class Everywhere:
     on_grant: list[Callable[[], None]] = field(default_factory=list)
     gap_sources: list[Callable[[], list[Gap]]] = field(default_factory=list)
     check_hooks: Callable[[], Awaitable[object]] = trio.lowlevel.checkpoint
+    typed_in: tuple[str, ...] = ()
     trouble: str = ""
     _checked: bytes = b""
     _reported: tuple[Gap, ...] = ()
@@ -188,6 +190,7 @@ class Everywhere:
 
     async def change(self, call: Call) -> object:
         """Add and remove lines; returns the state of each machine once the live ones have answered."""
+        self._note_folder(call)
         add, remove = (call.texts(name, count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX) for name in ("add", "remove"))
         async with self._lock:
             ended = [id_ for line in remove for id_ in self.state.ids_of(line)]
@@ -202,9 +205,15 @@ class Everywhere:
 
     async def machines(self, call: Call) -> object:
         """Return the state of each machine as to some lines, and to all that were removed here."""
+        self._note_folder(call)
         lines = call.texts("lines", count_max=MORE_MAX, bytes_max=LINE_BYTES_MAX)
         await self.check_hooks()
         return self._machines(lines, [id_ for id_, at_ms in self.state.ended.items() if at_ms], is_change=False)
+
+    def _note_folder(self, call: Call) -> None:
+        folder = call.optional_text("folder", bytes_max=4_096) or ""
+        if call.agent is None and folder.startswith("/") and "\0" not in folder:
+            self.typed_in = (folder,)
 
     def _lifted(self) -> set[str]:
         """Return the ids of the lines that were removed on any machine, whether this one follows or not."""

@@ -58,6 +58,7 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
     everywhere = node.get(EVERYWHERE)
     everywhere.gap_sources.append(lambda: [*watch.gaps, *gaps_of(UNCOUNTED, uncounted())])
     everywhere.check_hooks, watch.on_look = watch.refresh, everywhere.follow_gaps
+    watch.typed_in = lambda: everywhere.typed_in
     watch.is_heard = lambda state: node.get(WATCHER).hook_state(state.body.agent, state.body.session) is not None
     node.wrap("status", after_look)
     node.wrap("doctor", after_look)

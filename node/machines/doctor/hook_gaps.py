@@ -3,18 +3,22 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Iterable, Sequence
+from pathlib import Path
 
 from node.base.agents.catalog import KNOWN
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
+from node.base.system.files import read_plain
 from node.base.system.process_table import process_table
+from node.hooks.gate.work_tree import TreeFinder
 from node.hooks.plugins.content import TITLES
-from node.hooks.plugins.install import Plugin
+from node.hooks.plugins.install import FILE_BYTES_MAX, Plugin
 from node.hooks.plugins.logins import logins_without_hooks
 from node.hooks.plugins.receipts import installed_since_ms, read_receipts
 from node.hooks.protocol import CODEX, EVENTS
+from node.hooks.report import parse_object_untrusted
 from node.limits.everywhere.gaps import BROKEN_HOOKS, NO_HOOKS, OTHER_AGENT, UNGUARDED, gaps_of
 from node.sessions.status.summary import SessionState
 
@@ -35,6 +39,20 @@ def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
 def _began_before(pid: int, at_ms: int) -> bool:
     facts = process_table().facts(pid)
     return facts is not None and 0 < facts.started_ms < at_ms
+
+
+def switching_files(folders: Iterable[str]) -> list[Path]:
+    """List the settings of Claude Code that switch all hooks off in some folders or their work trees; blocks."""
+    finder, found = TreeFinder(), []
+    for folder in sorted({place for one in set(folders) for place in (one, finder.nearest(one).top) if place}):
+        for name in ("settings.local.json", "settings.json"):  # The first that has the key wins.
+            path = Path(folder, ".claude", name)
+            fields = parse_object_untrusted(read_plain(path, FILE_BYTES_MAX, follow=True) or b"") or {}
+            if fields.get("disableAllHooks") is True:
+                found.append(path)
+            if "disableAllHooks" in fields:
+                break
+    return found
 
 
 def hook_gaps(

@@ -24,9 +24,9 @@ from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_
 from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.verify import Problem
-from node.hooks.protocol import CODEX
-from node.limits.everywhere.gaps import UNCHECKED
-from node.machines.doctor.hook_gaps import hook_gaps
+from node.hooks.protocol import CLAUDE, CODEX
+from node.limits.everywhere.gaps import SWITCHED_OFF, UNCHECKED, gaps_of
+from node.machines.doctor.hook_gaps import hook_gaps, switching_files
 from node.machines.doctor.protections import (
     plugins_here,
     repository_warnings,
@@ -59,6 +59,7 @@ class ProtectionWatch:
     Attributes:
         gaps: The logins and sessions that no hook reached at the last look.
         is_heard: Tells whether a hook of a session has reported.
+        typed_in: Returns the folders in which rules were typed lately.
         on_look: Called after each look.
     """
 
@@ -73,6 +74,8 @@ class ProtectionWatch:
         self.gaps = [Gap(UNCHECKED, "", 1)]
         self.is_heard: Callable[[SessionState], bool] = lambda state: False
         self.on_look: Callable[[], None] = lambda: None
+        self.typed_in: Callable[[], Sequence[str]] = tuple
+        self._folders: list[str] = []
         self._heard: set[str] = set()
         self._found: list[str] = []
         self._wanted, self._done = Wakeup(), trio.Event()
@@ -97,6 +100,8 @@ class ProtectionWatch:
                 await self._wanted.wait()
             done, self._done = self._done, trio.Event()
             running = [state for state in self._sessions() if state.alive]
+            used = (state.cwd for state in self._sessions() if state.cwd and state.body.agent == CLAUDE)
+            self._folders = [*self.typed_in(), *used]
             self._heard = {state.body.session for state in running if self.is_heard(state)}
             try:
                 self._found = await trio.to_thread.run_sync(
@@ -116,9 +121,13 @@ class ProtectionWatch:
         remember_settings(home, hook_is_older=False)
         problems = [(plugin, problem) for plugin in plugins if (problem := self._check(plugin, settings, running))]
         outdated = list(filter(self._is_outdated, running))
-        self.gaps = hook_gaps(home, settings, [plugin for plugin, _ in problems], running, self._heard, outdated)
+        gaps = hook_gaps(home, settings, [plugin for plugin, _ in problems], running, self._heard, outdated)
+        logins = {plugin.folder for plugin in plugins if plugin.agent == CLAUDE and plugin.is_installed()}
+        switches = [path for path in switching_files(self._folders if logins else ()) if path.parent not in logins]
+        self.gaps = [*gaps, *gaps_of(SWITCHED_OFF, [path.parents[1].name for path in switches])]
         return [
             *(sentence(problem) for _, problem in problems),
+            *(f"{path} switches off all rules there; to fix: remove its disableAllHooks" for path in switches),
             *self._outdated_sessions(running),
             *unhooked_warnings(home, settings.rules_in_force, plugins),
             *lost_warnings(home),

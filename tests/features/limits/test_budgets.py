@@ -128,7 +128,7 @@ def test_a_webhook_hears_of_80_percent_and_of_what_is_only_suggested(node: Node)
             until(f"it has heard {text}", lambda text=text: text in str(heard))
 
 
-def test_a_login_that_is_not_counted_yet_is_named(tmp_path):
+def test_a_login_that_is_not_counted_yet_and_a_folder_without_hooks_are_named(tmp_path):
     with open_network(tmp_path) as network:
         node = started(network, "mini")
         (node.user / ".claude-work").mkdir()
@@ -137,3 +137,7 @@ def test_a_login_that_is_not_counted_yet_is_named(tmp_path):
         said = node.run("spend", "limit", "5", "--per", "day").err
         assert "binds" not in said
         assert "the login .claude-work only after a restart" in said
+        (settings := repository(node, "quiet") / ".claude").mkdir()
+        (settings / "settings.local.json").write_text('{"disableAllHooks": true}')
+        assert "of quiet has disableAllHooks" in node.run("rule", "add", "deny tool=Write", cwd=settings.parent).err
+        assert "settings.local.json switches off" in str(node.ask("status")["warnings"])

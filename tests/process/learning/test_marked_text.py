@@ -187,6 +187,7 @@ def check_providers(laptop: Node, mini: Node, agents: Agents, folders: dict[str,
         assert marks(agents.models.seen) == {"public"}
 
         agents.models.seen.clear()
+        git(laptop, laptop.user / "shallow/public/api", "remote", "set-url", "origin", "https://example.com/public/api")
         (plan := laptop.user / "plan.toml").write_text('[[task]]\nname = "one"\nagent = "claude"\nprompt = "Say hi."\n')
         job = laptop.ask("job", "run", str(plan), "--on", "mini", "--detach", cwd=laptop.user / "shallow/public/api")
         until("its agent has begun", lambda: agents.models.heard("Say hi."))

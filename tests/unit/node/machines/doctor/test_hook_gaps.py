@@ -67,6 +67,8 @@ def test_hooks_that_are_unchecked_missing_working_or_switched_off(plugin):
 
 def test_the_longest_report_fits_a_record_and_an_unknown_kind_is_shown():
     kinds = (gaps.NO_HOOKS, gaps.BROKEN_HOOKS, gaps.UNGUARDED, gaps.OTHER_AGENT, gaps.COMMAND, gaps.OUTDATED)
-    found = tuple(gap for kind in (*kinds, gaps.UNCOUNTED) for gap in gaps.gaps_of(kind, ["x" * 200] * 1_000))
+    found = tuple(
+        gap for kind in (*kinds, gaps.UNCOUNTED, gaps.SWITCHED_OFF) for gap in gaps.gaps_of(kind, ["x" * 200] * 1_000)
+    )
     assert len(encode(RulesBody(report=Enforcement(bytes(8), found)))) <= BODY_BYTES_MAX
     assert gaps.gap_json(Gap("later", "a\nb", 2), "mini", is_here=False)["text"].endswith("a b (and 1 more)")
