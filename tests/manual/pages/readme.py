@@ -23,7 +23,8 @@ def demo(read: Reader) -> None:
 @scene("README.md", needs=AGENTS)
 def tour(read: Reader) -> None:
     laptop, mini = fleet(read)
-    laptop.sh("hivemesh init --yes")
+    for machine in (laptop, mini):
+        machine.sh("hivemesh init --yes --agent claude")
     deployed = ask_to_deploy(laptop)
     read.run("allow")
     until("the agent goes on", deployed.exists)

@@ -8,4 +8,6 @@ from tests.manual.scenes import fleet, past_session, scene
 
 @scene("guides/spending.md")
 def spending(read: Reader) -> None:
-    past_session(fleet(read)[0])
+    for machine in (machines := fleet(read)):
+        machine.sh("hivemesh init --yes --agent claude")
+    past_session(machines[0])
