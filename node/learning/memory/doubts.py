@@ -6,13 +6,13 @@ question is open the marker names the doubt, which thus outlasts a restart and f
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Container, Iterable
 from dataclasses import dataclass
 
 from node.base.messages.memory import Entry
 from node.learning.memory.folders import Reading
 from node.learning.memory.index import hash_of
-from node.learning.memory.merge import INDEX, Layout, path_of, text_of
+from node.learning.memory.merge import INDEX, Layout, lines_of, path_of, text_of
 
 
 @dataclass(frozen=True, slots=True)
@@ -34,7 +34,12 @@ def marker_of(shown: Layout) -> bytes:
 
 
 def doubted_files(
-    marker: bytes, reading: Reading, shown: Layout, wanted: Layout, history: Callable[[], Iterable[Entry]]
+    marker: bytes,
+    reading: Reading,
+    shown: Layout,
+    wanted: Layout,
+    history: Callable[[], Iterable[Entry]],
+    indexes: Container[bytes],
 ) -> tuple[Doubt, list[str]]:
     """List the files of a folder whose changes need a confirmation, with the reason."""
     changed = {
@@ -46,6 +51,8 @@ def doubted_files(
         return OTHER_REPOSITORY, list(changed)
     earlier = {(path_of(one.name), one.text) for one in history() if one.name != INDEX}
     returned = {name for name, text in changed.items() if (name, text) in earlier}
+    if _is_earlier_index(lines_of(changed.get(INDEX)), lines_of(text_of(shown, INDEX)), indexes):
+        returned.add(INDEX)
     # A file that was moved over another, such as a conflict copy, has an old time too.
     moved = {text_of(shown, name) for name, text in changed.items() if text is None}
     # Files can be copied back without the marker. Then they have an earlier text, or bring their old time along.
@@ -57,3 +64,16 @@ def doubted_files(
     if marker != marker_of(shown) or returned & wanted.keys() or has_old_time:
         return OLDER, [name for name in changed if name in shown or name in returned]
     return OLDER, []
+
+
+def _is_earlier_index(lines: list[str], shown: list[str], indexes: Container[bytes]) -> bool:
+    """Tell whether an index has an earlier text again, perhaps with new lines at its end."""
+    present = {line for line in shown if line.strip()}
+    if len(present.difference(lines)) < 2:  # To change or delete the newest line is an everyday edit.
+        return False
+    for end in range(len(lines), 0, -1):
+        if hash_of("\n".join(lines[:end]).rstrip().encode()) in indexes:
+            return True
+        if lines[end - 1] in present:
+            break
+    return False

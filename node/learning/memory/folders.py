@@ -6,6 +6,7 @@ import json
 import os
 import re
 import struct
+import time
 import unicodedata
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import suppress
@@ -32,6 +33,8 @@ MARKER = ".hivemesh"
 NO_ROOM = "does not fit: the project has too many notes"
 LISTED_MAX = 2 * ENTRIES_MAX
 """Files and subfolders that are looked at in a memory folder; further ones stay on their machine."""
+QUIET_S = 0.5
+"""Seconds without a write before a folder's changes count, so that half of a copy is not taken for an edit."""
 _UNLISTED = "*"
 _NAME_CHARS = 200
 _BACKDATED_NS = 2_000_000_000
@@ -139,6 +142,7 @@ class Reading:
         secret_lines: The lines that are left out of the index, by their number from 0.
         backdated: The files that were put here with an earlier time of writing.
         cleared: Hashes of the new notes in which no secret was found.
+        listed: The folder's listing before its files were read.
     """
 
     texts: dict[str, tuple[str | None, int]] = field(default_factory=dict)
@@ -147,11 +151,13 @@ class Reading:
     secret_lines: dict[int, str] = field(default_factory=dict)
     backdated: set[str] = field(default_factory=set)
     cleared: set[bytes] = field(default_factory=set)
+    listed: dict[str, tuple[int, int, int]] = field(default_factory=dict)
 
 
 def read_folder(folder: Path, shown: Layout, cleared: Collection[bytes] = ()) -> Reading:
     """Read a folder. Only texts that it did not show, and that no earlier reading cleared, are searched for secrets."""
     found, listed, room = Reading(), listing(folder), 4 * TEXT_BYTES_MAX
+    found.listed = listed
     found.backdated = {name for name, (written, changed, _) in listed.items() if changed - written > _BACKDATED_NS}
     if is_cut := listed.pop(_UNLISTED, None) is not None:
         found.held[_UNLISTED] = f"(all past the first {LISTED_MAX:,} files) is not looked at"
@@ -185,6 +191,14 @@ def read_folder(folder: Path, shown: Layout, cleared: Collection[bytes] = ()) ->
             del found.texts[name]
             found.held[name] = f"was moved to {target}, which does not travel; other machines keep it"
     return found
+
+
+def wait_quiet(folder: Path, found: Reading, shown: Layout) -> bool:
+    """Wait a moment if a reading has changes; False if a note was written during the reading or since."""
+    if all(text == text_of(shown, name) for name, (text, _) in found.texts.items()):
+        return True
+    time.sleep(QUIET_S)
+    return not any(is_note_path(name) for name, _ in listing(folder).items() ^ found.listed.items())
 
 
 def _is_spelled(folder: Path, name: str) -> bool:

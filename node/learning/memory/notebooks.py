@@ -202,9 +202,14 @@ class Notebooks:
             files.write(path / folders.MARKER, marker)
         reading = folders.read_folder(path, stored, folder.cleared)
         folder.cleared = reading.cleared
+        if not folders.wait_quiet(path, reading, stored):
+            folder.stamp = None
+            return
         if files.read(path / folders.MARKER) != marker:
             return  # The folder is being deleted or replaced.
-        doubt, names = doubts.doubted_files(marker, reading, stored, merge.layout_of(before), partial(self._past, key))
+        doubt, names = doubts.doubted_files(
+            marker, reading, stored, merge.layout_of(before), partial(self._past, key), self.read(store.indexes, key)
+        )
         doubted = {name: reading.texts.pop(name) for name in names}
         reading.held |= dict.fromkeys(doubted, f"waits for your answer: it is in {doubt.label}")
         notes, shown, left_out = merge.record_edits(before, stored, reading.texts, self.author())

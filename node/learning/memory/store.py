@@ -9,10 +9,13 @@ from pathlib import Path
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.db import Connection
 from node.base.messages.memory import ENCODED_BYTES_MAX, REMOVALS_MAX, Entry, NotedRepository
-from node.learning.memory.merge import Layout, Notes, digest_of, join, pack, unpack_untrusted
+from node.learning.memory.index import hash_of
+from node.learning.memory.merge import INDEX, Layout, Notes, digest_of, join, pack, text_of, unpack_untrusted
 
 HISTORY_BYTES_MAX = 8 << 20
 """Bytes of a repository's deleted and replaced notes; beyond them the oldest go, replaced ones first."""
+INDEXES_MAX = 20_000
+"""Hashes of indexes that folders have shown; the return of an older one is not recognised by its text."""
 
 SCHEMA = (
     """
@@ -33,6 +36,7 @@ SCHEMA = (
     """,
     # Version 0.3.0 kept only the difference of waiting notes, which is not enough to merge their texts.
     "ALTER TABLE waiting ADD COLUMN is_whole INTEGER NOT NULL DEFAULT 0;",
+    "CREATE TABLE indexes (id INTEGER PRIMARY KEY, key TEXT NOT NULL, hash BLOB NOT NULL, UNIQUE (key, hash)) STRICT;",
 )
 
 
@@ -119,6 +123,14 @@ def put_shown(connection: Connection, folder: Path, key: str, layout: Layout) ->
     connection.execute("DELETE FROM shown WHERE folder = ?", (bytes(folder),))
     rows = [(bytes(folder), key, file, encode(one)) for file, entries in layout.items() for one in entries]
     connection.executemany("INSERT INTO shown VALUES (?, ?, ?, ?)", rows)
+    if text := text_of(layout, INDEX):
+        connection.execute("INSERT OR IGNORE INTO indexes VALUES (NULL, ?, ?)", (key, hash_of(text.rstrip().encode())))
+        connection.execute("DELETE FROM indexes WHERE id <= (SELECT max(id) FROM indexes) - ?", (INDEXES_MAX,))
+
+
+def indexes(connection: Connection, key: str) -> set[bytes]:
+    """Return the hashes of the indexes that a repository's folders have shown, without space at their ends."""
+    return {one for (one,) in connection.execute("SELECT hash FROM indexes WHERE key = ?", (key,))}
 
 
 def waiting(connection: Connection) -> list[tuple[str, str, str]]:

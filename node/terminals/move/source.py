@@ -404,7 +404,11 @@ class Source:
         written = await trio.to_thread.run_sync(name_written, top, names)
         own = await trio.to_thread.run_sync(lambda: [one for one in names if not is_tool_folder(str(top / one))])
         found = {"ignored files": own, "stashes": os.fsdecode(stashes).split()}
-        return written + [f"{kind} that stay behind: {_listed(names)}" for kind, names in found.items() if names]
+        return written + [
+            f"{kind} that stay behind in {escaped_exactly(str(top))}: {_listed(names)}"
+            for kind, names in found.items()
+            if names
+        ]
 
     async def _keep(self, record: Record, snapshot: Snapshot | None, scratch: Path) -> None:
         if snapshot is not None:

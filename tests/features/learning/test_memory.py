@@ -6,9 +6,11 @@ import os
 import shutil
 from collections.abc import Iterator
 from pathlib import Path
+from typing import Any
 
 import pytest
 
+from node.learning.memory import folders
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet
 from tests.process.lessons import SECRETS
@@ -118,6 +120,28 @@ def test_a_folder_that_falls_back_changes_nothing_elsewhere_without_a_yes(clones
     here.wait_for(cents="newer\n", MEMORY=LINE)
     here.write(cents=old["cents"])  # One file comes back, without the marker.
     here.wait_item("cents.md")
+
+
+def test_half_of_a_copy_is_not_sent_and_an_earlier_index_waits(clones: Clones, monkeypatch: pytest.MonkeyPatch) -> None:
+    here, there = clones
+    new = here.notes() | {"MEMORY": f"{LINE}- tax\n- rates\n"}
+    there.write(**new)
+    here.wait_for(**new)
+    read = folders.read_folder
+
+    def read_during_cp(folder: Path, *args: Any) -> folders.Reading:
+        reading = read(folder, *args)
+        if reading.data.get("cents.md") == b"":
+            here.write(cents=new["cents"], MEMORY=f"{LINE}- after the restore\n")
+        return reading
+
+    monkeypatch.setattr(folders, "read_folder", read_during_cp)
+    here.write(cents="")
+    item = here.wait_item("MEMORY.md")
+    there.look()
+    assert there.notes() == new
+    here.node.run("deny", item)
+    here.wait_for(**new)
 
 
 def test_another_repository_at_the_same_path_gets_the_old_notes_only_after_a_yes(clones: Clones) -> None:
