@@ -31,7 +31,7 @@ from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.jobs.steps import commands
 from node.jobs.steps.turn import brief, listed
-from node.jobs.steps.update import has_check, own_checks
+from node.jobs.steps.update import has_check, original_line, own_checks
 from node.tasks.feature import TASKS
 
 TITLE_CHARS_MAX = 60
@@ -150,6 +150,7 @@ async def _merge(
             agreed=agreed_files(jobs, job),
             check=partial(check_delivery, job, job_branch, call),
             checked=checked,
+            original=original_line(job),
         )
         if job.state != "accepted":
             with trio.CancelScope(shield=True):

@@ -63,6 +63,8 @@ async def _diff(jobs: FleetJobs, call: Call) -> object:
         if (step := job.steps.get(name)) is None:
             raise Usage(f"job {job.id[:12]} has no step {name[:40]!r}", hint=f"see hivemesh job show {job.id[:12]}")
         old, new = step.start or job.base, step.commit or step.start or job.base
+        if step.update is not None:  # Only the resolution, as git shows it with --remerge-diff.
+            old = step.update.commit
     text = await job_branch.diff_text(old, new)
     is_cut = text.rstrip("\n").rpartition("\n")[2].startswith(CUT_OFF)
     return {

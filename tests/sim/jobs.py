@@ -373,6 +373,7 @@ class World:
     def _merge(self, action: a.Merge) -> e.Merged:
         onto, old, new = (self.commits[one][0] for one in (action.onto, action.old, action.new))
         changed = [path for path in _changed(old, new) if action.only is None or matches_any(action.only, path)]
+        changed = [path for path in changed if path not in action.without]
         conflicts = tuple(path for path in changed if onto.get(path) not in (old.get(path), new.get(path)))
         tree = onto | {
             path: f"{MARKER} {onto.get(path)} | {new.get(path)}" if path in conflicts else new.get(path)

@@ -125,7 +125,7 @@ def _confirm_update(console: Console, job: Any) -> None:
     """Show an agent's change, and raise Refused unless the person then agrees; ``--yes`` was given too early for it."""
     named, step = shown(job["job"][:12]), job["update"]["step"]
     if not console.as_json:
-        console.note("the agent's change (a file that was in conflict is compared with yours):")
+        console.note("the agent's change:")
         show_diff(console, job["job"], step)
         console.flush()
     if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):

@@ -96,6 +96,7 @@ async def accept(
     agreed: Collection[str] = (),
     check: PathCheck | None = None,
     checked: Update | None = None,
+    original: str = "",
     is_dry_run: bool = False,
 ) -> Accepted:
     """Merge a job's branch into one of the user's, and into its work tree if it is checked out.
@@ -110,6 +111,8 @@ async def accept(
         agreed: Files for which the user has agreed to that before.
         check: Gets the files that will change, and raises if they must not.
         checked: The merge that has passed the job's check; the branch must not have moved since.
+        original: The end of the job's branch before its updates. Those commits are merged in place of the rebased
+            ones, of which only the last has passed a check.
         is_dry_run: Raise as usual, and change nothing.
 
     Raises:
@@ -121,7 +124,9 @@ async def accept(
     If cancelled: the change is completed all the same, or did not start.
     """
     async with _opened(job_branch, end, agreed) as session:
-        return await session.accept(title, into, tip, check, checked, yes_executes=yes_executes, is_dry_run=is_dry_run)
+        return await session.accept(
+            title, into, tip, check, checked, original, yes_executes=yes_executes, is_dry_run=is_dry_run
+        )
 
 
 async def apply(
@@ -228,6 +233,7 @@ class _Session:
         tip: str,
         check: PathCheck | None,
         checked: Update | None,
+        original: str,
         *,
         yes_executes: bool,
         is_dry_run: bool,
@@ -260,9 +266,11 @@ class _Session:
         edits = await checkout.differences(change, tested) if checkout and change else []
         hooks, signs = await find_skipped(self._git, repository) if files else ([], False)
         signature = Signature(repository.user_name, repository.user_email, self._job_branch.context.now_ms() // 1000)
-        commit = await commits.write(
-            delivery, trees, f"{title}\n\nJob: {self._job_branch.job}", signature, with_merge=bool(target.tip)
-        )
+        message = f"{title}\n\nJob: {self._job_branch.job}"
+        if files and (side := await self._as_written(commits, original, delivery.tip)):
+            commit = await self._objects.write_commit(trees.after, [delivery.tip, side], message, signature)
+        else:
+            commit = await commits.write(delivery, trees, message, signature, with_merge=bool(target.tip))
         written = Written()
         with trio.CancelScope(shield=True):
             if checkout is not None and change is not None:
@@ -290,6 +298,13 @@ class _Session:
             hooks,
             signs,
         )
+
+    async def _as_written(self, commits: Commits, original: str, tip: str) -> str:
+        for name, end in (await self._job_branch.refs.own("rebased") if original else {}).items():
+            if end == original:
+                since, _, head = name.rpartition("/")[2].partition("-")
+                return await commits.as_written(Delivery(since, end, head), tip)
+        return ""
 
     async def _target(self, into: str, tip: str, checked: Update | None) -> Target:
         target = await find_target(self._git, self._repository, self._job_branch.base, into)

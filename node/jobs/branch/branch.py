@@ -221,7 +221,11 @@ class JobBranch:
         theirs = new.tree
         if action.only is not None:
             changes = await objects.changes(action.old, action.new)
-            others = {one.path: one.before for one in changes if not matches_any(action.only, one.path)}
+            others = {
+                one.path: one.before
+                for one in changes
+                if one.path in action.without or not matches_any(action.only, one.path)
+            }
             theirs = await objects.with_files(theirs, others)
         tree, conflicts = await objects.merge(commits[action.old].tree, onto.tree, theirs)
         # The date depends on nothing but the action, and a worker's wrong clock stays out of the user's history.

@@ -115,6 +115,20 @@ class Commits:
             side = await self._replay(delivery, trees)
         return await objects.write_commit(trees.after, [tip, side], message, signature) if with_merge and tip else side
 
+    async def as_written(self, steps: Delivery, tip: str) -> str:
+        """Return steps on the commit on which they were written, for a merge into ``tip``; empty if that has not this
+        commit, or they cannot be told from uncommitted work.
+        """
+        top = self._repository.top
+        if await is_ancestor(self._git, top, steps.since, tip):
+            steps = Delivery(steps.since, steps.end, steps.since)
+        elif not steps.tip or not await is_ancestor(self._git, top, steps.tip, tip):
+            return ""
+        trees = await self.trees(steps)
+        if trees.held or trees.conflicts:
+            return ""
+        return steps.end if steps.since == steps.tip else await self._replay(steps, trees)
+
     async def _replay(self, delivery: Delivery, trees: Trees) -> str:
         """Make each step again on top of the branch; one that conflicts by itself becomes part of the next."""
         objects, last, last_tree = self._objects, delivery.tip, trees.before

@@ -39,6 +39,9 @@ async def rebase(job_branch: JobBranch, line: str) -> Update | None:
         update = await _replay(objects, order, target.tip, onto)
     if update is not None:
         await job_branch.keep(update.commit)
+        # Where these steps began, so that ``accept`` can merge them as they were tested.
+        head = base.head if order[0] == base.commit else ""
+        await job_branch.refs.change([f"update {job_branch.refs.prefix}rebased/{line}/{order[0]}-{head} {line}"])
     return update
 
 
@@ -89,11 +92,12 @@ async def _replay(objects: Objects, order: tuple[str, ...], head: str, onto: str
     merged, conflicts = await objects.merge(old.tree, ours, steps[-1].tree)
     if not conflicts and merged in (ours, steps[-1].tree):
         return None
-    our_files, start, last_tree = await objects.files(ours), onto, ours
+    start, last_tree = onto, ours
     for step in steps:
-        tree, passing = await objects.merge(old.tree, ours, step.tree)
-        if paths := {*conflicts, *passing}:
-            tree = await objects.with_files(tree, {one: our_files.get(one) for one in (*paths, *conflict_paths(paths))})
+        tree, paths = await objects.merge(old.tree, ours, step.tree)
+        if paths:
+            before = await objects.files(last_tree)
+            tree = await objects.with_files(tree, {one: before.get(one) for one in (*paths, *conflict_paths(paths))})
         if tree != last_tree:
             start, last_tree = await objects.write_commit(tree, [start], step.message, step.signature), tree
     commit = start

@@ -188,6 +188,7 @@ class Merge(_Action, frozen=True, kw_only=True):
         cwd: The folder in which the step's own commands among them run.
         keeps_commits: The result has ``new`` and ``onto`` as its parents, and not ``onto`` alone.
         only: Patterns of the paths whose changes are taken; None for all.
+        without: Files that are left out although they match ``only``.
         approved: Paths that a person saw in a plan. The control keeps the new version of the tests among them.
     """
 
@@ -199,6 +200,7 @@ class Merge(_Action, frozen=True, kw_only=True):
     cwd: str = ""
     keeps_commits: bool = False
     only: tuple[str, ...] | None = None
+    without: tuple[str, ...] = ()
     approved: tuple[str, ...] = ()
 
 

@@ -12,7 +12,7 @@ class Update(Struct, frozen=True, omit_defaults=True):
         line: The end of the job's branch that was rebased.
         head: The commit of the base branch.
         base: That commit with the user's uncommitted files that the job has; it becomes the job's base.
-        start: The job's steps on top of ``base``. The files in conflict are as the user has them.
+        start: The job's steps on top of ``base``, each without its changes to files in conflict.
         commit: ``start`` with the markers of the conflicts.
         is_asked: A person asked for it. Any other is given up where a step would need a person.
     """

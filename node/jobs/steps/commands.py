@@ -86,6 +86,15 @@ def left_out(job: Job, step: Step) -> list[str]:
     return [path for path in step.strays if job.is_planned and path not in step.changed]
 
 
+def disowned(job: Job, step: Step) -> tuple[str, ...]:
+    """List the files that an update leaves out as the merged steps did, such as a database that the tests rewrite."""
+    if step.update is None:
+        return ()
+    merged = [one for one in job.steps.values() if one.state == "done"]
+    strays = {path for one in merged for path in left_out(job, one)}
+    return tuple(sorted(strays.difference(step.update.conflicts, *(one.changed for one in merged))))
+
+
 def verifier_commands(step: Step) -> tuple[str, ...]:
     """List a step's own commands."""
     return tuple(one.text for one in step.plan.verify if one.kind == "run")

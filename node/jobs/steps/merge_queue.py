@@ -151,6 +151,10 @@ def _drop(turn: Turn, candidate: Candidate) -> None:
         )
         escalation.fail(turn, step, replace(failure, reason=reason))
         return
+    if step.update is not None and not step.attempt:  # No agent has tried yet.
+        step.attempt = 1
+        escalation.send_back(turn, step, failure)
+        return
     if candidate.onto != step.start:
         # The trouble shows only together with the job's branch, so the next turn works on the merge.
         step.start, step.commit, step.whole = candidate.onto, candidate.commit, ""

@@ -119,6 +119,16 @@ def last_of(job: Job) -> Step | None:
     return next((one for one in reversed(job.steps.values()) if one.update is not None), None)
 
 
+def original_line(job: Job) -> str:
+    """Return the job's branch as it was before the updates at its end; empty if it ends with another step."""
+    line = ""
+    for landing in reversed(job.landings):
+        if (update := job.steps[landing.step].update) is None:
+            break
+        line = update.line
+    return line
+
+
 def agent_files(step: Step) -> list[str]:
     """List the files about which an agent has decided in a merged update."""
     if step.update is None or step.state != "done":
@@ -138,7 +148,7 @@ def _plan(job: Job, update: Update, owns: Sequence[str]) -> StepPlan:
         name=next(name for number in count(1) if (name := f"update-{number}") not in job.steps),
         title=f"Fit the job to the new commits of {branch_of(job)}",
         prompt=_BRIEF.format(base=update.base[:12]),
-        owns=(*owns, *update.conflicts),
+        owns=tuple(dict.fromkeys((*owns, *update.conflicts))),
         protect=tuple(one for one in protect if not any(matches(one, path) for path in update.conflicts)),
         size="M" if job.is_planned else "",
         test="check",

@@ -56,6 +56,8 @@ def _on_result(turn: Turn, step: Step, event: Inspected) -> None:
     job = turn.job
     step.changed, step.tests_only = event.changed[: commands.CHANGED_MAX], event.red
     step.weakened, step.changed_tests = tuple(brief(one, 300) for one in event.weakened[:20]), event.changed_tests
+    if strays := [path for path in commands.disowned(job, step) if path in event.changed]:
+        event = replace(event, unowned=tuple(dict.fromkeys((*event.unowned, *strays))))
     failure = _objection(step, event)
     if failure is not None and failure.kind == "unowned" and _spare_attempt(turn, step, event, failure):
         return
@@ -96,6 +98,7 @@ def _spare_attempt(turn: Turn, step: Step, event: Inspected, failure: Failure) -
             message="Leave out the files that the step does not own",
             keeps_commits=True,
             only=commands.own_paths(job, step),
+            without=commands.disowned(job, step),
         )
     )
     return True

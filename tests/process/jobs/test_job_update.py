@@ -70,6 +70,8 @@ def test_a_conflicting_commit_is_taken_in_before_the_job_is_ready_also_across_a_
     assert (found["merge_checked"], "draft" in found["untested"][0]) == (False, True)
     assert git(fleet.home, top, "show", "HEAD:uses") == "fee\ntax\n"
     assert git(fleet.home, top, "rev-parse", "HEAD^").strip() == tip
+    assert git(fleet.home, top, "show", "HEAD^2:uses", "HEAD^2:names") == "tax\ntax\n", "the step as it was tested"
+    assert "-<<<<<<<" in fleet.call("job.diff", job=job, step="update-1")["diff"]
     assert (git(fleet.home, top, "status", "-s"), git(fleet.home, top, "log", "--", "draft")) == ("?? draft\n", "")
 
 
@@ -82,6 +84,7 @@ def test_a_red_merge_is_refused_and_an_agents_fix_is_shown_before_it_is_merged(f
     shown = fleet.home.run("job", "accept", job, "--update", "--yes", code=5, cwd=top)
     assert ("-tax\n+vat" in shown.out, git(fleet.home, top, "rev-parse", "HEAD").strip()) == (True, tip)
     assert fleet.home.ask("job", "accept", job, cwd=top)["untested"] == []
+    assert git(fleet.home, top, "rev-parse", "HEAD^2").strip() == fleet.show(job)["steps"][0]["commit"]
     assert (git(fleet.home, top, "show", "HEAD:uses"), git(fleet.home, top, "status", "-s")) == ("vat\n", "")
 
 

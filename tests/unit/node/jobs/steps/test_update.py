@@ -77,3 +77,10 @@ def test_the_command_of_a_step_whose_files_a_later_one_changed_is_not_repeated()
 
     world = World(Plan(steps=(verified("a", "x"), verified("b", "y", "a"), verified("c", "x", "b")))).run()
     assert [one.text for one in update.own_checks(world.job).verify] == ["test b", "test c"]
+
+
+def test_a_file_that_was_left_out_of_the_steps_stays_out_of_an_update():
+    world = world_of(step("a"))
+    world.agents["/write"] = lambda call: Reply(files={"a.py": call.action.step, "app.db": "rewritten"})
+    world.run().order("update", update=replace(rebased(world, {"a.py": "mine"}), is_asked=True)).run()
+    assert (world.tree, len(world.of("write"))) == (BASE | {"a.py": "update-1"}, 2)
