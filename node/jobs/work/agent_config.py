@@ -14,6 +14,11 @@ from node.tasks.requester.clone_answer import stored_options
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
+_EACH_ITS_OWN = (
+    "a job may use every installed agent, each with its own instructions, permissions and model; only the files "
+    "that one may not read are denied to all. To choose the agents: hivemesh job models"
+)
+
 
 def _is_auto(context: TaskContext, site: JobSite, repository: Repository) -> bool:
     """Check for ``--auto``, or for the clone's answer, which holds only for the person's own tree."""
@@ -28,6 +33,7 @@ async def with_step_config(context: TaskContext, site: JobSite, repository: Repo
     if not step.read_only and _is_auto(context, site, repository):
         task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
     task, lines = await with_agent_config(context, task, repository, site.first_commit or str(spec.tree))
+    lines = tuple(f"for {KNOWN[spec.agent.agent].title}, {line}" for line in lines)
     note = truncate("; ".join(filter(None, (step.note, *lines))), 400)
     return replace(task, spec=replace(task.spec, step=replace(step, note=note)))
 
@@ -37,8 +43,13 @@ async def left_out_notes(context: TaskContext, site: JobSite) -> list[str]:
     if (repository := await find_repository(context.own_git, site.top)) is None:
         return []
     is_auto, notes = _is_auto(context, site, repository), []
-    source = ConfigSource(repository, commit=site.first_commit, is_auto=is_auto, by_agent=site.by_agent)
+    source = ConfigSource(repository, commit=site.first_commit, is_auto=is_auto, by_agent=site.by_agent, is_job=True)
+    has_settings = False
     for agent, known in KNOWN.items():
-        if line := (await collect_config(context, agent, source))[1]:
+        config, line = await collect_config(context, agent, source)
+        has_settings = has_settings or bool(config.files or config.deny or config.model)
+        if line:
             notes.append(f"for {known.title}, {line}")
+    if has_settings:
+        notes.append(_EACH_ITS_OWN)
     return notes

@@ -49,6 +49,7 @@ from node.base.agents.credentials import (
 from node.base.config.sandbox_paths import is_below
 from node.base.messages.agents import AgentSpec
 from node.base.system.files import inner_place, opened_folder
+from node.base.system.login_shell import login_shell
 from node.base.system.processes import DARWIN
 from node.tasks.agent.config import install_config
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
@@ -501,6 +502,10 @@ def prepare_agent(
         own_tmp=context.has_mounts,
         installed=config.installation,
     )
+    shell = login_shell(context.environment)
+    if re.fullmatch("(/usr)?/bin/(bash|zsh)", shell) and not (step and step.read_only):
+        # Without the variable Claude Code prefers zsh.
+        found = dataclasses.replace(found, env={**found.env, "SHELL": shell})
     if step is not None and spec.agent == CODEX and context.sandbox == "none":
         # In its own sandbox Codex could write neither its letters nor a commit.
         at, more = found.argv.index(b"--cd"), (inside_home, str(context.folder_of(task.key) / "repo"))

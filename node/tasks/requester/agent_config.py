@@ -14,6 +14,7 @@ import trio
 from mesh.base.codec import encode
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly, one_line
+from node.base.agents.catalog import AGENTS
 from node.base.agents.config import Collector, Origin, Unusable
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository, find_repository
@@ -55,6 +56,7 @@ class ConfigSource:
         commit: Commit that has the project's files, in ``git_dir``; empty for the work tree.
         is_own, is_auto, is_review: See :class:`Origin`.
         by_agent: An agent asks, which may have made the ignored links of the tree.
+        is_job: HiveMesh may have chosen the agent, so a file that is denied to any agent is denied to it.
     """
 
     repository: Repository | None
@@ -65,6 +67,7 @@ class ConfigSource:
     is_auto: bool = False
     is_review: bool = False
     by_agent: bool = False
+    is_job: bool = False
 
 
 async def with_agent_config(
@@ -136,6 +139,7 @@ def _source_of(context: TaskContext, task: Task, repository: Repository | None, 
         is_auto=task.spec.access.wants_auto,
         is_review=task.spec.step is not None and task.spec.step.read_only,
         by_agent=task.agent_depth > 0,
+        is_job=task.spec.step is not None,
     )
 
 
@@ -172,6 +176,7 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
         is_auto=source.is_auto,
         is_review=source.is_review,
     )
+    others = {name: str(login_folder(context, name, "")) for name in AGENTS if source.is_job and name != agent}
     listed, blobs = [], None
     try:
         if (repository := source.repository) is not None:
@@ -184,7 +189,7 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
             if source.commit:
                 git, git_dir = context.isolated_git, source.git_dir or repository.git_dir
                 blobs = _Blobs(git, git_dir, await list_tree(git, git_dir, source.commit, ["."]))
-        return await trio.to_thread.run_sync(_collect, agent, origin, listed, blobs, source.by_agent)
+        return await trio.to_thread.run_sync(_collect, agent, origin, listed, blobs, source.by_agent, others)
     except GitFailed as failed:
         raise explain(failed) from failed
     except OSError as error:
@@ -193,18 +198,18 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
 
 
 def _collect(
-    agent: str, origin: Origin, listed: list[str], blobs: _Blobs | None, by_agent: bool
+    agent: str, origin: Origin, listed: list[str], blobs: _Blobs | None, by_agent: bool, others: Mapping[str, str]
 ) -> tuple[AgentConfig, str]:
-    from node.base.agents.configs import CONFIG_FORMATS
+    from node.base.agents.configs import CONFIG_FORMATS, denials_for
 
     kind = CONFIG_FORMATS[agent]
     found = Collector(ProjectFiles(origin.top, listed, follows_own_links=not by_agent), origin)
-    deny = tuple(kind.denials(found))  # Those of the work tree hold for every commit.
+    deny = tuple(denials_for(agent, found, others))  # Those of the work tree hold for every commit.
     if blobs is not None:
         found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
-        deny = _joined(kind.denials(found), deny)
+        deny = _joined(denials_for(agent, found, others), deny)
     config = replace(kind.collect(found), deny=deny, is_of_commit=blobs is not None)
-    return config, left_out_line(found, may_add_auto=origin.is_own and not (by_agent or origin.is_review))
+    return config, left_out_line(found, may_add_auto=origin.is_own and not by_agent)
 
 
 def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:
@@ -223,7 +228,7 @@ def left_out_line(found: Collector, *, may_add_auto: bool) -> str:
     parts = [one_line(f"{kind} {some_paths(names)}".strip(), 300) for kind, names in found.left_out.items()]
     if len(parts) > KINDS_NAMED_MAX:
         parts[KINDS_NAMED_MAX:] = [f"{len(parts) - KINDS_NAMED_MAX} more"]
-    if found.needs_auto:
+    if found.needs_auto and not found.origin.is_review:  # One that only reads never runs anything.
         parts.append(", ".join(found.needs_auto) + (" (--auto adds these)" if may_add_auto else ""))
     where = "" if found.origin.is_own else " on another person's machine"
     return f"left out{where}: {'; '.join(parts)}" if parts else ""

@@ -277,7 +277,7 @@ def test_a_sandboxed_terminal_has_the_same_agent(scene: Scene, agent: str):
     assert re.search("sonnet|gpt-5-codex", there.model)
 
 
-@needs("claude", "tmux")
+@needs("claude", "codex", "tmux")
 def test_after_the_question_of_a_clone_no_task_or_job_prompts(scene: Scene):
     laptop, mini, clone = scene.laptop, scene.mini, Clone(scene.laptop, scene.shop, "clone")
     words, prompt = ("delegate", "mini", "--agent", "claude"), "Fix it.\nDO sh server.sh last </dev/null; ls"
@@ -300,6 +300,10 @@ def test_after_the_question_of_a_clone_no_task_or_job_prompts(scene: Scene):
     for flags in ((), ("--auto",)):  # The first clone has no answer.
         laptop.run("job", "start", *flags, "--file", "-", stdin=plan, cwd=scene.shop)
         assert ("ran-project-hook" in _seen(scene).every) == bool(flags)
+
+    step = {"name": "read", "prompt": "Read.\nDO cat project.csv\nDO cat a.txt", "agent": "codex", "on": "mini"}
+    laptop.run("job", "start", "--file", "-", stdin=json.dumps({"tasks": [step]}), cwd=clone.top)
+    assert _seen(scene).denied == [True, False], "only the settings of Claude Code deny it"
 
     mini.run("config", "set", "tasks.sandbox", "off")
     try:

@@ -10,7 +10,7 @@ import posixpath
 import re
 from collections.abc import Iterable, Iterator, Sequence
 
-from node.base.agents.config import Origin, is_within, patterns_from_top
+from node.base.agents.config import Collector, Origin, is_within, patterns_from_top
 
 _PATH_RULE = re.compile(r"(Read|Edit|Write|MultiEdit|NotebookEdit|Glob|Grep)\((.+)\)")
 
@@ -46,6 +46,24 @@ def _portable(pattern: str, base: str, origin: Origin) -> Iterator[str]:
 
 def _from_top(folder: str, origin: Origin) -> str:
     return escaped(folder.removeprefix(origin.top))
+
+
+def unreadable_paths(rules: Sequence[str]) -> list[str]:
+    """List the patterns of those portable denials that forbid reading; their exceptions are dropped."""
+    found = []
+    for match in filter(None, map(_PATH_RULE.fullmatch, rules)):
+        pattern = match[2].removeprefix("./")
+        if match[1] != "Read" or pattern.startswith("!"):
+            continue
+        if not pattern.startswith(("/", "~/")):
+            pattern = f"/{pattern}" if "/" in pattern.rstrip("/") else f"/**/{pattern}"
+        found.append(pattern)
+    return list(dict.fromkeys(found))
+
+
+def deny_reading(_: Collector, patterns: Sequence[str]) -> list[str]:
+    """Write portable denials for some patterns."""
+    return [f"Read({pattern})" for pattern in patterns]
 
 
 def placed_rules(rules: Iterable[str], trees: Sequence[str]) -> list[str]:

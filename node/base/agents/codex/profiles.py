@@ -32,10 +32,20 @@ def denied_paths(found: Collector, layers: Sequence[Mapping[str, Any]]) -> list[
         patterns += [f"/{rest}" for rest in in_tree]
         if not is_within(path, origin.top):
             patterns.append(f"~{path.removeprefix(origin.home)}" if is_within(path, origin.home) else f"/{path}")
+    return deny_reading(found, patterns)
+
+
+def unreadable_paths(denials: Sequence[str]) -> list[str]:
+    """List the patterns of the denials for files."""
+    return [one.removeprefix(DENIED_PATH) for one in denials if one.startswith(DENIED_PATH)]
+
+
+def deny_reading(found: Collector, patterns: Sequence[str]) -> list[str]:
+    """Write denials for some patterns, and record their limit."""
     if patterns:
         found.leave_out("the hiding of denied files from programs (only calls that name one are denied)")
     # The gate knows only stars, which match more.
-    return [DENIED_PATH + re.sub(r"(?:\?|\[[^\]/]*\]|\{[^}/]*\})+", "*", one) for one in patterns]
+    return [DENIED_PATH + re.sub(r"(?:\\.|\?|\[[^\]/]*\]|\{[^}/]*\})+", "*", one) for one in patterns]
 
 
 def _entries(layers: Sequence[Mapping[str, Any]], start: str, home: str) -> Iterator[tuple[str, object]]:
@@ -61,7 +71,7 @@ def _last(tables: Sequence[Mapping[str, Any]], key: str) -> object:
 def placed_paths(denials: Sequence[str], trees: Sequence[str]) -> list[str]:
     """Convert these denials into patterns of the gate, for a tree with some paths."""
     found = []
-    for pattern in (one.removeprefix(DENIED_PATH) for one in denials if one.startswith(DENIED_PATH)):
+    for pattern in unreadable_paths(denials):
         if pattern.startswith(("//", "~")):
             found.append(pattern)
         else:
