@@ -11,9 +11,9 @@ from typing import Any, NoReturn
 import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, outside
-from node.base.config.repository_marks import differs, is_same_or_copy
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.operations.protocol import DATA_BYTES_MAX, OUTPUT_BYTES_MAX, REQUEST_BYTES_MAX, VERSION
+from node.base.repository_marks import differs, is_same_or_copy
 
 STALL_S = 6 * 3600.0
 """Seconds that a caller may leave data unread (a pager, a suspended process) before its connection is closed."""

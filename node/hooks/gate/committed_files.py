@@ -25,6 +25,9 @@ if TYPE_CHECKING:
         git_dir: str
         common_dir: str
 
+        def git_notes(self) -> list[str]:
+            """List the files that name further git programs."""
+
         def extensions(self) -> str:
             """Return the extensions of the repository's format."""
 
@@ -162,7 +165,7 @@ def _command(program: str, git_dir: str) -> list[str]:
 
 def _find_git(tree: WorkTree) -> str:
     """Find the first git that knows a repository's format."""
-    programs = git_programs(tree.top)
+    programs = git_programs(tree.top, tree.git_notes())
     if not programs:
         raise OSError("git is not installed")
     if len(programs) == 1 or not (extensions := tree.extensions()):

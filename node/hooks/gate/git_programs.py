@@ -5,7 +5,6 @@ from __future__ import annotations
 import os
 
 from node.base.storage.checksummed import read_object, store_object
-from node.hooks.gate.work_tree import git_notes, is_within, resolved
 
 _FOLDERS = ("/opt/homebrew/bin", "/usr/local/bin", "/usr/bin", "/bin", "/run/current-system/sw/bin")
 
@@ -21,15 +20,15 @@ def note_node_git(gate_dir: str) -> None:
     store_object(f"{gate_dir}/git.json", {"program": shutil.which("git") or ""}, durable=False)
 
 
-def git_programs(top: str) -> list[str]:
+def git_programs(top: str, notes: list[str]) -> list[str]:
     """List the system's programs, the node's, and those on PATH that the work tree at ``top`` cannot have brought."""
     programs = [f"{folder}/git" for folder in _FOLDERS]
-    programs += [(read_object(path) or {}).get("program", "") for path in git_notes]
-    programs += [
-        f"{folder}/git"
-        for folder in os.environ.get("PATH", "").split(":")
-        if folder.startswith("/") and "node_modules" not in folder and not is_within(resolved(folder), top)
-    ]
+    programs += [(read_object(path) or {}).get("program", "") for path in notes]
+    for folder in os.environ.get("PATH", "").split(":"):
+        if not folder.startswith("/") or "node_modules" in folder:
+            continue
+        if not f"{os.path.realpath(folder)}/".startswith(top.rstrip("/") + "/"):
+            programs.append(f"{folder}/git")
     found: dict[str, str] = {}
     for program in programs:
         if program.startswith("/") and os.access(program, os.X_OK):

@@ -17,7 +17,7 @@ FILE_BYTES_MAX = 64 << 10
 _NO_BRANCH = ".invalid"
 """Branch in ``HEAD`` of a repository in git's reftable format, which keeps the real one elsewhere."""
 _PROJECT_CHARS = "abcdefghijklmnopqrstuvwxyz0123456789._-"
-git_notes: list[str] = []
+_git_notes: list[str] = []
 """The file that names the node's git, once this process knows its home."""
 
 
@@ -72,6 +72,10 @@ class WorkTree:
     def origin(self) -> str:
         """Return the address of the remote ``origin``, or empty."""
         return "".join(self._settings('remote "origin"', "url")[:1])
+
+    def git_notes(self) -> list[str]:
+        """List the files that name further git programs which may read this repository."""
+        return _git_notes
 
     def extensions(self) -> str:
         """Return the settings by which a repository shuts out older versions of git, or empty."""
@@ -185,7 +189,7 @@ class TreeFinder:
 
 def use_node_git(gate_dir: str) -> None:
     """Let this process start the git that a node has noted."""
-    git_notes[:] = [f"{gate_dir}/git.json"]
+    _git_notes[:] = [f"{gate_dir}/git.json"]
 
 
 def resolved(path: str) -> str:

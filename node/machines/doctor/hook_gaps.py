@@ -13,8 +13,9 @@ from node.base.messages.everywhere import Gap
 from node.base.system.files import read_plain
 from node.base.system.process_table import process_table
 from node.hooks.gate.work_tree import TreeFinder
+from node.hooks.plugins.codex_config import FILE_BYTES_MAX
 from node.hooks.plugins.content import TITLES
-from node.hooks.plugins.install import FILE_BYTES_MAX, Plugin
+from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import logins_without_hooks
 from node.hooks.plugins.receipts import installed_since_ms, read_receipts
 from node.hooks.protocol import CODEX, EVENTS

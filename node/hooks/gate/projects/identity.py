@@ -11,8 +11,8 @@ from __future__ import annotations
 import os
 import time
 
-from node.base.config.repository_marks import differs as differs
-from node.base.config.repository_marks import is_same_or_copy as is_same_or_copy
+from node.base.repository_marks import differs as differs
+from node.base.repository_marks import is_same_or_copy as is_same_or_copy
 from node.base.storage.checksummed import digest
 from node.hooks.gate.work_tree import WorkTree, resolved
 
