@@ -15,7 +15,7 @@ from contextlib import suppress
 from pathlib import Path
 
 IDENTITY = "identity"
-"""Settings file in a task's repository with the name and address for commits; git ignores a missing one."""
+"""Settings file in a task's repository with the name and address for commits."""
 SHARED_BYTES_MIN = 256 << 10
 """Objects of at least this size are shared between snapshots; smaller ones are stored again for each."""
 
@@ -152,13 +152,16 @@ def set_work_tree(folder: Path, tree: Path | None, *, sha256: bool) -> None:
     Raises:
         OSError: The disk failed.
     """
-    (folder / "config").write_bytes(_config(tree, is_bare=False, sha256=sha256))
+    config = _config(tree, is_bare=False, sha256=sha256)
+    # Copied, because Claude Code gives its model no status of a repository whose settings include another file.
+    with suppress(FileNotFoundError):
+        config += (folder / IDENTITY).read_bytes()
+    (folder / "config").write_bytes(config)
 
 
 def _config(tree: Path | None = None, *, is_bare: bool = True, sha256: bool) -> bytes:
     lines = [b"[core]", b"\trepositoryformatversion = %d" % sha256, b"\tbare = " + (b"true" if is_bare else b"false")]
     lines += [b"\tworktree = " + quoted(tree)] if tree else []
-    lines += [] if is_bare else [b"[include]", b"\tpath = " + IDENTITY.encode()]
     lines += [b"[extensions]", b"\tobjectformat = sha256"] if sha256 else []
     return b"\n".join(lines) + b"\n"
 

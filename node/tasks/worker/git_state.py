@@ -115,10 +115,10 @@ def _create_submodule(folder: Path, checkout: CheckoutState, snapshot: str) -> P
     except FileNotFoundError:
         objects = [repo / "objects"]
     make_bare(git_dir, sha256=sha256, alternates=objects)
-    set_work_tree(git_dir, None, sha256=sha256)
     with suppress(OSError):
         create_tree_refs(git_dir, PackEnd(refs=checkout.refs), snapshot)
         shutil.copyfile(repo / IDENTITY, git_dir / IDENTITY)
+    set_work_tree(git_dir, None, sha256=sha256)
     return git_dir
 
 

@@ -193,6 +193,7 @@ def _seen(scene: Scene) -> Seen:
         results += [str(one["content"]) for one in message["content"] if "tool_use_id" in one]
     first, every = (set(re.findall(r"mark-[a-z-]+", json.dumps(one))) for one in (bodies[0], bodies))
     assert "nobody could be asked" not in json.dumps(bodies), "an import has read a file of the task's home"
+    assert r"Status:\n(unavailable)" not in json.dumps(bodies[0]), "Claude Code could not ask git"
     ran = set(re.findall(r"ran-[a-z-]+", "".join(results[-1:])))
     return Seen(bodies[0]["model"], first, every | ran, [bool(re.search("denied|forbids", one)) for one in results])
 
