@@ -19,7 +19,7 @@ def print_set_aside(console: Console, found: Mapping[str, Any], machine: str = "
     """
     if copy := found.get("set_aside"):
         console.flush()
-        console.note(f"set aside, as the only copy: {_some(copy['files'])}", quotes=True)
+        console.note(f"saved, as the only copy: {_some(copy['files'])}", quotes=True)
         console.note(
             f"to bring it back{f' on {shown(machine)}, there' if machine else ''}: hivemesh undo {shown(copy['id'])}"
         )

@@ -285,11 +285,11 @@ class InboxHandlers:
         mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
         if mode and not (allow and mode in modes):
             hint = (
-                f"the modes of a yes: {', '.join(modes)}"
+                f"the possible modes: {', '.join(modes)}"
                 if modes
                 else "leave it out; a machine with an older version takes none"
             )
-            raise Usage("--mode is for a yes to a session's plan", hint=hint)
+            raise Usage("--mode is for approving a session's plan", hint=hint)
         if contains_secret(words) and not call.flag("secret"):
             message = (
                 "this answer looks like a secret, and an agent would keep it in its transcript and send it to its "

@@ -138,7 +138,7 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
     unnamed = (
         None
         if is_named
-        else f"{fleet.me.name} may not speak for you on {host.name}; to let it, type there: {naming_command(fleet.me)}"
+        else f"{fleet.me.name} may not control agents on {host.name}; to let it, type there: {naming_command(fleet.me)}"
     )
     if not row["task"]:
         yield _action(

@@ -265,7 +265,7 @@ class Service:
         rights = rights_of(token.rights, peer, private=connection.entrance.private)
         if route.right and route.right not in rights:
             raise Refused(
-                "others can read this connection, so it cannot speak for you",
+                "others can read this connection, so it cannot control sessions",
                 reason="plain_http",
                 hint="use ssh -L, or hivemesh dashboard phone",
             )

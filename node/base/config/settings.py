@@ -126,7 +126,7 @@ SETTINGS: tuple[Setting, ...] = (
         "rules",
         "rules",
         [],
-        "Rules for what agents may do here and for notices, one per line. deny beats ask beats allow, in any order.",
+        "Rules for what agents may do here and when to notify, one per line. deny beats ask beats allow, in any order.",
         stops=True,
     ),
     Setting(
@@ -334,7 +334,7 @@ SETTINGS: tuple[Setting, ...] = (
         "sessions.answer_from",
         "machines",
         [],
-        "Machines with the right to speak here: allow prompts, say, type, move sessions, lift a rule's stop, "
+        "Machines that may control sessions here: allow prompts, say, type, move sessions, lift a rule's stop, "
         "accept and discard jobs; empty means none.",
         stops=True,
         details="This lets them run code here as you. Each of your machines may deny a prompt without it.",
@@ -396,7 +396,7 @@ SETTINGS: tuple[Setting, ...] = (
         "hive.memory",
         "choice",
         "off",
-        "Claude Code's notes on a project: mine (the same on your machines that have this setting) or off.",
+        "Claude Code's memory of a project: mine (the same on your machines that have this setting) or off.",
         choices=("mine", "off"),
     ),
     Setting(
@@ -632,7 +632,7 @@ SETTINGS: tuple[Setting, ...] = (
         "Days that a finished job and its line are kept.",
         1,
         3_650,
-        details="Work that was never accepted is set aside first, and `status` names it.",
+        details="Work that was never accepted is first saved for `undo`, and `status` names it.",
     ),
     Setting(
         "forge.kind",

@@ -256,7 +256,7 @@ PARTS = (
             DatabaseFile(
                 "tasks.db",
                 STOP,
-                "holds, and the list of tasks, terminals and jobs; their work stays, or is set aside for `undo`",
+                "holds, and the list of tasks, terminals and jobs; their work stays, or is saved for `undo`",
                 schema="node.tasks.state.store",
                 recorded=True,
                 stamped=True,
@@ -433,18 +433,18 @@ PARTS = (
     ),
     Part(
         InBackup.LEFT,
-        "the agents' notes",
+        "the agents' memory",
         (
             DatabaseFile(
                 "memory.db",
                 RENEW,
-                "deleted and replaced notes, and those of tasks that waited for a yes; the others are read again",
+                "deleted and replaced memory files, and unconfirmed ones from tasks; the others are read again",
                 schema="node.learning.memory.store",
                 check_early=True,
             ),
         ),
     ),
-    Part(InBackup.LEFT, "work that was set aside for `undo`", ("undo/",)),
+    Part(InBackup.LEFT, "work that was saved for `undo`", ("undo/",)),
     Part(
         InBackup.LEFT,
         "ssh routes",
@@ -466,7 +466,7 @@ PARTS = (
             "moved/",
             "mail/",
             DAMAGED,
-            DataFile("notices.json", "json", RENEW, "which notices were sent, so some come again"),
+            DataFile("notices.json", "json", RENEW, "which notifications were sent, so some come again"),
             DataFile(
                 "quota.json", "checksum", RENEW, "readings of quotas, until an agent or another machine reports them"
             ),

@@ -99,7 +99,7 @@ def print_reach(console: Console, machines: Machines, verb: str = "binds") -> No
         for line in one["keeps"]:
             console.warn(shown(f"{one['name']} keeps the removed line: {line}"))
         if one["keeps"]:
-            console.warn(shown(f"  remove it on {one['name']}, or let this machine speak there:"))
+            console.warn(shown(f"  remove it on {one['name']}, or let this machine control sessions there:"))
             console.warn(shown(f"  {one['mend']}"), quotes=True)
 
 

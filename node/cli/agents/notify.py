@@ -24,5 +24,7 @@ def _test(arguments: argparse.Namespace, console: Console) -> int:
             target = f"rule {row['number']} ({row['kind']})" if row["number"] else "desktop"
             console.text(shown(f"{target}: {'sent' if row['sent'] else 'failed: ' + row['error']}"))
         if not any(row["number"] for row in found):
-            console.note('no rule sends notices yet; add one: hivemesh rule add "when status=needs_you then=notify"')
+            console.note(
+                'no rule sends notifications yet; add one: hivemesh rule add "when status=needs_you then=notify"'
+            )
     return 0 if all(row["sent"] for row in found) else 1

@@ -278,7 +278,7 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
     (_add_everywhere if arguments.everywhere else _add_here)(lines, arguments, console)
     warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
-        console.note("notices are sent only while the node runs: hivemesh up -d")
+        console.note("notifications are sent only while the node runs: hivemesh up -d")
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "limit" for line in lines):
         console.note("only the node counts; until it runs, calls under a limit ask: hivemesh up -d")
     return 0

@@ -79,7 +79,7 @@ def _consent(rest: list[str], values: dict[str, str], console: Console) -> list[
 def _accept_mode(rest: list[str], values: dict[str, str], console: Console) -> list[str]:
     if rest not in ([], ["manual"]):
         raise Usage(
-            "a skill can run commands, so none is installed without your yes",
+            "a skill can run commands, so none is installed until you confirm",
             hint="to see what is offered: hivemesh lesson skills",
         )
     console.text("manual")

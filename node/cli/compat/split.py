@@ -49,7 +49,7 @@ _FILTERS = dict.fromkeys(("--filter-status", "--focus", "--search"), True)
 _WITHOUT_EFFECT = {
     **dict.fromkeys(("--interval", "-i"), "changes are shown when they happen"),
     "--theme": "the view uses your terminal's colours, and none with NO_COLOR=1",
-    "--notify-cooldown": "a notice is repeated after 30 s at the earliest",
+    "--notify-cooldown": "a notification is repeated after 30 s at the earliest",
     "--log": "the node keeps a log; hivemesh self debug collects it",
     "--debug": "for more in the node's log: hivemesh config set log.level debug",
 }

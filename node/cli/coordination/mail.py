@@ -102,7 +102,7 @@ def _register_send(parser: argparse.ArgumentParser) -> None:
         "--when",
         choices=("now", "turn", "idle", "person"),
         help=(
-            "at the next tool call (the default), when the turn ends, when the session is idle, or after a person's yes"
+            "at the next tool call (the default), when the turn ends, when the session is idle, or after confirmation"
         ),
     )
     parser.add_argument("--priority", choices=("high", "normal", "low"), help="order among the reader's unread mail")

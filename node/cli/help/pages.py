@@ -11,7 +11,6 @@ RELEASED_PAGES = {
     for new, names in {
         "agents-together": "interrupts mail claims delegating",
         "commands": "cli",
-        "concepts": "glossary",
         "index-and-server": "index search server",
         "job-files": "profile steps lead history",
         "jobs": "pull_requests",
@@ -32,6 +31,8 @@ RELEASED_PAGES = {
     for old in names.split()
 }
 """Names that pages had in released versions, with the page that has their subject."""
+SUBJECTS = {"notifications": "screens-and-notices", "problems": "troubleshooting"}
+"""Usual terms that are no page's name, with the guide to each."""
 
 
 def list_pages() -> dict[str, Path]:
@@ -44,7 +45,7 @@ def list_pages() -> dict[str, Path]:
 
 
 def find_page(name: str) -> Path | None:
-    """Find a page by its name, its released name or its path."""
+    """Find a page by its name, its released name, its subject or its path."""
     name, pages = name.lower().removeprefix("docs/").removesuffix(".md"), list_pages()
     by_path = {f"{path.parent.name}/{path.stem}": path for path in pages.values()}
-    return pages.get(RELEASED_PAGES.get(name, name)) or by_path.get(name)
+    return pages.get((RELEASED_PAGES | SUBJECTS).get(name, name)) or by_path.get(name)

@@ -17,7 +17,7 @@ _HEADINGS = {
 }
 """Headings of the top-level help, by the first command below each."""
 _EXAMPLES = (
-    "hivemesh # set up; then the full screen",
+    "hivemesh # set up; then open the TUI",
     "hivemesh run mini -- pytest -q",
     'hivemesh say api "use the staging database"',
 )

@@ -15,7 +15,7 @@ _MACHINE_STATES = {
     "on": "takes part",
     "off": "does not take part; there: hivemesh config set hive.memory mine",
     "too_old": "does not take part; update hivemesh there",
-    "full": "has notes for which there is no room here",
+    "full": "has memory files for which there is no room here",
     "away": "is away, and catches up when it is back",
     "refused": "refuses this machine, which needs the role member",
 }
@@ -41,15 +41,15 @@ def _print_restored(console: Console, found: Any) -> None:
 
 def _print_list(console: Console, found: Any, project: str | None) -> None:
     if found["memory"] == "off":
-        console.note("Claude Code's notes stay on this machine; to share them: hivemesh config set hive.memory mine")
+        console.note("Claude Code's memory stays on this machine; to share it: hivemesh config set hive.memory mine")
     elif not found["projects"]:
-        console.note(f"no notes on {shown(project)}" if project else "Claude Code has no notes on a repository yet")
+        console.note(f"no memory of {shown(project)}" if project else "Claude Code has no memory of a repository yet")
     for one in found["projects"]:
         _print_project(console, one)
     for one in found["machines"]:
         _say(console, f"{one['name']} {_MACHINE_STATES.get(one['state'], 'did not answer')}")
         if one["state"] == "on" and not one["speak"]:
-            _say(console, "  its notes wait for your yes, unless it may speak to the sessions here:")
+            _say(console, "  you must confirm its memory files, unless it may control sessions here:")
             _say(console, f"  hivemesh config add sessions.answer_from {quote(one['name'])}")
 
 

@@ -216,7 +216,7 @@ def _price(console: Console, name: str, lines: list[str]) -> Item:
     def read() -> list[str]:
         data = read_plain(path, PRICES_BYTES_MAX + 1, follow=True) if os.path.lexists(path) else b""
         if data is None or len(data) > PRICES_BYTES_MAX:
-            raise Usage(f"{path} cannot be read, or is too long", hint="mend that file, or move it away")
+            raise Usage(f"{path} cannot be read, or is too long", hint="fix that file, or move it away")
         return data.decode("utf-8-sig", "surrogateescape").splitlines()
 
     def is_replaced(line: str) -> bool:

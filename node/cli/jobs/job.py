@@ -215,7 +215,7 @@ def _add_pull_requests(commands: Any) -> None:
     _add_id(_command(commands, "deliver", "pull_requests.run"))
     watch = _command(commands, "watch", "pull_requests.run")
     _add_id(watch)
-    watch.add_argument("--off", action="store_true", help="stop: push, poll and mend nothing")
+    watch.add_argument("--off", action="store_true", help="stop: push, poll and fix nothing")
     _add_id(_command(commands, "comment", "pull_requests.comment"))
 
 

@@ -147,7 +147,7 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
     _report(console, job, "")
     if (copy := job.get("set_aside")) and not console.as_json:
         there = f" on {shown(copy['name'])}, there" if "name" in copy else ""
-        console.note(f"its commits are set aside; to bring them back{there}: hivemesh undo {shown(copy['id'])}")
+        console.note(f"its commits are saved; to bring them back{there}: hivemesh undo {shown(copy['id'])}")
     return 0
 
 

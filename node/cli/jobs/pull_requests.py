@@ -56,7 +56,7 @@ def _print(found: Any, console: Console) -> None:
         lines = (
             one["note"],
             one["inbox"] and f"waits for you: hivemesh inbox {one['inbox'][:8]}",
-            one["fix"] and f"is being mended: hivemesh job show {one['fix'][:12]}",
+            one["fix"] and f"is being fixed: hivemesh job show {one['fix'][:12]}",
             one["state"] == "skipped" and f"to be asked again: hivemesh job pr open {short(found)}",
         )
         for line in filter(None, lines):
@@ -64,4 +64,4 @@ def _print(found: Any, console: Console) -> None:
     if found["trouble"]:
         console.warn(f"the last look failed: {shown(found['trouble'])}")
     if not found["watched"] and found["state"] not in ("accepted", "discarded", "cancelled"):
-        console.note(f"not watched, so nothing is pushed or mended; to resume: hivemesh job pr watch {short(found)}")
+        console.note(f"not watched, so nothing is pushed or fixed; to resume: hivemesh job pr watch {short(found)}")

@@ -182,7 +182,7 @@ def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
         console.line()
         print_table(
             console,
-            ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "BRAKED UNTIL"),
+            ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "PAUSED UNTIL"),
             rows,
             empty="",
         )

@@ -55,7 +55,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         default=[],
         help="any other setting, for this run only; repeatable",
     )
-    parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the page and the HTTP interface")
+    parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the dashboard and the HTTP interface")
     parser.add_argument(
         "--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one"
     )

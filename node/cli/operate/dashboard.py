@@ -54,7 +54,7 @@ def check_listener(host: str, port: int, proc: str = "/proc") -> None:
             else "no process of yours"
         )
         raise Refused(
-            f"{who} listens on port {port}, so the page's code is not sent there",
+            f"{who} listens on port {port}, so the dashboard's code is not sent there",
             reason="listener",
             hint="see hivemesh status",
         )

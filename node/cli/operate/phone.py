@@ -132,10 +132,10 @@ def _print_push(console: Console, found: Any) -> None:
     if found["rule"] is None:
         console.line("push is off")
     else:
-        console.text(shown(f"sent a test notice, and saved the rule: {found['rule']}"))
+        console.text(shown(f"sent a test notification, and saved the rule: {found['rule']}"))
         console.flush()
         if not found["opens"]:
-            console.note("a tap on a notice opens the page once a phone is paired: hivemesh dashboard phone")
+            console.note("notifications open the dashboard once a phone is paired: hivemesh dashboard phone")
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:

@@ -48,7 +48,7 @@ ID_CHARS_MIN = 4
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``undo``."""
     parser.add_argument(
-        "id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is set aside first"
+        "id", nargs="?", metavar="ID", help="put this copy back; what it would overwrite is saved first"
     )
     parser.add_argument("paths", nargs="*", metavar="PATH", help="restore only these files or folders")
     parser.add_argument(
@@ -216,7 +216,7 @@ def _list(console: Console, *, with_routine: bool) -> int:
         for copy in [entry.about]
     ]
     below = [_details(entry, console, is_newest=newest[entry.about.path] is entry) for entry in entries]
-    empty = "no call is known to have discarded work" if visible else "nothing was set aside on this machine"
+    empty = "no call is known to have discarded work" if visible else "nothing was saved for undo on this machine"
     if console.verbose or not rows:
         print_table(console, HEADS, rows, empty=empty, below=below)
     else:  # ``print_table`` fits no table to the terminal that has lines below its rows.
@@ -312,7 +312,7 @@ def _put_back(
         console.warn(shown(note))
     if done.replaced:
         console.warn(
-            f"what was there is set aside ({counted(done.replaced.files_count, 'file')}); to get it back: "
+            f"what was there is saved ({counted(done.replaced.files_count, 'file')}); to get it back: "
             f"hivemesh undo {done.replaced.id}"
         )
     if done.problems:

@@ -73,7 +73,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "--answer-from",
         metavar="MACHINE,...",
-        help="machines that may allow prompts of sessions here and speak to them; '' for none",
+        help="machines that may control sessions here and allow their prompts; '' for none",
     )
     parser.add_argument(
         "--weekly-usd",
@@ -272,8 +272,8 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
 def _offer_memory(console: Console) -> None:
     settings = _settings(console)
     if "hive.memory" not in settings.stated:
-        console.warn("Claude Code keeps notes on each project. Agents act on them, also on wrong ones.")
-        is_wanted = console.ask("Share these notes with your other machines that say yes too?")
+        console.warn("Claude Code keeps a memory of each project. Agents trust it, even if wrong.")
+        is_wanted = console.ask("Share this memory with your other machines that say yes too?")
         _set(console, "hive.memory", "mine" if is_wanted else "off")
 
 

@@ -40,9 +40,7 @@ def settle_answer_from(console: Console) -> None:
         return
     console.warn("A machine that may answer the agent sessions here can make them run commands as you.")
     agreed = {
-        peer["node"]
-        for peer in own
-        if console.ask(f"May {shown(machine(peer))} allow their prompts and speak to them?")
+        peer["node"] for peer in own if console.ask(f"May {shown(machine(peer))} allow their prompts and control them?")
     }
     # A machine that has just joined may only now have heard who has left.
     named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]

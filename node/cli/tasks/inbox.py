@@ -168,7 +168,7 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
         lines.append(opening + "; ".join(reason["text"] for reason in reasons))
     if row.get("until") and row["mode"] != "there":
         left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
-        lines.append("denied for now; a yes lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
+        lines.append("denied for now; allow lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
     return lines
 
 
@@ -290,7 +290,7 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
         raise Refused(f"{target.label} waits, but cannot be answered from here", hint=answer_elsewhere(item) + way)
     if not console.may_ask() or console.yes:
         raise Refused(
-            f"{target.label} waits with the item {item['id'][:12]}, and a yes by name is given only after seeing it",
+            f"{target.label} waits with the item {item['id'][:12]}, which you must see before you allow it by name",
             reason="needs_yes",
             hint=f"read it with `hivemesh show {item['id'][:12]}`, and answer it by that id",
         )

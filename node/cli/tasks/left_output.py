@@ -27,7 +27,7 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
     machine, lines = shown(task.get("name")), []
     for copy in task.get("output_set_aside") or ():
         cause = _CAUSES.get(copy["reason"], shown(copy["reason"]))
-        lines.append(f"set aside on {machine}, {cause}: {_some(copy)}")
+        lines.append(f"saved for undo on {machine}, {cause}: {_some(copy)}")
         if copy["reason"] == "returned":  # This machine has those files, and each build would repeat the advice.
             lines[-1] += f"; there: hivemesh undo {shown(copy['id'])}"
             continue

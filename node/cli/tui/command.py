@@ -132,7 +132,7 @@ def run_tui(
         NotRunning: No node runs on this home.
     """
     if not has_full_screen(console):
-        raise Usage("the full-screen view needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
+        raise Usage("the TUI needs a terminal", hint="for scripts: hivemesh fleet --watch --json")
     from concurrent.futures import ThreadPoolExecutor
 
     from node.cli.tui.options import read_options
@@ -148,7 +148,7 @@ def run_tui(
     options()
     first = None if named is None else _first_pane(console, named)
     if show_on_return(console):
-        console.line("Press Enter for the full screen.")
+        console.line("Press Enter to open the TUI.")
         console.flush()
         sys.stdin.buffer.readline()
     # Collections during the imports find nothing and delay the first picture; later ones need not look at the modules.

@@ -107,7 +107,7 @@ def read_state(home: Home) -> FleetState:
     except NodeError as refusal:
         if refusal.reason == "version":
             raise Refused(
-                "the running node is too old for the full-screen view",
+                "the running node is too old for the TUI",
                 reason="version",
                 hint="restart the node: hivemesh down, then hivemesh up -d",
             ) from None

@@ -35,7 +35,7 @@ def held(found: Sequence[tuple[Claim, str]], writer: Party, now_ms: int, *, asks
     )
     if more := len({other for _, other in found} - {path}):
         text += f" So {'is 1 more path' if more == 1 else f'are {more} more paths'} of this call."
-    text += " A yes lets it go on and tells the holder." if asks else f" {_QUEUE}"
+    text += " If you allow it, the holder is told." if asks else f" {_QUEUE}"
     if claim.why and writer.project == claim.project:
         text += f" Unchecked text from the holder: {quoted(claim.why)}"
     return text

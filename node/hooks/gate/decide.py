@@ -37,7 +37,7 @@ WAIVER_HINT = " To waive that here: "
 """Stands in a reason before the command that ends such questions."""
 _FIGURES = frozenset((*FACTS, "cost_usd_below", "recent_errors_below", "hours"))
 _SCOPES = frozenset(("project", "branch", "not_branch"))
-_ONLY_A_PERSON = "only a person may put back what was set aside"
+_ONLY_A_PERSON = "only a person may put back what was saved for undo"
 _OPENINGS = {
     "deny": "HiveMesh denied this call",
     "ask": "HiveMesh asks about this call",

@@ -129,7 +129,7 @@ def restore(store: str, copy: Copy, plan: Plan | None = None) -> Restored:
             os.chmod(path, plan.folders[path])
     except NotSaved as error:
         raise Refused(
-            f"what {copy.id} would overwrite cannot be set aside: {error.why}", reason="not_saved", hint=by_hand
+            f"what {copy.id} would overwrite cannot be saved for undo: {error.why}", reason="not_saved", hint=by_hand
         ) from None
     except OSError as error:
         raise OurFault(f"{copy.id} is not wholly back: {error.filename}: {error.strerror}", hint=by_hand) from None

@@ -78,7 +78,7 @@ def headline(notice: Notice) -> str:
             f"{first} waits in the inbox" if len(items) == 1 else f"{first} and {len(items) - 1} more wait in the inbox"
         )
     if "session" not in row:
-        return f"Test notice from {row['name']}"
+        return f"Test notification from {row['name']}"
     short_id = row["session"][: 13 if row["agent"] == "codex" else 8]  # Codex's ids begin with the time.
     where = f"Session {short_id} of {row['project'] or row['agent']} on {row['name']}"
     if event == "your_turn" and row.get("background"):

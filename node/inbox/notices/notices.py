@@ -138,7 +138,7 @@ class Notices:
         """Name the lines whose last notice failed."""
         failed = ((*self._triggers[key], why) for key, why in self._failures.items() if key in self._triggers)
         return tuple(
-            f"the last notice of rule {number} ({trigger.kind}) failed: {why}" for number, trigger, why in failed
+            f"the last notification of rule {number} ({trigger.kind}) failed: {why}" for number, trigger, why in failed
         )
 
     async def test(self, name: str) -> list[dict[str, object]]:
@@ -212,7 +212,7 @@ class Notices:
         try:
             write_note(self._path, json.dumps(self._schedule.sent))
         except OurFault as error:
-            _log.warning("notices may be repeated after a restart: %s", error.message)
+            _log.warning("notifications may be repeated after a restart: %s", error.message)
 
     def _queue(self, notice: Notice, nursery: trio.Nursery) -> None:
         queue = self._queues.setdefault(notice.trigger.id, [])
@@ -238,7 +238,7 @@ class Notices:
             self._failures.pop(trigger.id, None)
         elif self._failures.get(trigger.id) != error:
             self._failures[trigger.id] = error
-            _log.warning("a notice (%s) failed: %s", trigger.kind, error)
+            _log.warning("a notification (%s) failed: %s", trigger.kind, error)
 
     async def _send(self, notice: Notice) -> str | None:
         """Send one notice; returns the cause of a failure."""

@@ -166,7 +166,7 @@ class Stacks:
     async def _watch(self, run: JobRun, stack: Stack) -> None:
         if run.job.state in ("accepted", "discarded", "cancelled"):
             raise Refused(
-                f"job {run.id[:12]} is {run.job.state}", reason="state", hint="nothing more is pushed or mended for it"
+                f"job {run.id[:12]} is {run.job.state}", reason="state", hint="nothing more is pushed or fixed for it"
             )
         if run.origin.anchor != self._jobs.anchor:
             await run.set_origin(replace(run.origin, anchor=self._jobs.anchor))

@@ -149,7 +149,7 @@ def text_of(job: Job, gate: Gate, facts: Facts = Facts()) -> str:  # noqa: B008 
     if gate.kind in _DOCUMENTS:
         document = job.lead.spec if gate.kind == "spec" else job.lead.brainstorm
         lines = [
-            "A yes starts no step: the plan has a gate of its own.",
+            "Approving starts no step: you approve the plan later.",
             *_outside(job),
             "",
             *_remarks(job, gate.kind),

@@ -240,7 +240,7 @@ def card_text(record: Record) -> str:
     more = " Each task first installs what its own files call for." * (
         proposal.profile.setup == AUTO and not runs_script(proposal)
     )
-    more += f" Your yes covers {SETUP_PATH} as it is now, so read it first." * runs_script(proposal)
+    more += f" You confirm {SETUP_PATH} as it is now, so read it first." * runs_script(proposal)
     last = f"{origin} Jobs will run these commands like your own tasks.{more}"
     return "\n".join([*lines, *left_out * bool(proposal.left_out), *failed, "", last])
 

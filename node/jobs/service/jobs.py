@@ -396,7 +396,7 @@ class Jobs:
                 machines=run.machines,
             )
         reasons = (
-            "it waits for a yes in the inbox" if run.origin.approval else "",
+            "it waits for approval in the inbox" if run.origin.approval else "",
             wait_for_hold(hold, mine=True).detail if hold else "",
             ports.work.alone(),
             *(ask(run.id, run.origin.tag) for ask in self.hold_by),
@@ -658,7 +658,7 @@ class Jobs:
                 )
             if run.origin.approval and not (is_giving_up or run.stop):
                 raise Refused(
-                    f"job {id_[:12]} has no yes of this machine yet", reason="state", hint="see hivemesh inbox"
+                    f"job {id_[:12]} is not approved on this machine yet", reason="state", hint="see hivemesh inbox"
                 )
             if run.origin.anchor != self._anchor:
                 await run.set_origin(msgspec.structs.replace(run.origin, anchor=self._anchor))
@@ -719,7 +719,7 @@ class Jobs:
                     ports.store.tasks(id_), before=before
                 ):
                     ports.context.tell_set_aside(
-                        f"the old job {id_[:12]} was never accepted, and its work was set aside; to bring it back: "
+                        f"the old job {id_[:12]} was never accepted, and its work was saved; to bring it back: "
                         f"hivemesh undo {copy.id}"
                     )
             await ports.store.delete(id_)

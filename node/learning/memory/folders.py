@@ -30,7 +30,7 @@ from query.indexing.secret_scan import has_key_block, states_secret
 
 MARKER = ".hivemesh"
 """File in each folder that was filled. A folder without it was lost as a whole, which deletes nothing elsewhere."""
-NO_ROOM = "does not fit: the project has too many notes"
+NO_ROOM = "does not fit: the project has too many memory files"
 LISTED_MAX = 2 * ENTRIES_MAX
 """Files and subfolders that are looked at in a memory folder; further ones stay on their machine."""
 QUIET_S = 0.5

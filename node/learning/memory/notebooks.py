@@ -246,9 +246,9 @@ class Notebooks:
         self, repository: NotedRepository, before: Notes, after: Notes, also: Callable[[Connection], None] | None = None
     ) -> None:
         if not merge.fits(after.entries.values()):
-            raise Refused(f"{repository.project} would have too many notes; delete some", reason="full")
+            raise Refused(f"{repository.project} would have too many memory files; delete some", reason="full")
         if not before and len(self.digests) >= REPOSITORIES_MAX:
-            raise Refused(f"{REPOSITORIES_MAX} other projects have notes already", reason="full")
+            raise Refused(f"{REPOSITORIES_MAX} other projects have memory files already", reason="full")
         known = self.repositories().get(repository.key, repository)
 
         def put(connection: Connection) -> None:
@@ -294,7 +294,7 @@ class Notebooks:
             one[:2] for one in self.read(store.waiting) if one[1].startswith(OF_TASK) == source.startswith(OF_TASK)
         }
         if change and len(alike - {(repository.key, source)}) >= WAITING_MAX:
-            raise Refused("too many notes wait for an answer in the inbox", reason="full")
+            raise Refused("too many memory files wait for an answer in the inbox", reason="full")
         self._write(store.put_waiting, repository, source, label, theirs if change else Notes())
 
     def waiting(self) -> list[Waiting]:
@@ -329,7 +329,9 @@ class Notebooks:
         folder, key = self.folders.get(path, Folder()), asked.repository.key
         waiting = folder.doubted
         if waiting is None or (waiting.repository.key, waiting.texts) != (key, asked.texts):
-            raise Refused("these notes have changed since they were shown", reason="changed", hint="hivemesh inbox")
+            raise Refused(
+                "these memory files have changed since they were shown", reason="changed", hint="hivemesh inbox"
+            )
         before, shown = self.read(store.notes, key), self.read(store.shown, path, key) | waiting.files
         after = waiting.after if is_accepted else before
         own = Notes(merge.by_id(one for entries in waiting.files.values() for one in entries))

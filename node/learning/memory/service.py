@@ -114,7 +114,7 @@ class Memory:
         self._books.refresh()
         troubled = (one for one in self._books.folders.values() if one.held or one.problem or one.has_conflict)
         names = ", ".join(sorted({one.repository.project for one in troubled if one.repository}))
-        return [f"notes on {names} are held back or in conflict; see hivemesh lesson memory"] if names else []
+        return [f"memory files of {names} are held back or in conflict; see hivemesh lesson memory"] if names else []
 
     async def _start_session(self, event: HookEvent) -> HookReply:
         return HookReply(text=await self._books.run(self._prepare, event) if self.exchange.is_on else "")
@@ -155,7 +155,7 @@ class Memory:
                 question = Question(
                     f"memory {one.repository.key} {one.source}",
                     "proposal",
-                    f"notes on {project} from {one.label}",
+                    f"memory of {project} from {one.label}",
                     text,
                     partial(self._settle, one),
                     ("accept", "reject"),
@@ -170,7 +170,7 @@ class Memory:
             raise Refused("answer with accept or reject", reason="answers")
         await self._books.run(self._books.settle, waiting, option == "accept")
         self._look.set()
-        return f"the notes are {option}ed"
+        return f"the memory files are {option}ed"
 
     async def list_notes(self, call: Call) -> object:
         """Describe the notes of all projects or one, after an exchange with the other machines."""
@@ -209,7 +209,9 @@ class Memory:
                 raise Usage(f"several projects are called {project}", hint=f"use --project {keys}")
             repository = next(iter(named), None)
         if repository is None:
-            cause = f"no project {project} has notes" if project else "this folder is in no project; add --project NAME"
+            cause = (
+                f"no project {project} has a memory" if project else "this folder is in no project; add --project NAME"
+            )
             raise Usage(cause, hint="hivemesh lesson memory")
         name = await books.run(books.restore, repository, call.text("name"))
         self._look.set()

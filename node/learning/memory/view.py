@@ -47,7 +47,7 @@ def question_text(waiting: Waiting) -> str:
         return text
     return (
         f"The folder is {_printable(str(waiting.folder))}\n"
-        "If you reject, it gets the shared notes instead, and hivemesh lesson memory --restore NOTE brings back one "
+        "If you reject, it gets the shared memory instead, and hivemesh lesson memory --restore NOTE brings back one "
         f"of its own.\n{text}"
     )
 
@@ -75,7 +75,7 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
         "problems": [
             *(_printable(one.problem) for one in mine.values() if one.problem),
             *(
-                f"autoMemoryDirectory is set for {_printable(top)}: the notes in that folder do not travel"
+                f"autoMemoryDirectory is set for {_printable(top)}: the memory files in that folder do not travel"
                 for top in tops
                 if is_redirected(books.claude_dirs, top)
             ),

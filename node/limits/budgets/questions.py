@@ -81,7 +81,7 @@ class Questions:
             )
         if is_common:
             yes += f" to {whom}" if standing.scope else ""
-            yes += " on all machines where the one that answers may speak"
+            yes += " on all machines where the one that answers may control sessions"
         text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
@@ -111,12 +111,12 @@ class Questions:
         note = await self._meter.go_on(standing)
         if self._is_common(standing):
             await self._share(standing)
-            return f"{note}, here and on the machines where this one may speak"
+            return f"{note}, here and on the machines where this one may control sessions"
         return note
 
     def _of_pauses(self, listed: Iterable[Subject]) -> Iterable[Proposal]:
         if self._pauses.damaged:
-            text = "A yes writes it again without any pause. Until then every tool call asks."
+            text = "Allowing writes it again without any pause. Until then every tool call asks."
             yield Proposal(
                 "pauses",
                 "the file of paused sessions is damaged",

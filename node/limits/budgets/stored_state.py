@@ -102,7 +102,7 @@ class Memory:
             async with self._storing:
                 await self._store(self._allowed)
         except OurFault as fault:
-            _log.warning("notices of limits may be repeated after a restart: %s", fault.message)
+            _log.warning("notifications of limits may be repeated after a restart: %s", fault.message)
 
     async def _store(self, allowed: dict[str, int]) -> None:
         fields = {"allowed": allowed, "told": self._told, "periods": dict(self._periods), "boot": self._boot}

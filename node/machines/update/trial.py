@@ -186,7 +186,7 @@ def take_back(reason: str = INTERRUPTED) -> None:
     except (MeshError, OSError) as error:
         sys.exit(
             f"hivemesh: an update cannot be taken back yet: {error}\n"
-            "  mend that, and the next command tries again; or, to leave the databases as they are, "
+            "  fix that, and the next command tries again; or, to leave the databases as they are, "
             f"delete {installation.plan_file}"
         )
     discard_copies(home)

@@ -40,7 +40,7 @@ A task's `tree` has its files; copy those that you need. It is a git work tree,
 and the task may have changed the git settings in `repo`.
 """,
     ("*/files",): """\
-`files` has set-aside files as they were; to put them back:
+`files` has the saved files as they were; to put them back:
 
     cp -a files/. WORK_TREE
 """,
@@ -118,7 +118,7 @@ def list_only_copies(home: Home, deleted: Sequence[Path]) -> list[OnlyCopy]:
         for path in sorted(Path(home.handoffs_dir).glob("*.patch"))
     ]
     found += [
-        OnlyCopy(Path(copy.folder), f"undo-{copy.id}", f"set aside from {copy.path} before: {copy.what}")
+        OnlyCopy(Path(copy.folder), f"undo-{copy.id}", f"saved from {copy.path} before: {copy.what}")
         for copy in list_copies(str(home.undo_dir))
     ]
     found += [

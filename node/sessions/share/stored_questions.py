@@ -11,7 +11,7 @@ from node.hooks.gate.projects.stored_by_name import CARRY, LESSONS, candidates
 from node.hooks.gate.repository import remembered_folders
 from node.hooks.gate.work_tree import WorkTree
 
-TITLES = {CARRY: "carried files", LESSONS: "lessons without a repository"}
+TITLES = {CARRY: "copied secret files", LESSONS: "lessons without a repository"}
 """By subject, which is also the flag of ``rule assign``."""
 
 
@@ -37,7 +37,7 @@ def _described(gate_dir: str, label: str, identity: str) -> str:
     for folder in remembered_folders(gate_dir):
         if is_same(quick_identity(WorkTree(folder)), identity):
             return f"the repository of {folder}"
-    return f"the repository {label} of another machine (a task that lacks carried files prints its repository's id)"
+    return f"the repository {label} of another machine (a task that lacks its secret files prints its repository's id)"
 
 
 def assign_stored(gate_dir: str, name: str, subject: str, place: str) -> str:

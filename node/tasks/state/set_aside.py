@@ -55,15 +55,15 @@ async def keep_only_copies(
     except NotSaved as failed:
         raise refusal(failed) from None
     if copy is not None:
-        _log.info("%s: work was set aside; to bring it back: hivemesh undo %s", what, copy.id)
+        _log.info("%s: work was saved; to bring it back: hivemesh undo %s", what, copy.id)
     return copy
 
 
 def refusal(failed: NotSaved) -> Refused:
     """Return the error with which a deletion is given up."""
-    hint = "mend that, or move or delete the files yourself; then run the command again"
+    hint = "fix that, or move or delete the files yourself; then run the command again"
     return Refused(
-        f"work that may exist nowhere else cannot be set aside, so it stays ({failed.why})",
+        f"work that may exist nowhere else cannot be saved for undo, so it stays ({failed.why})",
         reason="not_saved",
         hint=hint,
     )

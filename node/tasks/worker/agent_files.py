@@ -50,7 +50,7 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
         if not context.is_mine(task.key.requester):  # Another person's tasks must not fill the store.
             names, note = [], _some("not in the result, and deleted on the worker", [*names, *unreadable])
         elif unreadable:
-            note = _some("cannot be read, and was not set aside", unreadable)
+            note = _some("cannot be read, and was not saved for undo", unreadable)
         if is_kept(folder):  # The whole tree stays where it is.
             staying = {one.removeprefix("tree/"): sizes[one] for one in names if one.startswith("tree/")}
             names = [one for one in names if not one.startswith("tree/")]
@@ -63,7 +63,7 @@ async def keep_agent_files(context: TaskContext, task: Task, event: WorkerEvent)
         other = await run_sync(_set_aside, context, task, folder, set(names) - sendable, folder / OTHER_FILES)
     except (OSError, NotSaved) as error:
         why = error.strerror if isinstance(error, OSError) else error.why
-        note = f"the agent's files outside its result cannot be set aside ({why}); its tree stays on the worker. "
+        note = f"the agent's files outside its result cannot be saved ({why}); its tree stays on the worker. "
         with suppress(OSError):
             (folder / MARK).touch()
     copies = tuple(filter(None, (ignored, other)))

@@ -192,7 +192,7 @@ async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) 
     if (folder / WORKSPACE).is_dir() or (task.spec.agent and context.is_mine(task.key.requester)):
         loss = Loss([f"{folder}/{path}" for path in paths], ignored=())
         if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
-            note += f" (set aside there: hivemesh undo {copy.id})"
+            note += f" (saved there: hivemesh undo {copy.id})"
     await run_sync(delete_paths, folder, paths)
     (folder / EXTRA / _NOTE).write_text(f"{_read(folder, _NOTE)}{note}. ", encoding="utf-8")
 

@@ -153,7 +153,7 @@ async def clear_work(context: TaskContext, folder: Path, inode: int = 0) -> bool
         return False
     if copy is not None:
         context.tell_set_aside(
-            f"the work of task or terminal {folder.name[:12]} may exist nowhere else, and was set aside; "
+            f"the work of task or terminal {folder.name[:12]} may exist nowhere else, and was saved; "
             f"to bring it back: hivemesh undo {copy.id}"
         )
     return True
@@ -194,7 +194,7 @@ async def set_work_aside(
         raise refusal(failed) from None
     except OSError as error:
         raise Refused(
-            f"its work cannot be set aside: {error.strerror}", reason="not_saved", hint="free some disk space"
+            f"its work cannot be saved for undo: {error.strerror}", reason="not_saved", hint="free some disk space"
         ) from None
     copy = await keep_only_copies(
         context.undo_dir, [loss, Loss([*outside, str(real / MARK)], ignored=())], what, link=True

@@ -107,7 +107,7 @@ async def check_fetched(context: TaskContext, task: Task) -> None:
         if version_of(head) not in ("", task.terminal.fetched):
             hint = (
                 f"fetch them on the machine that opened it (hivemesh diff {task.text_id[:12]}), "
-                "or set them aside with --force"
+                "or save them for undo with --force"
             )
             raise Refused(
                 f"the tree of {task.terminal.name} has changes that are stored nowhere else",

@@ -264,7 +264,7 @@ class TreeReceiver:
         if written.copy is not None:
             here = self.context.tasks.directory.me.name
             sentences.append(
-                f"the uncommitted files that this replaced are set aside; to bring them back, on {here}: "
+                f"the uncommitted files that this replaced are saved; to bring them back, on {here}: "
                 f"hivemesh undo {written.copy.id}"
             )
         return sentences

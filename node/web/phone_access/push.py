@@ -42,7 +42,7 @@ async def set_push(home: Home, live: LiveSettings, notices: Notices, page_url: C
         )
         if error := await notices.try_line(line, live.name()):
             raise OurFault(
-                f"the test notice failed, and nothing was changed: {error}",
+                f"the test notification failed, and nothing was changed: {error}",
                 hint="check the URL; for one that takes JSON, add --webhook",
             )
 

@@ -58,7 +58,7 @@ def test_a_yes_to_a_plan_names_the_mode_and_a_plain_one_allows_nothing_more(
     hook = session.prompt("ExitPlanMode", plan="Mend it.")
     item = session.item(nodes[2])
     assert item["modes"] == ["manual", "accept-edits", "auto"]
-    assert "--mode is for a yes" in nodes[2].run("answer", item["id"], "deny", "--mode", "auto", code=2).err
+    assert "--mode is for approving" in nodes[2].run("answer", item["id"], "deny", "--mode", "auto", code=2).err
     nodes[2].run("allow", item["id"], *options)
     assert reply(hook)["updatedPermissions"] == [{"type": "setMode", "mode": mode, "destination": "session"}]
 

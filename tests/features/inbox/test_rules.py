@@ -172,7 +172,7 @@ def test_another_machine_s_prompt_is_told_once_the_typing_ends(pair: tuple[Node,
         ] == [True]
         assert b"CONTENT" not in posted[0].body + posted[1].body
         assert ask(laptop, "status")["warnings"] == [
-            "the last notice of rule 3 (ntfy) failed: the server answered with status 403"
+            "the last notification of rule 3 (ntfy) failed: the server answered with status 403"
         ]
         assert [row["sent"] for row in ask(laptop, "notify", "test", code=1)] == [True, True, False]
     said += [

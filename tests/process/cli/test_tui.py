@@ -276,7 +276,7 @@ def test_an_older_node_is_named_and_the_fewer_fields_of_an_agent_are_shown(tmp_p
         with open_window(desk, words) as window:
             if case == "older node":
                 window.ends(5)
-                assert "too old for the full-screen view" in window.text()
+                assert "too old for the TUI" in window.text()
                 return
             window.shows("wait", "? help")
             window.keys("/", "e", "Enter", *["j"] * 30, *"gsggssssvzfffffff", *["k"] * 30, "z", "End", "a")

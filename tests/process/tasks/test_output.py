@@ -56,7 +56,7 @@ def test_a_forgotten_artifact_is_named_set_aside_fetched_and_put_back(project: P
     assert "left on mini: out/ (1B); hivemesh" in first
     assert "left on" not in project.run("true").err
     second = project.run("ls out", "--artifact", "out")
-    assert (second.out, "set aside on mini" in second.err) == ("", True)
+    assert (second.out, "saved for undo on mini" in second.err) == ("", True)
 
     model.parent.mkdir()
     model.write_text("mine")

@@ -206,7 +206,7 @@ class SettingsPane(ListPane):
         if key not in ("a", "d", "enter"):
             return False
         if items is None:
-            self.tell(f"{row['key']} is invalid; mend it in the file, or take the default with D", error=True)
+            self.tell(f"{row['key']} is invalid; fix it in the file, or take the default with D", error=True)
         elif key == "d":
             self._change(row, items[:index] + items[index + 1 :])
         elif key == "a" or not items:

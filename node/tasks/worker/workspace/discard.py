@@ -98,7 +98,7 @@ async def save_discarded(context: TaskContext) -> None:
                 set_aside(folder)
             except OSError as error:
                 context.tell_set_aside(
-                    f"the output of tasks in {folder} cannot be set aside: {error.strerror}; "
+                    f"the output of tasks in {folder} cannot be saved for undo: {error.strerror}; "
                     "save what you need from it, then delete it"
                 )
                 continue
@@ -112,7 +112,7 @@ def sentence_of(copy: OutputCopy) -> str:
     """Describe a copy, with the command that puts it back."""
     first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
     what = "an agent's work" if copy.reason == "agent" else "output in a workspace"
-    return f"{what}{first} was set aside; to bring it back on the worker, there: hivemesh undo {copy.id}"
+    return f"{what}{first} was saved; to bring it back on the worker, there: hivemesh undo {copy.id}"
 
 
 def note_for_old_requester(context: TaskContext, task: Task, left: LeftOutput | None) -> str:

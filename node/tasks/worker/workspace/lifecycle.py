@@ -195,7 +195,7 @@ class Workspaces:
             if not is_kept(folder):
                 discard_taken(self._context, folder, reason)
         except OSError as error:
-            self._context.tell_set_aside(f"the output in {folder} cannot be set aside, and stays: {error.strerror}")
+            self._context.tell_set_aside(f"the output in {folder} cannot be saved, and stays: {error.strerror}")
             with suppress(OSError):
                 (folder / MARK).touch()
 

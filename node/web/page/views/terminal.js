@@ -115,7 +115,7 @@ export function terminalView(terminal, isNew) {
   drawn = new Map(lines.map((text) => [text, drawn.get(text) ?? line(text)]));
   const onclick = (event) => getSelection().isCollapsed && event.currentTarget.querySelector(".cursor").focus({ preventScroll: true });
   const hint = !shown?.frame ? "Connecting. Keys are not sent until the picture is there."
-    : shown.frame.state.ended ? "The program has ended." : shown.frame.read_only || "Click it or press i to type. Ctrl-] gives the keys back to the page.";
+    : shown.frame.state.ended ? "The program has ended." : shown.frame.read_only || "Click it or press i to type. Ctrl-] gives the keys back to the dashboard.";
   return [
     problem(shown?.error ?? (scrolled === terminal && reading.error)),
     h("div.terminal", { key: terminal, class: !shown?.frame && "apart", onclick },

@@ -52,7 +52,7 @@ def test_routine_copies_are_listed_only_on_request(home: Path, tmp_path: Path) -
 
 
 def test_copies_are_listed_newest_first_and_come_back_by_the_start_of_their_id(home: Path, tmp_path: Path) -> None:
-    assert call_here(home, "undo") == (0, "", "nothing was set aside on this machine\n")
+    assert call_here(home, "undo") == (0, "", "nothing was saved for undo on this machine\n")
     shop = tmp_path.resolve() / "shop"
     older, newer = destroy(home, shop, "a.txt"), destroy(home, shop, "b\x1b[2J.txt", "rm \x1b[2J")
 
@@ -81,7 +81,7 @@ def test_copies_are_listed_newest_first_and_come_back_by_the_start_of_their_id(h
         0,
         f"put back in {shop}:\n  a.txt\n",
         "the whole copy may replace later work in:\n  a.txt\n"
-        f"what was there is set aside (1 file); to get it back: hivemesh undo {replaced}\n",
+        f"what was there is saved (1 file); to get it back: hivemesh undo {replaced}\n",
     )
     assert (shop / "a.txt").read_text() == "work"
     assert json.loads(call_here(home, "undo", replaced, "--json").out)["files"] == ["a.txt"]

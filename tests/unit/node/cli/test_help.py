@@ -130,6 +130,11 @@ def test_a_released_name_of_a_page_prints_the_page_with_its_subject(tmp_path):
     assert find_page("../README") is None
 
 
+def test_the_usual_terms_lead_to_their_pages():
+    found = [find_page(name).stem for name in ("notifications", "tui", "memory", "problems", "glossary")]
+    assert found == ["screens-and-notices", "screens-and-notices", "memory", "troubleshooting", "glossary"]
+
+
 @pytest.mark.parametrize(
     ("words", "kind", "name"),
     [

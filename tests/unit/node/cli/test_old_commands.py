@@ -97,7 +97,7 @@ def test_a_line_asks_the_node_what_its_counterpart_asks(served, old, new, monkey
         ("claudectl --clean --older-than 36h --finished", '"cleanupPeriodDays": 2'),
         ("claudectl --kill-on-budget", "needs --budget"),
         ("claudectl --brain-lite wild", "takes status, off"),
-        ("claudectl hive accept-mode all", "without your yes"),
+        ("claudectl hive accept-mode all", "until you confirm"),
         ("claudectl hive share hook SECRET", "hooks never are"),
         ("claudectl hive consent a --allow-peer b --allow-peer c", "at a time"),
         ("claudectl --mode fast", "only for status, on, off, auto"),

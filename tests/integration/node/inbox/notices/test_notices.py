@@ -82,10 +82,10 @@ async def test_a_command_gets_fields_only_as_variables(tmp_path):
 async def test_failures_are_warnings_until_the_line_works_or_goes(tmp_path):
     async with running(tmp_path, [row()], 'run:"test -e mended"', "say:more") as sender:
         await wait(lambda: len(sender.warnings()) == 2)
-        assert min(sender.warnings()) == "the last notice of rule 2 (run) failed: the command exited with 1"
+        assert min(sender.warnings()) == "the last notification of rule 2 (run) failed: the command exited with 1"
         (tmp_path / "mended").touch()
         assert [one["sent"] for one in await sender.test("mini")] == [True]
-        assert sender.warnings() == ("the last notice of rule 3 (say) failed: claude s1 cannot hear more",)
+        assert sender.warnings() == ("the last notification of rule 3 (say) failed: claude s1 cannot hear more",)
         sender.use([])
         assert not sender.warnings()
 

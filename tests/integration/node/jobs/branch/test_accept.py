@@ -387,7 +387,7 @@ async def test_nothing_is_changed_if_an_only_copy_cannot_be_set_aside(top, tmp_p
     job = await JobLine.start(top, tmp_path)
     await job.step({"notes": None, "b": "new\n"})
     (tmp_path / "undo").touch()
-    with pytest.raises(Refused, match="cannot be set aside"):
+    with pytest.raises(Refused, match="cannot be saved for undo"):
         await accepted(job)
     assert status(top) == ["?? notes"]
     await job.line.discard()
