@@ -7,6 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from node import VERSION
+from node.web.replies.schemas import reply_schemas
 from node.web.route import Route
 
 _FIELDS: dict[type, dict[str, Any]] = {
@@ -21,7 +22,6 @@ _SHAPES = {
     "Object": "",
     "Error": "error:Fault",
     "Fault": "kind:string message:string hint:string",
-    "Action": "do:string label:string needs:string? refused:string?",
     "Token": "id:string kind:string name:string rights:string[] subject:string? created_at:string expires_at:string?",
     "Proof": "proof:string",
     "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? "
@@ -35,42 +35,22 @@ _SHAPES = {
     "Topology": "nodes:Object[] links:Link[]",
     "Link": "from:string to:string kind:string via:string[] rtt_ms:number?",
     "Project": "key:string project:string folder:string branch:string?",
-    "Session": (
-        "node:string name:string session:string? agent:string project:string? cwd:string? branch:string? model:string? "
-        "status:string "
-        "since:string? waiting_for:string? tokens:Object cost_usd:number? context_pct:number? health:string[] "
-        "task:string? age_s:number? stale:boolean"
-    ),
-    "Task": "task:string attempt:integer node:string name:string state:string kind:string actions:Action[]",
     "Output": "pieces:Piece[] gaps:Object[] next:integer done:boolean",
     "Piece": "stream:string offset:integer",
     "Diff": "diff:string cut:boolean notes:string[]",
-    "InboxItem": (
-        "id:string node:string name:string kind:string session:string? task:string? what:string command:string "
-        "digest:string since:string "
-        "complete:boolean can_answer:boolean actions:Action[]"
-    ),
-    "Job": "job:string node:string name:string project:string text:string state:string round:integer steps:Step[] "
-    "inbox:string[] left_s:integer? "
-    "budget_usd:number? cost_usd:number? tokens:integer actions:Action[]",
-    "Step": (
-        "step:string title:string state:string after:string[] task:string? attempt:integer name:string? agent:string? "
-        "model:string? "
-        "checks:Object[] findings:Object[] cost_usd:number? reason:string? actions:Action[]"
-    ),
     "Document": "job:string document:string text:string",
     "JobDiff": "job:string diff:string cut:boolean files:Object[]",
     "Lesson": "lesson:string scope:string category:string state:string score:number actions:Action[]",
 }
 """The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. The others are in
-docs/reference/json.md.
+docs/reference/json.md. Sessions, tasks, inbox items and jobs are declared in full in ``node.web.replies``.
 """
 
 
 def _schema(kind: str) -> dict[str, Any]:
     if kind.endswith("[]"):
         return {"type": "array", "items": _schema(kind[:-2])}
-    if kind in _SHAPES:
+    if kind[0].isupper():
         return {"$ref": f"#/components/schemas/{kind}"}
     return {"type": [kind[:-1], "null"] if kind.endswith("?") else kind}
 
@@ -82,6 +62,13 @@ def _object(shape: str) -> dict[str, Any]:
         "properties": {name: _schema(kind) for name, kind in fields.items()},
         "required": list(fields),
     }
+
+
+def _components() -> dict[str, Any]:
+    declared = reply_schemas()
+    for name in ("Task", "InboxItem"):  # Commands print these without actions, but every route adds them.
+        declared[name]["required"].append("actions")
+    return declared | {name: _object(shape) for name, shape in _SHAPES.items()}
 
 
 def _operation(route: Route) -> dict[str, Any]:
@@ -136,7 +123,7 @@ def openapi_document(routes: Iterable[Route]) -> dict[str, Any]:
         },
         "paths": paths,
         "components": {
-            "schemas": {name: _object(shape) for name, shape in _SHAPES.items()},
+            "schemas": _components(),
             "responses": {
                 "Error": {"description": "Not done.", "content": {"application/json": {"schema": _schema("Error")}}}
             },

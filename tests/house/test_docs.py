@@ -23,6 +23,7 @@ from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
 from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
 from node.cli.commands import COMMANDS, command_parser
+from node.cli.help.screens import help_text
 from node.cli.help.texts import all_texts, find_command
 from node.cli.parser import ArgumentParser, shown_options
 from tests.reference.pages import BLOCKS, generated, quantity
@@ -97,16 +98,18 @@ def parsers(parser: ArgumentParser, words: list[str]) -> Iterator[tuple[list[str
         yield from parsers(inner, [*words, name])
 
 
-def test_every_command_and_option_is_in_the_reference():
-    told, old = sections(read("reference/commands.md")), read("reference/old-spellings.md")
+def test_every_command_and_option_has_help():
+    screens = {path: help_text(path, 100) for path, text in all_texts().items() if not text.hidden}
+    old = read("reference/old-spellings.md")
     missing = []
     for words, parser in (found for name in COMMANDS for found in parsers(command_parser(name), name.split())):
         path, rest = find_command(words)
         assert not rest, f"{words} has no help"
         if not all_texts()[path].hidden:
-            body = "".join(text for heading, text in told.items() if f"{heading} ".startswith(f"hivemesh {path} "))
+            body = "".join(text for name, text in screens.items() if f"{name} ".startswith(f"{path} "))
             options = [option for action in parser.arguments() for option in shown_options(action)]
             missing += [(*words, option) for option in options if option not in body + old]
+            missing += [(*words, one.dest) for one in parser.arguments() if one.option_strings and not one.help]
     assert not missing
 
 
@@ -137,12 +140,9 @@ FIELDS = [
     ("up", "node.app", "facts"),
     ("down", "node.cli.node.up", "_down"),
     ("self service", "node.cli.node.service", "_facts"),
-    ("A session", "node.sessions.status.summary", "fleet_row"),
     ("session show", "node.sessions.show.detail", "describe"),
     ("session show", "node.sessions.show.detail", "_model"),
     ("session show", "node.sessions.show.detail", "_file"),
-    ("A task", "node.tasks.state.task", "task_json"),
-    ("An inbox item", "node.inbox.inbox", "json"),
     ("inbox, allow, deny", "node.inbox.handlers", "answer"),
     ("run, delegate, logs", "node.cli.tasks.follow", "output_lines"),
     ("lesson status", "hive.knowledge.curator", "status"),

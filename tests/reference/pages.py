@@ -11,6 +11,7 @@ import re
 import textwrap
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from pathlib import Path
+from typing import Any
 from unittest import mock
 
 from mesh.base import known_secrets
@@ -18,7 +19,6 @@ from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
-from node.cli.help.screens import help_text
 from node.cli.help.texts import arguments_at, load_texts
 from node.cli.parser import shown_options
 from node.cli.tui import keys, panes
@@ -29,12 +29,21 @@ from node.hooks.plugins.commands import _COMMANDS as SLASH_COMMANDS
 from node.tasks.state.run_times import RunTimes
 from node.web.metrics.series import SERIES
 from node.web.openapi import openapi_document
+from node.web.replies.action import Action
+from node.web.replies.schemas import REPLIES, objects_in, reply_schemas
 from node.web.service import Service
 
 ROOT = Path(__file__).parents[2]
 REFERENCE = ROOT / "docs/reference"
 _SIZES = {"TiB": 1 << 40, "GiB": 1 << 30, "GB": 10**9, "MiB": 1 << 20, "MB": 10**6, "KiB": 1 << 10}
 _TIMES = {"days": 86_400, "h": 3_600, "min": 60}
+_REPLY_HEADINGS = {
+    "Session": "A session",
+    "Task": "A task",
+    "InboxItem": "An inbox item",
+    "Job": "A job",
+    "Action": "An action",
+}
 
 
 def generated(name: str) -> str:
@@ -75,11 +84,39 @@ def quantity(name: str, value: float) -> str:
 
 
 def commands() -> Iterator[str]:
-    yield f"```text\n{help_text('', 100)}\n```"
-    for path in load_texts():
-        yield f"{'###' if ' ' in path else '##'} hivemesh {path}"
-        screen = re.sub(r"(?m)^Global options: .*\n?", "", help_text(path, 100))
-        yield f"```text\n{screen.strip()}\n```"
+    rows = [(f"`{path}`", text.title or text.about) for path, text in load_texts().items()]
+    yield table(("command", "what it does"), rows)
+
+
+def replies() -> Iterator[str]:
+    schemas = reply_schemas()
+    for reply in (*REPLIES, Action):
+        yield f"### {_REPLY_HEADINGS[reply.__name__]}"
+        yield from _fields(schemas[reply.__name__])
+        for part in dict.fromkeys(objects_in(reply)):
+            if part not in (reply, Action):
+                yield f"#### {part.__name__}"
+                yield from _fields(schemas[part.__name__])
+
+
+def _fields(schema: dict[str, Any]) -> Iterator[str]:
+    yield paragraph(schema["description"])
+    rows = [
+        (f"`{name}`" if name in schema["required"] else f"`{name}?`", _type_name(field), field["description"])
+        for name, field in schema["properties"].items()
+    ]
+    yield table(("field", "type", "meaning"), rows)
+
+
+def _type_name(schema: dict[str, Any]) -> str:
+    if "anyOf" in schema:
+        return " or ".join(sorted(map(_type_name, schema["anyOf"]), key=lambda name: name == "null"))
+    if "$ref" in schema:
+        name = schema["$ref"].rpartition("/")[2]
+        return f"[{name}](#{_REPLY_HEADINGS.get(name, name).lower().replace(' ', '-')})"
+    if schema["type"] == "array":
+        return f"{_type_name(schema['items'])}[]"
+    return schema["type"]
 
 
 def old_commands() -> Iterator[str]:
@@ -228,6 +265,7 @@ BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
     "commands.md": (commands,),
     "dangers.md": (dangers, danger_paths, danger_patterns),
     "http.md": (routes,),
+    "json.md": (replies,),
     "keys.md": (list_keys, overview_keys, pane_keys, dashboard_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),

@@ -9,7 +9,8 @@ from contextlib import closing
 from mesh.base.db import Connection
 from node.base.config.settings import SETTINGS
 from node.cli.help.pages import list_pages
-from node.cli.help.texts import load_texts
+from node.cli.help.texts import arguments_at, load_texts
+from node.cli.parser import shown_options
 
 RESULTS_MAX = 6
 """Results of each kind."""
@@ -24,11 +25,18 @@ def search(question: str) -> dict[str, list[tuple[str, str]]]:
     """Return names and descriptions by kind, the best first."""
     words = [word for word in re.findall(r"[^\W_]+", question.lower()) if not _FILLERS.fullmatch(word)][:WORDS_MAX]
     commands = [
-        (path, one.title or one.about, " ".join((one.text, *one.examples))) for path, one in load_texts().items()
+        (path, one.title or one.about, " ".join((one.text, *one.examples, *_options(path))))
+        for path, one in load_texts().items()
     ]
     settings = [(one.key, one.about, "") for one in SETTINGS]
     kinds = {"commands": commands, "settings": settings, "sections": list(_sections())}
     return {kind: _best(entries, words) if words else [] for kind, entries in kinds.items()}
+
+
+def _options(path: str) -> Iterator[str]:
+    for argument in arguments_at(path):
+        yield from shown_options(argument)
+        yield argument.help or ""
 
 
 def _sections() -> Iterator[Entry]:

@@ -12,6 +12,7 @@ from mesh.base.errors import MeshError
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
 from tests.process.terminals import ask
+from tests.reference.replies import check_replies
 
 AGENT = {"CLAUDECODE": "1"}
 
@@ -79,6 +80,9 @@ def test_a_job_is_seen_and_answered_from_another_machine_but_by_no_agent(fleet: 
             lambda: [row["why"] for row in ask(mini, "report", since_ms=0)["stopped"] if row["job"] == job],
         )[0]
     )
+    check_replies("Job", blocked, laptop.ask("job", "show", job), *mini.ask("job", "list"))
+    check_replies("InboxItem", item)
+    check_replies("Task", *laptop.ask("task", "list", "--all"))
     assert item_of(laptop, job)["digest"] == item["digest"]
     assert mini.fault("answer", item["id"], "retry", code=5, **AGENT)["reason"] == "agent_caller"
     mended.touch()

@@ -20,6 +20,7 @@ from node.hooks.command import hook_argv
 from tests.fakes.transcripts import Claude, process_note, stamp, start_of
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, git, repository, until
+from tests.reference.replies import check_replies
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -217,4 +218,5 @@ def test_wait_takes_a_session_with_more_subagents_than_its_record_holds(world: W
         return any(len(row["subagents"]) + row["subagents_omitted"] == 70 and row["status"] == "ended" for row in rows)
 
     until("all sub-agents are counted, and the search for the session's process is over", counted)
+    check_replies("Session", *world.laptop.ask("fleet", "--all"))
     assert world.laptop.run("wait", "crowd").out == "ended\n"

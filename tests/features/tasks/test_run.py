@@ -16,6 +16,7 @@ from tests.process import shapes
 from tests.process.nodes import Network, Node, git, repository, until
 from tests.process.prompts import verb
 from tests.process.shapes import check
+from tests.reference.replies import check_replies
 
 
 @dataclass
@@ -120,6 +121,7 @@ def test_what_asks_is_allowed_from_a_third_machine_and_never_by_who_wants_it(fle
     command, task = started(fleet.laptop, "tower", "--", "sh", "-c", "echo allowed; exit 4")
     item = waiting(fleet.tower, task)
     check(fleet.tower.ask("inbox"), shapes.INBOX)
+    check_replies("InboxItem", item)
     assert "echo allowed" in item["command"]
     assert waiting(fleet.mini, task)["digest"] == item["digest"]
     assert fleet.ben.ask("inbox") == []
@@ -251,6 +253,7 @@ def test_a_retried_task_waits_once_to_be_applied(fleet: Fleet) -> None:
     laptop.ask("retry", task)
     assert laptop.ask("wait", task)["attempt"] == 2
     assert [row["id"] for row in verb(laptop, "ready")].count(task) == 1
+    check_replies("Task", *laptop.ask("task", "list", "--all"))
 
 
 @pytest.mark.parametrize(("history", "commits"), [("none", 1), ("2", 3), ("all", 4)])

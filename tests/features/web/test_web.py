@@ -20,6 +20,7 @@ from tests.fakes.http_client import Client
 from tests.features.fleet import open_network
 from tests.process.nodes import NEAR_S, Network, Node, git, repository, until
 from tests.process.prompts import Session, reply, verb
+from tests.reference.replies import check_replies
 
 needs_curl = pytest.mark.skipif(not shutil.which("curl"), reason="needs curl")
 KEY = "ghp_" + "aB3dE5fG7h" * 4
@@ -105,6 +106,8 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
             validate_reply(
                 world.script.get(path.format(**ids) + query), schema | {"components": document["components"]}
             )
+    for name, command in {"Session": "fleet", "Task": "tasks", "InboxItem": "inbox"}.items():
+        check_replies(name, *world.laptop.ask(command), *world.mini.ask(command))
     for path, name in {
         "sessions": "fleet",
         "peers": "peers",

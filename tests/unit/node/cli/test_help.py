@@ -141,6 +141,7 @@ def test_the_usual_terms_lead_to_their_pages():
         ("my laptop was stolen", "commands", "machine remove"),
         ("budget", "commands", "spend limit"),
         ("stop an agent", "commands", "stop"),
+        ("if-hash", "commands", "config set"),
         ("sandboxes", "settings", "tasks.sandbox"),
         ('"Slurm" AND (partition*', "sections", "slurm"),
     ],

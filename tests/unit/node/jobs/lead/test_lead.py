@@ -18,6 +18,7 @@ from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered
 from node.jobs.state.job import Settings
 from tests.effort import soak_only
+from tests.reference.replies import check_replies
 from tests.sim.jobs import Reply, World, prompt_of, verdict
 from tests.unit.node.jobs.lead.worlds import HEAD, TWO, blocked, decide, goal, in_turn, plan, task
 
@@ -108,6 +109,8 @@ def test_after_outside_text_the_lead_only_proposes_also_in_the_next_job(is_own):
     )
     assert (kinds(world), world.json()["untrusted"]["source"], len(world.of("write", "a"))) == (["proposal"], source, 1)
     assert "> port 80" in world.asks[0].text
+    added_by_service = {"created": None, "ended": None, "repository": None, "deliver": "local", "reachable": True}
+    check_replies("Job", world.json() | added_by_service)
     assert (world.answer("approve").run().job.state, world.json()["handled"]) == ("ready", [])
     assert kinds(blocked(decide(ANSWER), after=predecessor_of(world.job))) == ["proposal"]
 

@@ -1,0 +1,58 @@
+"""An inbox item, as ``inbox --json`` prints it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, NotRequired, TypedDict
+
+from node.web.replies.action import Action
+
+
+class InboxItem(TypedDict):
+    """An inbox item is a request that waits for a person's answer."""
+
+    id: Annotated[str, "The item's id."]
+    since: Annotated[str, "When the item began to wait."]
+    node: Annotated[str, "The id of the machine on which the item waits."]
+    name: Annotated[str, "The name of the machine on which the item waits."]
+    reachable: Annotated[bool, "The item's machine is reachable."]
+    kind: Annotated[
+        str,
+        "`task` (a task wants to start), `permission` (an agent wants to use a tool), `question`, `proposal`, "
+        "`problem` or `gate` (a plan needs approval).",
+    ]
+    what: Annotated[str, "A description of the request."]
+    command: Annotated[str, "The command that would run, the diff, or the question."]
+    form: Annotated[str | None, "What `command` holds: `command`, `diff` or `text`."]
+    complete: Annotated[bool, "False if the text was shortened or secrets were removed from it."]
+    digest: Annotated[str, "A hash of the text shown. An answer is valid only for this hash."]
+    dangerous: Annotated[bool, "One of your rules, or the built-in list of dangerous calls, caused the request."]
+    why: Annotated[str | None, "The reason that the rule check gave for asking."]
+    can_answer: Annotated[bool, "You can allow the item from this machine."]
+    how: Annotated[str | None, "What to type to answer the item."]
+    advice: Annotated[
+        dict[str, Any] | None, "The reply of `rule test --lessons` for this tool call. Agents always get null."
+    ]
+    covers: Annotated[
+        list[dict[str, str]] | None,
+        "When a spending limit blocks several requests, the list shows only one item. This field has the `id`, "
+        "`node` and `name` of the hidden items, which you can still answer by id.",
+    ]
+    task: Annotated[
+        str | None, "The id of the task that asks. For a terminal without a session yet, this is the terminal's id."
+    ]
+    requester: Annotated[str | None, "The id of the machine that sent the task."]
+    session: Annotated[str | None, "The id of the session that asks."]
+    agent: Annotated[str | None, "The session's agent."]
+    project: Annotated[str | None, "The project that the request concerns."]
+    cwd: Annotated[str | None, "The session's working directory."]
+    mode: Annotated[
+        str | None,
+        "How the item is answered: `dialog`, `pass`, `screen`, `there`, `proposal`, `problem` or `decision`. "
+        "`hivemesh help notices` explains these values.",
+    ]
+    until: Annotated[str | None, "The deadline for an answer."]
+    open: Annotated[str | None, "The command that opens the session on its machine."]
+    questions: Annotated[int | None, "The number of questions that the agent asks."]
+    modes: Annotated[list[str] | None, "The permission modes that you can choose when you approve an agent's plan."]
+    options: Annotated[list[str] | None, "The answers that you can choose for a decision."]
+    actions: NotRequired[Annotated[list[Action], "The possible answers. Only the HTTP interface adds this field."]]

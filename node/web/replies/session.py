@@ -1,0 +1,126 @@
+"""A session, as ``fleet --json`` prints it."""
+
+from __future__ import annotations
+
+from typing import Annotated, NotRequired, TypedDict
+
+from node.web.replies.action import Action
+
+
+class GitState(TypedDict):
+    """A summary of `git status` in the session's folder."""
+
+    branch: Annotated[str | None, "The current branch. Null with a detached HEAD."]
+    ahead: Annotated[int | None, "The number of commits ahead of the upstream branch. Null without an upstream."]
+    behind: Annotated[int | None, "The number of commits behind the upstream branch. Null without an upstream."]
+    changed: Annotated[int, "The number of tracked files that differ from HEAD."]
+    untracked: Annotated[int, "The number of untracked files."]
+    conflicts: Annotated[int, "The number of files with merge conflicts."]
+    at: Annotated[str | None, "When HiveMesh first saw these values."]
+
+
+class Subagent(TypedDict):
+    """An agent that the session has started as a helper."""
+
+    id: Annotated[str, "The sub-agent's id."]
+    parent: Annotated[str | None, "The id of the sub-agent that started this one."]
+    depth: Annotated[int, "The nesting level, starting at 1."]
+    kind: Annotated[str | None, "The type of sub-agent."]
+    title: Annotated[str | None, "A short description of the sub-agent's work."]
+    status: Annotated[str, "One of the values of a session's `status`."]
+    since: Annotated[str | None, "When the status began."]
+    doing: Annotated[str | None, "The tool call that is running."]
+
+
+class Quota(TypedDict):
+    """The use of a subscription's quota."""
+
+    window: Annotated[str, "The period that the quota covers."]
+    used_pct: Annotated[float | None, "The percentage used."]
+    resets_at: Annotated[str | None, "When the quota resets."]
+
+
+class HealthFinding(TypedDict):
+    """A problem that a health check has found in a session."""
+
+    check: Annotated[str, "The name of the check."]
+    score: Annotated[int, "The severity. Higher is worse."]
+    since: Annotated[str | None, "When the problem began."]
+    text: Annotated[str, "A description of the problem."]
+
+
+class Session(TypedDict):
+    """A session is one conversation with an agent, or a terminal without an agent."""
+
+    node: Annotated[str, "The id of the session's machine."]
+    name: Annotated[str, "The name of the session's machine."]
+    session: Annotated[str | None, "The id that the agent gave the session. Null for a terminal without a session."]
+    agent: Annotated[str, "`claude`, `codex`, `gemini`, `opencode` or `shell`."]
+    title: Annotated[str | None, "The session's title."]
+    project: Annotated[str | None, "The project in which the session began."]
+    cwd: Annotated[str | None, "The latest working directory, without account names."]
+    branch: Annotated[str | None, "The git branch."]
+    model: Annotated[str | None, "The model that the agent uses."]
+    status: Annotated[
+        str,
+        "`needs_you` (a permission prompt or question is open), `your_turn`, `working`, `limited` (the quota is "
+        "used up), `stuck` (busy without progress), `ended` or `unknown`.",
+    ]
+    since: Annotated[str | None, "When the status began."]
+    status_source: Annotated[
+        str | None, "The evidence for the status: `hook`, `process`, `agent`, `transcript` or `age`."
+    ]
+    waiting_for: Annotated[str | None, "What the agent is asking you."]
+    doing: Annotated[str | None, "The tool call that is running."]
+    last_words: Annotated[str | None, "The start of the agent's last message."]
+    last_active: Annotated[str | None, "When the session was last active."]
+    errors: Annotated[int | None, "The number of failed tool calls."]
+    typing: Annotated[bool, "Somebody has just typed in the session's terminal."]
+    subagents: Annotated[list[Subagent], "The session's sub-agents."]
+    subagents_omitted: Annotated[int, "The number of sub-agents that did not fit in the list."]
+    tokens: Annotated[dict[str, int | None], "The token counts `input`, `output`, `cache_read` and `cache_write`."]
+    cost_usd: Annotated[
+        float | None, "The cost computed from tokens and prices, or the agent's own figure if that is higher."
+    ]
+    context_pct: Annotated[float | None, "How full the model's context window is."]
+    limit: Annotated[Quota | None, "The quota that the agent last reported."]
+    health: Annotated[
+        list[str],
+        "Words for the session's condition. A halted session has `paused` or `stopped`. Problems are `died`, "
+        "`retrying`, `api_error`, `conflict`, `unguarded`, `stuck`, `no_growth`, `tool_or_permission`, "
+        "`transcript_deleted` and `unreadable_lines:N`. Health checks add `context`, `loop`, `errors`, `spike`, "
+        "`no_edits`, `rereads` and `cache`.",
+    ]
+    findings: NotRequired[Annotated[list[HealthFinding], "The problems that health checks have found."]]
+    task: Annotated[str | None, "The id of the task to which the session belongs."]
+    parent: Annotated[str | None, "The session or task on this machine that started this session."]
+    terminal: Annotated[str | None, "The id of the session's terminal."]
+    terminal_name: Annotated[str | None, "The terminal's name."]
+    terminal_state: Annotated[str | None, "The terminal's state, with the same values as a task's `state`."]
+    attached: Annotated[int | None, "The number of viewers attached to the terminal."]
+    moved_to: Annotated[str | None, "The machine to which the session has moved or is moving."]
+    git: Annotated[
+        GitState | None,
+        "The state of the checkout. Null if git cannot read it, for delegated tasks, and for other people's sessions.",
+    ]
+    age_s: Annotated[int | None, "Seconds since the session's machine last reported."]
+    stale: Annotated[bool, "The session's machine is unreachable."]
+    actions: Annotated[
+        list[Action],
+        "The possible actions are `open`, `show`, `allow`, `deny`, `say`, `compact`, `move`, `role`, `diff`, "
+        "`rename`, `restart`, `kill` and `rm`.",
+    ]
+    role: NotRequired[Annotated[str, "The session's mail address, such as `reviewer`."]]
+    background: NotRequired[
+        Annotated[bool, "The status is `working` only because a background command is still running."]
+    ]
+    opened: NotRequired[Annotated[bool, "The session has had no turn since it was opened or resumed."]]
+    overdue: NotRequired[
+        Annotated[
+            bool,
+            "The session ended after you last ran `fleet`, and is older than `sessions.listed_h`. Only `session show`"
+            " and `wait` print this field.",
+        ]
+    ]
+    shared_by: NotRequired[Annotated[str, "The person who shares this session with you."]]
+    see: NotRequired[Annotated[str, "How much of the session that person lets you see."]]

@@ -1,0 +1,167 @@
+"""A task, as ``task show --json`` prints it."""
+
+from __future__ import annotations
+
+from typing import Annotated, Any, NotRequired, TypedDict
+
+from node.web.replies.action import Action
+
+
+class Transition(TypedDict):
+    """A change of a task's state."""
+
+    state: Annotated[str, "The new state."]
+    at: Annotated[str | None, "When the task entered the state."]
+
+
+class Answer(TypedDict):
+    """An answer to a request that a task put in the inbox."""
+
+    id: Annotated[str, "The id of the inbox item."]
+    asked: Annotated[str | None, "What the task asked for."]
+    allowed: Annotated[bool, "The request was allowed."]
+    on: Annotated[str | None, "The machine on which a person answered. Null if nobody answered in time."]
+    text: Annotated[str | None, "The answer or reason that the person typed."]
+    at: Annotated[str | None, "When the answer was given."]
+
+
+class Result(TypedDict):
+    """The changes that a task returned."""
+
+    commits: Annotated[int, "The number of commits."]
+    uncommitted: Annotated[bool, "The last commit holds changes that the task left uncommitted."]
+    ref: Annotated[str | None, "The git ref of the result in your repository. Null if nothing changed."]
+    files_changed: Annotated[int, "The number of changed files."]
+    insertions: Annotated[int, "The number of added lines."]
+    deletions: Annotated[int, "The number of deleted lines."]
+    artifacts: Annotated[list[str], "The names of the files returned by `--artifact`."]
+
+
+class OutputPath(TypedDict):
+    """A file or folder that a task wrote on the worker."""
+
+    path: Annotated[str, "The path. A folder ends in `/`."]
+    files: Annotated[int, "The number of files."]
+    bytes: Annotated[int, "The total size."]
+    pattern: NotRequired[Annotated[str, "The pattern with which `apply --artifact` fetches the path."]]
+
+
+class OutputPaths(TypedDict):
+    """A summary of files that a task wrote on the worker."""
+
+    paths: Annotated[list[OutputPath], "The eight largest paths."]
+    more: Annotated[int, "The number of other paths."]
+
+
+class SavedOutput(TypedDict):
+    """Files that were saved for undo on the worker."""
+
+    id: Annotated[str, "The id to pass to `hivemesh undo`."]
+    reason: Annotated[
+        str,
+        "Why the files left the workspace: `artifact`, `returned`, `fresh`, `changed`, `unusable`, `killed`, "
+        "`evicted` or `agent`. With `agent`, the files were outside the project or had secret-looking names, and "
+        "each path begins with `home`, `tmp` or `tree`.",
+    ]
+    task: Annotated[str | None, "The last task that had the files."]
+    paths: NotRequired[Annotated[list[OutputPath], "The largest paths."]]
+    more: NotRequired[Annotated[int, "The number of other paths."]]
+
+
+class Install(TypedDict):
+    """A command that installs a project's dependencies."""
+
+    tool: Annotated[str, "The package manager."]
+    folder: Annotated[str, "The folder in which the command runs."]
+    command: Annotated[str, "The command line."]
+
+
+# A class body cannot declare a field that is named like a keyword.
+_With = TypedDict("_With", {"with": Annotated[list[str], "The paths sent by `--with`, relative to the project root."]})
+
+
+class Task(_With):
+    """A task is a command or prompt that one machine, the requester, sends to another, the worker."""
+
+    task: Annotated[str, "The task's id."]
+    attempt: Annotated[int, "The number of the attempt."]
+    kind: Annotated[str, "`run`, `agent` or `terminal`."]
+    node: Annotated[str, "The worker's id. For a Slurm cluster, this is the id of its gateway machine."]
+    name: Annotated[str, "The name of the worker or the Slurm cluster."]
+    requester: Annotated[str, "The requester's id."]
+    requester_name: Annotated[str, "The requester's name."]
+    side: Annotated[str, "`requested` if this machine sent the task, or `worked` if this machine runs it."]
+    job: Annotated[str | None, "The job to which the task belongs. `task retry` refuses a job's task."]
+    step: Annotated[str | None, "The job step to which the task belongs."]
+    title: NotRequired[Annotated[str | None, "The name of the terminal, or of the job and step."]]
+    state: Annotated[
+        str,
+        "An unfinished task is `queued`, `offered`, `asking`, `accepted`, `starting` or `running`. A finished "
+        "task is `done`, `failed`, `cancelled`, `timed_out`, `refused` or `lost`.",
+    ]
+    detail: Annotated[str | None, "A sentence that explains the state."]
+    reason: Annotated[
+        str | None,
+        "A fixed word that explains the state, such as `exit`, `signal`, `not_found`, `not_executable`, `setup`, "
+        "`timeout`, `cancelled`, `partition`, `denied`, `unanswered`, `unreachable`, `policy`, `other_person`, "
+        "`interrupted`, `superseded`, `lease`, `unheard`, `env_lost`, `cpu`, `memory`, `processes`, `disk`, "
+        "`file_size`, `agent`, `question`, `budget`, `effort`, `stalled`, `login_over`, `no_agent`, `no_login` or"
+        " `quota`. A task that waits to start has `hold`, `quota`, `limit`, `unreadable` or `starting`. The "
+        "reason is `cluster` while Slurm has the task queued (state `starting`) or suspended (state `running`).",
+    ]
+    transitions: Annotated[list[Transition], "The history of the task's state."]
+    created_at: Annotated[str | None, "When the task was created."]
+    started_at: Annotated[str | None, "When the task started."]
+    ended_at: Annotated[str | None, "When the task ended."]
+    cancel_requested: Annotated[bool, "Somebody has asked to cancel the task, which may still be running."]
+    ahead: Annotated[int | None, "The number of tasks before this one in the worker's queue."]
+    unheard_s: Annotated[int | None, "Seconds since the worker was last reached."]
+    argv: Annotated[list[str], "The command and its arguments."]
+    exit_code: Annotated[int | None, "The command's exit code."]
+    output_bytes: Annotated[int, "The size of the command's output."]
+    timeout_s: Annotated[int | None, "The time limit that was requested."]
+    limit_s: Annotated[int | None, "The time limit in effect, which the worker may have shortened."]
+    env: Annotated[list[str], "The names of the environment variables that were sent."]
+    artifact_patterns: Annotated[list[str], "The values of `--artifact`."]
+    as_me: Annotated[bool, "The task was sent with `--as-me`."]
+    gpu: Annotated[bool, "The task asked for the GPU."]
+    reach: Annotated[list[int], "The ports that the task asked to reach."]
+    project: Annotated[str | None, "The project's name."]
+    tree: Annotated[str | None, "The commit that was sent to the worker."]
+    workspace: Annotated[
+        str | None,
+        "`warm` if the task reused the git-ignored files of an earlier run, else `fresh`. The value can be null "
+        "until the task has an exit code.",
+    ]
+    auto_setup: Annotated[
+        list[Install] | None, "The installs that run before the command. Null without automatic setup."
+    ]
+    agent: Annotated[str | None, "The agent that runs the prompt."]
+    prompt: Annotated[str | None, "The prompt."]
+    message: Annotated[str | None, "The agent's last message."]
+    cost_usd: Annotated[float | None, "The cost of the agent's work."]
+    tokens: Annotated[dict[str, int | None] | None, "The token counts `input` and `output`."]
+    denials: Annotated[int | None, "The number of tool calls that were denied."]
+    session: Annotated[str | None, "The id of the conversation, which `say` can continue."]
+    continues: Annotated[str | None, "The earlier task whose conversation this task continues."]
+    asks: Annotated[str | None, "The id of the inbox item for which the agent is waiting."]
+    answers: Annotated[list[Answer], "The latest answers to the task's requests."]
+    hint: Annotated[
+        str | None,
+        "Advice for a task that failed because a file was not sent. Only a command that waited for the task fills"
+        " this in.",
+    ]
+    result: Annotated[Result | None, "The task's changes."]
+    artifacts_in: Annotated[str | None, "The folder that holds the returned artifacts."]
+    applied_in: Annotated[str | None, "The work tree to which the result was applied."]
+    left: Annotated[OutputPaths | None, "Files that the task wrote but did not return."]
+    lost_in_home: Annotated[OutputPaths | None, "Files that were deleted with the task's temporary home folder."]
+    output_set_aside: Annotated[list[SavedOutput], "Files that were saved for undo on the worker."]
+    applied: NotRequired[
+        Annotated[
+            dict[str, Any] | None,
+            "Only `run --apply` prints this field. Its keys `changes` and `artifacts` each hold a reply of `apply`, "
+            "or null. The field is null if the task failed.",
+        ]
+    ]
+    actions: NotRequired[Annotated[list[Action], "The possible actions. Only the HTTP interface adds this field."]]
