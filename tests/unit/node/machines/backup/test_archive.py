@@ -117,7 +117,7 @@ def test_every_file_of_a_home_is_classified() -> None:
     page = (
         (Path(__file__).parents[5] / "docs/reference/files.md")
         .read_text()
-        .partition("## Files of a home")[2]
+        .partition("## Files in the data folder")[2]
         .partition("\n## ")[0]
     )
     names = [
