@@ -6,7 +6,7 @@ The rules are read from xnu-11417 (macOS 15), and were not compared with a real 
     kqueue and poll report a named FIFO only while it holds bytes, never its end    vfs_vnops.c, filt_vnode_common
     TIOCNOTTY is unknown on a terminal's own device                                 bsd/kern/tty.c, tty_tty.c
     LOCAL_PEERPID fails once the other end has closed                               bsd/kern/uipc_usrreq.c
-    a process is named after its program, with links resolved                       docs/reference/macos.md
+    a process is named after its program, with links resolved                       tests/fakes/mac.py
 
 A name's look-up in a process that was forked without ``exec`` crashes only sometimes on a Mac. Here it always does.
 An executor loads this module from its bundle, so it imports nothing of the tests.

@@ -103,7 +103,7 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
     }
     args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
     args["no_check"] = arguments.no_check
-    found = _call_accept(console, args | {"update": arguments.update})
+    found = _earlier_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
     if found["state"] != "accepted":
         from node.cli.jobs.job_follow import follow, report_end
 
@@ -114,6 +114,21 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
             _confirm_update(console, job)
         found = _call_accept(console, args)
     return console.show(found, _print_accepted)
+
+
+def _earlier_update(arguments: argparse.Namespace, console: Console) -> Any:
+    """Return a job whose update still runs, for ``--update``; show a person the change of one that has finished."""
+    is_watched = not console.yes and console.may_ask() and console.is_typed()
+    if not (arguments.update or is_watched):
+        return None
+    job: Any = call(console.home, "job.show", {"job": arguments.id}, timeout_s=GIT_S)
+    if not (update := job.get("update")):
+        return None
+    if arguments.update and update["state"] not in ("done", "cancelled"):
+        return job
+    if is_watched and update["files"] and job["state"] in ("ready", "failed"):
+        _confirm_update(console, job)
+    return None
 
 
 def _call_accept(console: Console, args: Mapping[str, object]) -> Any:

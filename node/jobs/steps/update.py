@@ -77,7 +77,8 @@ def advance(turn: Turn, starved: Iterable[Step] = ()) -> None:
         elif step.update.is_asked and step.state != "failed":
             continue
         elif name in poor:
-            graph.cancel_step(turn, step, "Too little money is left for an agent.")
+            cause = f"{step.failure.reason} " if step.failure else ""
+            graph.cancel_step(turn, step, f"{cause}Too little money is left for an agent.")
         elif step.state in ("needs_human", "failed") or (step.state == "ready" and _last_writer(job) is None):
             graph.cancel_step(turn, step, step.reason)
 
@@ -155,6 +156,7 @@ def _plan(job: Job, update: Update, owns: Sequence[str]) -> StepPlan:
         stage=max(one.plan.stage for one in job.steps.values()),
         agent=writer.agent,
         model=writer.model,
-        budget_usd=writer.budget_usd,
+        # A step starts only if all of its own budget is free, so it gets one only where nothing else bounds it.
+        budget_usd=writer.budget_usd if job.budget_usd is None else None,
         max_retries=None if update.is_asked else 1,
     )

@@ -84,3 +84,9 @@ def test_a_file_that_was_left_out_of_the_steps_stays_out_of_an_update():
     world.agents["/write"] = lambda call: Reply(files={"a.py": call.action.step, "app.db": "rewritten"})
     world.run().order("update", update=replace(rebased(world, {"a.py": "mine"}), is_asked=True)).run()
     assert (world.tree, len(world.of("write"))) == (BASE | {"a.py": "update-1"}, 2)
+
+
+def test_an_update_gets_the_rest_of_a_budget_that_a_single_step_had_whole():
+    world = moved(World(Plan(steps=(StepPlan("a", "Write a.", budget_usd=2),)), budget_usd=2), {"a.txt": "mine"})
+    world.agents["/write"] = lambda call: Reply(files={"a.txt": call.action.step}, cost_usd=0.04)
+    assert (world.run().tree["a.txt"], world.of("write", "update-1")[0].budget_usd) == ("update-1", 1.96)
