@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import re
 from pathlib import Path
 
 from tests.process.cli.test_demo import assert_clean, begin
@@ -39,14 +40,16 @@ def test_all_seven_steps_pass_in_a_hostile_environment(tmp_path: Path) -> None:
     for text in (
         "packaged sample",
         "a script plays Claude Code",
-        "origin main: denied",
+        "origin main`, and HiveMesh denies it",
+        "a receipt adds up.",
         "needs_you studio",
         "ended     studio",
         "hivemesh allow",
     ):
         assert text in err
     assert "unknown " not in err.partition("[4/7]")[0]
-    lessons = [line.partition("(")[2].rpartition(")")[0] for line in err.splitlines() if "x, denied " in line]
+    assert "Note(" not in err
+    lessons = re.findall(r"You (?:allowed|denied) `(.+)` (?:once|\d+ times)\.", err)
     assert len(lessons) == len(set(lessons)) > 0
     assert list(other.iterdir()) == []
     assert not Path(nowhere).exists()

@@ -16,9 +16,11 @@ from typing import Any
 from node.cli.demo.agent import SESSION, ScriptedAgent
 from node.cli.demo.environment import DemoEnvironment, StepFailed, wait_for
 from node.cli.table import cut
+from node.cli.text_width import wrapped
 
 LAPTOP, STUDIO, BUILDER = "laptop", "studio", "builder"
 STEPS = 7
+COLUMNS = 80
 ASK_S = 10.0
 SAMPLE_AGE_S = 3 * 3600
 RULE = 'deny command="git push --force*"'
@@ -81,7 +83,7 @@ class Demo:
         self._token = self._grant = ""
         self._serve = ""
         self._repository = environment.folder / "shop"
-        self._question = "how are prices calculated?"
+        self._question = "How are prices calculated?"
 
     def run(self) -> list[dict[str, object]]:
         """Run all steps.
@@ -93,7 +95,7 @@ class Demo:
             StepFailed: A step did not have the expected result.
         """
         steps: list[tuple[str, Callable[[], str]]] = [
-            ("Start three nodes, and create a repository", self._set_up),
+            ("Start three machines, and create a small project", self._set_up),
             ("Pair the machines with invites", self._pair),
             ("Watch the fleet, deny a force push, answer a prompt from another machine", self._fleet),
             ("Run the tests on another machine, with an uncommitted change", self._delegate),
@@ -108,9 +110,13 @@ class Demo:
             began_s = time.monotonic()
             found = act()
             seconds = time.monotonic() - began_s
-            self._say(f"      ok, {seconds:.1f} s: {found}")
+            self._tell(found)
             rows.append({"step": number, "title": title, "seconds": round(seconds, 2), "found": found})
         return rows
+
+    def _tell(self, text: str, indent: int = 6) -> None:
+        for line in wrapped(" " * indent + text, COLUMNS, indent):
+            self._say(line)
 
     # 1 ---------------------------------------------------------------------------------------------------------
 
@@ -126,7 +132,7 @@ class Demo:
         git(repository, "commit", "-q", "-m", "A small shop")
         self._write_sessions()
         for name in (LAPTOP, STUDIO, BUILDER):
-            facts = self._env.start(
+            self._env.start(
                 name,
                 "up",
                 "--name",
@@ -140,12 +146,12 @@ class Demo:
                 "off",
                 until="fingerprint",
             )
-            self._say(f"      {name} listens on {facts['listen'][0]}, fingerprint {facts['fingerprint'][:19]}...")
+            self._tell(f"HiveMesh is running on {name}.")
         python = os.path.realpath(sys.base_prefix)
         if not python.startswith("/usr"):
             # This Python runs the demo's tests, and may be in a directory that the sandbox does not show.
             self._env.call(BUILDER, "config", "set", "tasks.sandbox_read", python)
-        return f"three nodes in {self._env.folder}"
+        return f"Imagine that you sit at {LAPTOP}, in the git repository of a shop."
 
     def _write_sessions(self) -> None:
         """Write sample sessions for the studio and none for the builder; the laptop shows the user's own."""
@@ -169,13 +175,11 @@ class Demo:
     def _pair(self) -> str:
         for name in (STUDIO, BUILDER):
             invite = self._env.call(LAPTOP, "invite")
-            joined = self._env.call(name, "join", invite["link"])
-            self._say(
-                f"      {name} joined as a machine of {joined['owner']}, with the roles {', '.join(joined['roles'])}"
-            )
+            self._env.call(name, "join", invite["link"])
+            self._tell(f"`hivemesh invite` on {LAPTOP} prints a link, and {name} joins with it.")
         for name in (LAPTOP, STUDIO, BUILDER):
             wait_for(f"{name} has links to both other machines", partial(self._sees_both, name))
-        return "each machine has a link to both others"
+        return "The machines now talk directly to each other, with no server or account."
 
     def _sees_both(self, name: str) -> bool:
         peers = self._env.call(name, "peers")
@@ -184,8 +188,7 @@ class Demo:
     # 3 ---------------------------------------------------------------------------------------------------------
 
     def _fleet(self) -> str:
-        self._say(f"      On {STUDIO} a script plays Claude Code: it calls the real hook, and")
-        self._say("      runs no model and no tool. The ended sessions there are a packaged sample.")
+        self._tell(f"On {STUDIO} a script plays Claude Code, so the demo calls no model.")
         self._env.call(STUDIO, "config", "add", "sessions.answer_from", LAPTOP)
         agent = ScriptedAgent(self._env, STUDIO, self._repository)
         agent.report("UserPromptSubmit", prompt="Release the new prices")
@@ -194,8 +197,9 @@ class Demo:
         )
         if push.get("permissionDecision") != "deny":
             raise StepFailed("the hook did not deny a force push")
-        self._say(f"      .hivemesh/rules has: {RULE}")
-        self._say("      the agent tries git push --force origin main: denied")
+        self._tell(f"The project has this rule: {RULE}")
+        self._tell("The agent tries `git push --force origin main`, and HiveMesh denies it.")
+        self._tell("Then the agent asks for permission to run `make release`.")
         release = {"tool_name": "Bash", "tool_input": {"command": "make release"}}
         agent.report("PreToolUse", **release, tool_use_id="2")
         agent.begin("PermissionRequest", **release)
@@ -204,11 +208,11 @@ class Demo:
         self._env.call(LAPTOP, "allow", item["id"])
         if agent.reply().get("decision", {}).get("behavior") != "allow":
             raise StepFailed(f"the answer on {LAPTOP} did not reach the agent")
-        self._say(f"      on {LAPTOP}: hivemesh allow {item['id'][:12]}")
+        self._tell(f"You answer on {LAPTOP} with `hivemesh allow {item['id'][:12]}`.")
         agent.report("PostToolUse", **release, tool_use_id="2")
         agent.report("Stop", last_assistant_message="The release is built.")
         self._wait_for_status("your_turn")
-        return f"the agent on {STUDIO} got the yes, and is now at your_turn"
+        return f"The agent on {STUDIO} gets your answer and finishes its work."
 
     def _prompt(self) -> dict[str, Any] | None:
         return next(
@@ -233,18 +237,13 @@ class Demo:
 
     def _show_fleet(self, rows: list[dict[str, Any]]) -> None:
         own = self._rows_of(LAPTOP)
-        self._say(
-            f"      the fleet on {BUILDER}"
-            + (f", with the newest of your own {len(own)} sessions as {LAPTOP}:" if own else ":")
-        )
+        self._tell("On any machine, `hivemesh fleet --all` shows that the agent is waiting:")
         for row in [*rows, *sorted(own, key=lambda row: row["last_active"], reverse=True)[:3]]:
             text = row["waiting_for"] or row["title"] or row["last_words"] or ""
-            self._say(
-                cut(
-                    f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {row['project'] or '-':<11} {text}",
-                    80,
-                )
-            )
+            self._say(cut(f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {text}", COLUMNS))
+        self._tell(f"The ended sessions on {STUDIO} are a packaged sample.")
+        if own:
+            self._tell(f"The sessions on {LAPTOP} are your own newest ones.")
 
     def _rows_of(self, name: str) -> list[dict[str, Any]]:
         return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name and row["session"]]
@@ -257,7 +256,8 @@ class Demo:
         with (self._repository / "test_shop.py").open("a") as file:
             file.write(_CHANGED_TEST)
         dirty = self._env.git(self._repository, "status", "--porcelain")
-        self._say(f"      not committed here: {', '.join(line[3:] for line in dirty.splitlines())}")
+        self._tell(f"You add a function and a third test on {LAPTOP}, and commit nothing.")
+        self._tell(f"`hivemesh run {BUILDER} -- python -m unittest -v` runs the tests there:")
         # In a virtual environment, sys.executable may be a copy that the sandbox does not show.
         python = os.path.realpath(sys._base_executable)  # type: ignore[attr-defined]
         words = ("run", BUILDER, "--", python, "-B", "-m", "unittest", "-v")
@@ -272,10 +272,10 @@ class Demo:
         if "test_discount_that_is_not_committed_yet" not in output or "Ran 3 tests" not in output:
             raise StepFailed(f"the uncommitted test did not run on {BUILDER}")
         for line in [line for line in output.splitlines() if " ... " in line]:
-            self._say(f"      {BUILDER}: {line}")
+            self._tell(f"{line.split()[0]} ... {line.split()[-1]}", indent=8)
         if self._env.git(self._repository, "status", "--porcelain") != dirty:
             raise StepFailed("the task changed the repository on this machine")
-        self._say(f"      3 tests passed on {BUILDER}, exit code 0; the work tree here is unchanged")
+        self._tell(f"A second command edits a line of shop.py on {BUILDER}.")
         return self._bring_back()
 
     def _bring_back(self) -> str:
@@ -298,7 +298,7 @@ class Demo:
         changed = self._env.git(self._repository, "diff", "--", "shop.py")
         if "+def discounted" not in changed or "Take some percent off" not in changed:
             raise StepFailed("the work tree does not have both the returned change and the uncommitted one")
-        return f"a line changed on {BUILDER} is applied here, next to the uncommitted change"
+        return f"`hivemesh apply` brings that edit to {LAPTOP}, and keeps your own changes."
 
     # 5 ---------------------------------------------------------------------------------------------------------
 
@@ -306,25 +306,33 @@ class Demo:
         learned = self._env.call(STUDIO, "hive", "learn")
         if not learned["observations"]:
             raise StepFailed(f"{STUDIO} learned nothing from its sessions")
-        lessons = wait_for(f"{BUILDER} has a lesson of {STUDIO}", lambda: self._env.call(BUILDER, "hive", "lessons"))
-        # The same pattern can be a lesson of several projects.
-        distinct = {(lesson["tool"], lesson["pattern"]): lesson for lesson in reversed(lessons)}
-        for lesson in [*distinct.values()][:-5:-1]:
-            self._say(
-                f"      {lesson['stance']:<8} {lesson['tool']}({lesson['pattern']})  allowed {lesson['positive']}x, "
-                f"denied {lesson['negative']}x"
-            )
+        self._tell(f"HiveMesh learns from the sample sessions on {STUDIO}. For example:")
+        for sentence in wait_for(f"{BUILDER} has a lesson of {STUDIO}", self._lessons_about_commands)[:3]:
+            self._tell(sentence, indent=8)
         status = self._env.call(BUILDER, "hive", "status")
         if status["observations"] != 0 or status["peers_units"] == 0:
             raise StepFailed(f"the lessons on {BUILDER} are not from {STUDIO}")
-        return (
-            f"{learned['observations']} decisions made on {STUDIO} gave {len(lessons)} lessons, which {BUILDER} has too"
-        )
+        return f"These lessons have now reached {BUILDER} too."
+
+    def _lessons_about_commands(self) -> list[str]:
+        # The same pattern can be a lesson of several projects.
+        sentences: dict[str, str] = {}
+        for lesson in self._env.call(BUILDER, "hive", "lessons"):
+            if lesson["tool"] != "Bash" or lesson["category"] != "permission":
+                continue
+            if lesson["stance"] == "deny":
+                verb, count = "denied", lesson["negative"]
+            else:
+                verb, count = "allowed", lesson["positive"]
+            command = lesson["pattern"].removesuffix(" *")
+            times = "once" if count == 1 else f"{count} times"
+            sentences.setdefault(command, f"You {verb} `{command}` {times}.")
+        return list(sentences.values())
 
     # 6 ---------------------------------------------------------------------------------------------------------
 
     def _ask(self) -> str:
-        report = self._env.call(LAPTOP, "query", "index", str(self._repository), "--project", "shop")
+        self._env.call(LAPTOP, "query", "index", str(self._repository), "--project", "shop")
         self._serve = self._env.start(LAPTOP, "query", "serve", "--listen", "127.0.0.1:0", until="serve_at")["serve_at"]
         grant = self._env.call(LAPTOP, "access", "grant", "shop", "--label", "demo partner", "--expires", "1h")
         self._token, self._grant = grant["token"], grant["grant"]
@@ -334,15 +342,15 @@ class Demo:
             raise StepFailed(f"the question was answered with HTTP status {status}")
         answer = answers[0]
         cited = answer["citation"]
-        self._say(f"      Q: {self._question}")
-        self._say(f"      A: {' '.join(answer['text'].split())[:110]}")
-        self._say(
-            f"      cited: {cited['path']} lines {cited['lines'][0]}-{cited['lines'][1]} at {cited['commit'][:10]}"
-        )
+        self._tell("You give a partner a token that is good only for questions about the shop.")
+        self._tell(f"The partner asks: {self._question}")
+        self._tell(f"HiveMesh quotes lines {cited['lines'][0]} to {cited['lines'][1]} of {cited['path']}:")
+        for line in filter(None, answer["text"].splitlines()):
+            self._tell(line, indent=8)
         self._check_citation(answer)
         if "discounted" in json.dumps(body):
             raise StepFailed("the answer contains an uncommitted change")
-        return f"{report['spans']} quotes indexed; the answer is a verbatim quote of commit {cited['commit'][:10]}"
+        return "Answers quote only committed files, so your new function stays private."
 
     def _check_citation(self, answer: dict[str, Any]) -> None:
         cited = answer["citation"]
@@ -377,4 +385,4 @@ class Demo:
         status, _ = self._post()
         if status != 404:
             raise StepFailed(f"a question with a revoked token was answered with HTTP status {status}")
-        return "a question with this token now gets status 404, as with an unknown token"
+        return "The partner asks again, and HiveMesh refuses the question."

@@ -25,7 +25,8 @@ def _demo(arguments: argparse.Namespace, console: Console) -> int:
     if shutil.which("git") is None:
         raise OurFault("git is not installed", hint="install git, and run the demo again")
     say = console.note if console.as_json else partial(_say, console)
-    say("HiveMesh demo: three nodes on this machine, in a temporary directory that is deleted at the end.")
+    say("This demo runs three copies of HiveMesh here, which stand for three machines.")
+    say("They use a temporary folder, so your own setup does not change.")
     began_s = time.monotonic()
     with interruptible(), tempfile.TemporaryDirectory(prefix="hivemesh-demo-", ignore_cleanup_errors=True) as folder:
         environment = DemoEnvironment(Path(folder), base_environ(Path(folder)))
@@ -36,12 +37,8 @@ def _demo(arguments: argparse.Namespace, console: Console) -> int:
     seconds = time.monotonic() - began_s
     if console.as_json:
         console.json({"steps": rows, "seconds": round(seconds, 2)})
-    say(
-        console.advice(
-            f"\nAll {len(rows)} steps passed in {seconds:.0f} s, and the directory is deleted. Next: "
-            "type hivemesh on two machines, and press A on both"
-        )
-    )
+    say(f"\nAll {len(rows)} steps passed in {seconds:.0f} s, and the temporary folder is deleted.")
+    say(console.advice("Next: type hivemesh on two machines, and press A on both to pair them."))
     return 0
 
 
