@@ -28,9 +28,9 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKED, Task, folder_name
-from node.tasks.worker.left_work import has_files, has_work
+from node.tasks.worker.left_work import has_files, has_restored_files, has_work
 from node.tasks.worker.setup_cache import HALF
-from node.tasks.worker.uncollected import WORK, clear_work, is_kept, sweep_uncollected
+from node.tasks.worker.uncollected import clear_work, is_kept, kept_parts, sweep_uncollected
 from node.tasks.worker.workspace.discard import delete_old_notes, discard_kept, discard_taken, save_discarded
 from node.tasks.worker.workspace_parts import WORKSPACE
 
@@ -154,9 +154,10 @@ async def _release(context: TaskContext, task: Task) -> bool:
         is_untaken = bool(task.result_bytes) and not task.fetched_ms and context.is_mine(task.key.requester)
     else:
         is_untaken = _has_only_copy(task)
-    return not ((is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)) or await clear_work(
-        context, folder, task.inode
-    )
+    is_at_risk = (is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)
+    if is_at_risk or has_restored_files(folder, task.inode):
+        return await clear_work(context, folder, task.inode)
+    return True
 
 
 def _was_not_collected(task: Task) -> bool:
@@ -335,4 +336,4 @@ def _leftovers(folder: Path) -> list[str] | None:
     if folder.is_symlink() or not folder.is_dir() or has_executor(folder):
         return None
     found = {name for name in ("repo", WORKSPACE, *OWN_FOLDERS) if os.path.lexists(folder / name)}
-    return sorted(found.difference(WORK) if is_kept(folder) else found)
+    return sorted(found.difference(kept_parts(folder)))

@@ -34,9 +34,11 @@ from node.hooks.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_o
 from node.hooks.undo.repository import SUBMODULE, tree_around
 from node.hooks.undo.store import MOVED, NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
 
-__all__ = ["Limits", "NotSaved", "Saved", "adopt", "save_only_copies", "set_aside"]
+__all__ = ["TASK_MARK", "Limits", "NotSaved", "Saved", "adopt", "save_only_copies", "set_aside"]
 
 WHAT_CHARS_MAX = 200
+TASK_MARK = "uncollected"
+"""HiveMesh's own file in a copy of a task's folder. It is restored with the work, but not listed as part of it."""
 _PIECE_BYTES = 1 << 20
 
 
@@ -246,6 +248,8 @@ def _store(
             shutil.rmtree(folder)
             return None
         size, names, start = size + found.size, found.names(tree.top), tree.top.rstrip("/") + "/"
+        if by == "hivemesh":
+            names = [name for name in names if name != TASK_MARK]
         about |= {
             "files": tuple(names[:NAMES_MAX]),
             "files_count": len(names),

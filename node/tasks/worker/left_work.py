@@ -12,6 +12,7 @@ from pathlib import Path
 
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
+from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
 FETCHED = "fetched"
 """Empty file that tells, also without the database, that the requester has stored the result."""
@@ -95,12 +96,21 @@ def parts_with_work(folder: Path) -> list[str]:
         *("tree", "repo") * has_files(folder, "tree"),
         *(BUNDLE, "sent") * os.path.lexists(folder / BUNDLE),
         "artifacts",
+        IGNORED_FILES,
+        OTHER_FILES,
     ]
     return [name for name in names if os.path.lexists(folder / name)]
 
 
+def has_restored_files(folder: Path, inode: int = 0) -> bool:
+    """Return whether ``undo`` has put an agent's files back into a task's directory, where the user may edit them."""
+    return any(has_files(folder, name, inode) for name in (IGNORED_FILES, OTHER_FILES))
+
+
 def has_work(folder: Path, inode: int = 0) -> bool:
-    """Return whether a task's directory has a tree or an untaken result. That of a task which never started has
-    neither.
-    """
-    return has_files(folder, "tree", inode) or untaken_result(folder, inode) is not None
+    """Return whether a task's directory has a tree, an untaken result or restored files."""
+    return (
+        has_files(folder, "tree", inode)
+        or untaken_result(folder, inode) is not None
+        or has_restored_files(folder, inode)
+    )

@@ -28,6 +28,7 @@ from node.base.system.open_at import open_file, open_folder, open_inner, read_fi
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
 from node.hooks.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
+from node.hooks.undo.save import TASK_MARK
 from node.hooks.undo.store import Copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
@@ -39,9 +40,12 @@ from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
 from node.tasks.worker.workspace_parts import WORKSPACE
 
-MARK = "uncollected"
+MARK = TASK_MARK
 WORK = ("repo", "tree", WORKSPACE)
 """Directories of a task that stay."""
+_HOME_PARTS = ("home", "tmp")
+_SAVED = b"saved"
+"""Content of a MARK that went into the store, and so has come back by ``undo``."""
 NAMED_MAX = 5
 """Number of files that the note for the user names; further ones are only counted."""
 _INDEX_BYTES_MAX = 256 << 20
@@ -109,6 +113,13 @@ def is_kept(folder: Path) -> bool:
     return os.path.lexists(folder / MARK)
 
 
+def kept_parts(folder: Path) -> tuple[str, ...]:
+    """List the directories of an ended task that must stay. A home that ``undo`` has not restored may hold a login."""
+    if not is_kept(folder):
+        return ()
+    return (*WORK, *_HOME_PARTS) if read_plain(folder / MARK, len(_SAVED)) == _SAVED else WORK
+
+
 async def sweep_uncollected(context: TaskContext) -> None:
     """Set uncollected work aside after UNFETCHED_D_MAX days, and the oldest if all of it together exceeds
     ``tasks.kept_bytes_max``.
@@ -129,7 +140,7 @@ async def sweep_uncollected(context: TaskContext) -> None:
                 ", ".join(map(str, pids[:NAMED_MAX])),
             )
         elif _is_foreign(context, one.folder.name) or await clear_work(context, one.folder):
-            await remove_parts(one.folder, (*WORK, MARK))
+            await remove_parts(one.folder, (*WORK, *_HOME_PARTS, MARK))
 
 
 def _is_foreign(context: TaskContext, name: str) -> bool:
@@ -206,7 +217,8 @@ async def set_work_aside(
 def _mark(folder: Path, inode: int) -> None:
     at = open_folder(folder, inode)
     try:
-        os.close(open_file(at, MARK, os.O_WRONLY | os.O_CREAT))
+        with open(open_file(at, MARK, os.O_WRONLY | os.O_CREAT), "wb") as file:
+            file.write(_SAVED)
     finally:
         os.close(at)
 

@@ -20,7 +20,7 @@ from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_work import BUNDLE, FETCHED
-from node.tasks.worker.uncollected import MARK, set_work_aside
+from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 from tests.fakes.set_aside import undo
@@ -100,7 +100,32 @@ async def test_of_a_fetched_tree_the_ignored_files_and_the_work_in_its_home_are_
         write(folder, dict.fromkeys([*work, "home/.claude/.credentials.json", "home/.cache/pip/a"], "x"))
         copy = await set_work_aside(works._context, folder, "hivemesh terminal remove", only_ignored=True)
         assert copy is not None
-        assert sorted(copy.files) == [*work, "tree/.env", "tree/dist/out.js", MARK]
+        assert sorted(copy.files) == [*work, "tree/.env", "tree/dist/out.js"]
+        for name in ("home", "tmp"):
+            shutil.rmtree(folder / name)
+        undo(works._context.undo_dir)
+        assert (folder / MARK).exists()
+
+
+@pytest.mark.parametrize("name", ["home/a.txt", "tmp/a.txt", "left.other/home/a.txt", "left.ignored/a.txt"])
+async def test_an_edit_to_a_restored_file_outlasts_a_restart_and_is_saved_when_its_task_expires(tmp_path: Path, name):
+    async with Fleet(tmp_path).machine("mini").up() as works:
+        context, one = works._context, task(1, "done", 1)
+        write(folder := context.folder_of(one.key), {name: "first"})
+        if not name.startswith("left."):
+            await set_work_aside(context, folder, "hivemesh terminal remove")
+            (folder / name).unlink()
+            shutil.rmtree(undo(context.undo_dir).folder)
+        write(folder, {name: "edited"})
+        await context.store.put(one)
+        await remove_orphans(context)
+        assert (folder / name).read_text() == "edited"
+        os.utime(folder, (1, 1))
+        await sweep_uncollected(context)
+        await sweep_old(context)
+        assert not folder.exists()
+        assert f"hivemesh undo {undo(context.undo_dir).id}" in context.warnings()[0]
+        assert (folder / name).read_text() == "edited"
 
 
 async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
