@@ -179,7 +179,7 @@ def routes() -> Iterator[str]:
             right = (code(one["security"][0]["bearer"]) or "any token") if one["security"] else "no token"
             named = code(name if required else f"{name}?" for name, required in fields.items())
             rows.append((f"`{method.upper()} {path}`", right, named, one["summary"]))
-    yield table(("route", "right", "fields", "what it gives or does"), rows)
+    yield table(("route", "scope", "fields", "what it gives or does"), rows)
 
 
 def series() -> Iterator[str]:
