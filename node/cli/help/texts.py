@@ -73,12 +73,18 @@ def find_command(words: list[str]) -> tuple[str, list[str]]:
     return (f"{path} {option}", [word for word in rest if word != option]) if option else (path, rest)
 
 
+@cache
+def _shared_parser(name: str) -> ArgumentParser:
+    """Build a parser once, because a search reads the options of all its sub-commands."""
+    return command_parser(name)
+
+
 def parser_at(path: str) -> ArgumentParser | None:
     """Return the parser of a command; None for a group that has none."""
     name, rest = split_command(released_spelling(path.split()))
     if not name:
         return None
-    parser = command_parser(name)
+    parser = _shared_parser(name)
     for word in rest:
         parser = parser.subcommands().get(word, parser)
     return parser
