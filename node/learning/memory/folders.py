@@ -35,6 +35,8 @@ LISTED_MAX = 2 * ENTRIES_MAX
 """Files and subfolders that are looked at in a memory folder; further ones stay on their machine."""
 QUIET_S = 0.5
 """Seconds without a write before a folder's changes count, so that half of a copy is not taken for an edit."""
+EMPTIED_S = 30.0
+"""Seconds that a memory file must stay empty before that counts, because a copy first empties its target."""
 _UNLISTED = "*"
 _NAME_CHARS = 200
 _BACKDATED_NS = 2_000_000_000
@@ -197,6 +199,10 @@ def wait_quiet(folder: Path, found: Reading, shown: Layout) -> bool:
     """Wait a moment if a reading has changes; False if a note was written during the reading or since."""
     if all(text == text_of(shown, name) for name, (text, _) in found.texts.items()):
         return True
+    for name, (_, changed_ns, _) in found.listed.items():
+        is_emptied = found.data.get(name) == b"" and text_of(shown, name)
+        if is_emptied and abs(time.time() - changed_ns / 1e9) < EMPTIED_S:
+            return False
     time.sleep(QUIET_S)
     return not any(is_note_path(name) for name, _ in listing(folder).items() ^ found.listed.items())
 

@@ -103,17 +103,17 @@ class ProtectionWatch:
             used = (state.cwd for state in self._sessions() if state.cwd and state.body.agent == CLAUDE)
             self._folders = [*self.typed_in(), *used]
             self._heard = {state.body.session for state in running if self.is_heard(state)}
+            is_checked = False
             try:
                 self._found = await trio.to_thread.run_sync(
                     self.look, self._settings(), running, abandon_on_cancel=True
                 )
-            except Exception:
-                self.gaps = [Gap(UNCHECKED, "", 1)]  # The earlier report may no longer be true.
-                self.on_look()
-                raise
+                is_checked = True
             finally:
+                if not is_checked:
+                    self.gaps = [Gap(UNCHECKED, "", 1)]  # The earlier report may no longer be true.
                 done.set()
-            self.on_look()
+                self.on_look()
 
     def look(self, settings: Settings, running: Sequence[SessionState]) -> list[str]:
         """Mend what can be mended, and return the warnings about the rest; blocks."""

@@ -43,7 +43,10 @@ def clones(fleet: Fleet) -> Clones:
     return here, there
 
 
-def test_a_deletion_travels_and_is_undone_but_a_lost_folder_deletes_nothing(clones: Clones) -> None:
+def test_a_deletion_travels_and_is_undone_but_a_lost_folder_deletes_nothing(
+    clones: Clones, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(folders, "EMPTIED_S", 1.0)
     here, there = clones
     for path in here.folder.glob("*.md"):
         path.unlink()
@@ -131,17 +134,32 @@ def test_half_of_a_copy_is_not_sent_and_an_earlier_index_waits(clones: Clones, m
 
     def read_during_cp(folder: Path, *args: Any) -> folders.Reading:
         reading = read(folder, *args)
-        if reading.data.get("cents.md") == b"":
+        if reading.data.get("cents.md") == b"half":
             here.write(cents=new["cents"], MEMORY=f"{LINE}- after the restore\n")
         return reading
 
     monkeypatch.setattr(folders, "read_folder", read_during_cp)
-    here.write(cents="")
+    here.write(cents="half")
     item = here.wait_item("MEMORY.md")
     there.look()
     assert there.notes() == new
     here.node.run("deny", item)
     here.wait_for(**new)
+
+
+def test_files_that_a_stalled_copy_has_emptied_are_not_sent(clones: Clones) -> None:
+    here, there = clones
+    new = here.notes() | {"MEMORY": f"{LINE}- tax\n- rates\n"}
+    there.write(**new)
+    here.wait_for(**new)
+    here.write(cents="", MEMORY="")
+    here.look()
+    there.look()
+    assert there.notes() == new
+    here.write(cents=new["cents"], MEMORY=LINE)
+    here.wait_item("MEMORY.md")
+    there.look()
+    assert there.notes() == new
 
 
 def test_another_repository_at_the_same_path_gets_the_old_notes_only_after_a_yes(clones: Clones) -> None:
