@@ -49,6 +49,8 @@ def start_fleet(network: Network) -> Fleet:
     gone.end()
     until("gone is gone", lambda: laptop.peer(gone)["link"] is None)
     away = laptop.begin("--json", "run", "gone", "--", "touch", str(network.folder / "never"))
+    # Otherwise `started` could take this task for the one that it has just begun.
+    until("the task for gone is listed", lambda: laptop.ask("tasks"))
     return Fleet(network, laptop, mini, tower, ben, gone, away)
 
 
