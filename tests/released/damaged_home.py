@@ -18,6 +18,7 @@ from tests.released.full_home import OPTIONS, FullHome
 WORK = "work that exists nowhere else"
 NO_STATE = (
     "grants.db.version-",
+    "hive.db.version-",
     "spend.db.version-",
     "run/",
     "log/",

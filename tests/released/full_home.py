@@ -186,7 +186,8 @@ class FullHome:
             laptop.run("run", "--yes", "mini", "--", "sh", "-c", f"echo out; echo new > {name}.txt", cwd=self.shop)
             self.made[name] = operate(laptop, "tasks")[0]["task"]
         laptop.ask("apply", self.made["applied"])
-        self.far_shop = self._shop(mini)
+        self.far_shop = mini.user / "shop"
+        git(mini, mini.user, "clone", "-q", str(self.shop), "shop")
         mini.run("run", "--yes", "laptop", "--", "cat", "node_modules/lib", cwd=self.far_shop)
 
     def _jobs(self) -> None:
