@@ -12,19 +12,19 @@ CHECK_WAIT_S = 45
 """Time for which one request waits for the check of a merge; the next one finds the same check."""
 _ORDERS = {
     "approve": ("Approve the plan that has this digest.", ("digest",)),
-    "reject": ("Reject the plan at its gate.", ()),
+    "reject": ("Reject the plan that awaits approval.", ()),
     "changes": ("Send the plan back to the planner with a note.", ("text",)),
-    "back": ("Go back to the gate before.", ()),
+    "back": ("Return to the job's previous approval.", ()),
     "rethink": ("Have the approach thought through again.", ()),
-    "say": ("Send words to the lead, or to a step.", ("text",)),
-    "more": ("Begin another round.", ("text",)),
+    "say": ("Send a message to the job's lead agent or a step.", ("text",)),
+    "more": ("Give a finished job more work.", ("text",)),
     "retry": ("Give stopped steps another attempt.", ()),
-    "override": ("Take a step's result as it is.", ("step",)),
-    "pause": ("Let running turns end and begin no other, in a job or a step.", ()),
-    "resume": ("Let a job or a step go on that is paused or halted.", ()),
+    "override": ("Merge a step despite a failed check or review.", ("step",)),
+    "pause": ("Pause a job or step once its agents finish their turns.", ()),
+    "resume": ("Resume a paused or halted job or step.", ()),
     "refresh": ("Merge the job's newest work into a step.", ("step",)),
-    "finish": ("End a job with the steps that have begun.", ()),
-    "promote": ("Have a lead plan the rest of a job that began as one step.", ()),
+    "finish": ("Finish the started steps, and drop the others.", ()),
+    "promote": ("Have an agent plan the rest of a job that began as one step.", ()),
 }
 """Summary and required fields of each order."""
 

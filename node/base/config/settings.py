@@ -47,7 +47,7 @@ SETTINGS: tuple[Setting, ...] = (
         "advertise",
         "addresses",
         [],
-        "Addresses to announce instead of this machine's own.",
+        "Addresses at which other machines should reach this one, in place of the detected ones.",
         stops=True,
         details="Example: `home.example.org:9847`, or `wss://example.org/hive` behind a web server with TLS.",
     ),
@@ -56,8 +56,9 @@ SETTINGS: tuple[Setting, ...] = (
         "switch",
         False,
         "Ask the router to forward a port from the internet to this machine.",
-        details="The default gateway of every network that this machine joins is asked, for IPv4, by PCP, NAT-PMP and "
-        "UPnP. UPnP needs the extra `hivemesh[upnp]`. The address is announced, also beside `advertise`.",
+        details="HiveMesh asks the router of every IPv4 network that this machine joins, using PCP, NAT-PMP and UPnP. "
+        "UPnP needs the extra `hivemesh[upnp]`. Other machines are told the forwarded address, even if `advertise` is "
+        "set.",
     ),
     Setting("discovery", "switch", True, "Announce this machine on the LAN and look for others.", stops=True),
     Setting("relay", "switch", True, "Relay connections between machines that cannot reach each other directly."),
@@ -75,8 +76,9 @@ SETTINGS: tuple[Setting, ...] = (
         "Bytes per second for each connection that is relayed for other people.",
         64 << 10,
         16 * _GIB,
-        details="One machine gets twice as much in total, and all together four times. Connections among your own "
-        "machines have no limit. On a machine whose only role is `relay`, nor have those of the person who invited it.",
+        details="All connections of one machine together get twice this rate, and all machines together get four times "
+        "this rate. Connections among your own machines have no limit. A machine that serves only as a relay also "
+        "does not limit the person who invited it.",
     ),
     Setting(
         "api.listen",
@@ -108,9 +110,10 @@ SETTINGS: tuple[Setting, ...] = (
         "policy",
         "policy",
         [],
-        "Rules for who may run what here, one per line. The first match decides; without one, the setting runs does. "
-        "Other people need a rule.",
+        "Rules for who may run which tasks here, one per line; the first match decides.",
         stops=True,
+        details="If no rule matches, the setting `runs` decides for your own machines, and other people's tasks are "
+        "refused.",
     ),
     Setting(
         "answer_from",
@@ -119,15 +122,18 @@ SETTINGS: tuple[Setting, ...] = (
         "Machines that may answer this machine's approval requests and questions, and steer its jobs; "
         "empty means all machines of its owner.",
         stops=True,
-        details="Add a machine with `config add`, which finds its id, and again after its key was replaced. Another "
-        "person's machine cannot use `--always`.",
+        details="Add a machine with `config add`, which looks up the machine's id. Add it again if its key is "
+        "replaced, because the id then changes. Another person's machine cannot give permanent permissions with `allow "
+        "--always`.",
     ),
     Setting(
         "rules",
         "rules",
         [],
-        "Rules for what agents may do here and when to notify, one per line. deny beats ask beats allow, in any order.",
+        "Rules for what agents may do here and when to notify, one per line.",
         stops=True,
+        details="If several rules match, `deny` wins over `ask`, and `ask` wins over `allow`. The order of the rules "
+        "does not matter.",
     ),
     Setting(
         "danger",
@@ -143,7 +149,7 @@ SETTINGS: tuple[Setting, ...] = (
         "on",
         "HiveMesh's tools in the agents' sessions: on or off.",
         choices=("on", "off"),
-        details="A running session keeps its list of tools.",
+        details="A running session still lists the tools after you turn them off, but its calls fail.",
     ),
     Setting(
         "tasks.slots",
@@ -169,27 +175,29 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.sandbox",
         "choice",
         "auto",
-        "auto uses a sandbox if it works and refuses other people's work without it; require refuses all; "
-        "off uses none.",
+        "Use of a sandbox for tasks: auto (if one works), require or off.",
         choices=("auto", "require", "off"),
         stops=True,
+        details="If no sandbox works, `auto` refuses other people's tasks, and `require` refuses all tasks.",
     ),
     Setting(
         "tasks.partition",
         "choice",
         "finish",
-        "What happens to a task when its requester cannot be reached any more: "
-        "finish (it continues, and its result waits) or kill. Also applies to tasks requested from this machine.",
+        "What happens to a task when the machine that sent it becomes unreachable: finish or kill.",
         choices=("finish", "kill"),
+        details="With `finish`, the task continues and its result waits. The setting applies both to tasks that run "
+        "here and to tasks that this machine sends.",
     ),
     Setting(
         "tasks.partition_wait_s",
         "number",
         600,
-        "With kill: seconds that the requester may be unreachable before the task is ended.",
+        "Seconds that a task's sender may be unreachable before tasks.partition = kill ends the task.",
         30,
         604_800,
-        details="With either value, a job gives up a step on an unreachable machine 30 s after this time.",
+        details="Regardless of `tasks.partition`, a job stops waiting for a step's unreachable machine after this time "
+        "plus 30 seconds.",
     ),
     Setting(
         "tasks.network",
@@ -226,7 +234,8 @@ SETTINGS: tuple[Setting, ...] = (
         "Open files of each process of a task.",
         64,
         1_048_576,
-        details="This is the hard limit. The soft limit is HiveMesh's own, which it raises to 4096 if it is lower.",
+        details="This is the hard limit of `ulimit -n`. A task inherits the soft limit from HiveMesh, which raises its "
+        "own soft limit to at least 4096.",
     ),
     Setting(
         "tasks.disk_bytes_max",
@@ -240,10 +249,10 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.sandbox_read",
         "paths",
         [],
-        "Additional files and folders that tasks may read in the sandbox. On Linux they can use a socket there.",
-        details="Programs are also found in these folders and their `bin`. Home folders and keys are refused, and "
-        "known credential files stay hidden. A socket gives a task all the rights of its service, such as those of "
-        "Docker or an ssh agent. Example: `~/.pyenv,/opt/node`.",
+        "Additional files and folders that tasks may read in the sandbox.",
+        details="Tasks also find programs in these folders and their `bin` subfolders. You cannot list a home folder "
+        "or keys, and known credential files stay hidden. On Linux, a task can connect to a socket in a listed path, "
+        "and so gains full use of a service such as Docker or an ssh agent. Example: `~/.pyenv,/opt/node`.",
     ),
     Setting(
         "tasks.env",
@@ -253,7 +262,10 @@ SETTINGS: tuple[Setting, ...] = (
         stops=True,
     ),
     Setting(
-        "tasks.check_env", "variables", [], "Variables of HiveMesh's own environment that the checks of your jobs get."
+        "tasks.check_env",
+        "variables",
+        [],
+        "Environment variables that HiveMesh passes from its own environment to the checks of your jobs.",
     ),
     Setting(
         "tasks.kept_bytes_max",
@@ -269,14 +281,15 @@ SETTINGS: tuple[Setting, ...] = (
         "names",
         [".venv", "node_modules", "target"],
         "Folders to cache between tasks, after the repository's setup script has filled them.",
-        details="Each is a name anywhere in the tree, a path in it, or a path in the task's home. Each person and "
-        "repository has a cache of its own. Example: `.venv,node_modules,~/.cargo`.",
+        details="An entry is a folder name at any depth, a path in the project, or a path in the task's home folder. A "
+        "cache is shared only by tasks of the same person in the same repository. Example: "
+        "`.venv,node_modules,~/.cargo`.",
     ),
     Setting(
         "tasks.carry",
         "names",
         [],
-        "Files from this machine's carry/PROJECT/ folder that are copied into the source trees of your own tasks.",
+        "Secret files that this machine copies from its carry/PROJECT/ folder into your own tasks.",
         details="`carry/` is beside `config.toml`. Results do not contain these files. Example: "
         "`.env.test,conf/local.yml`.",
     ),
@@ -284,18 +297,20 @@ SETTINGS: tuple[Setting, ...] = (
         "undo.snapshots_bytes_max",
         "number",
         2_000_000_000,
-        "Bytes of all snapshots; the work tree that uses the most loses its oldest.",
+        "Total bytes of the work tree snapshots that are saved for undo.",
         1_000_000,
         16 << 40,
+        details="Above this size, HiveMesh deletes the oldest snapshots of the work tree that uses the most space.",
     ),
     Setting(
         "undo.copies_bytes_max",
         "number",
         5_000_000_000,
-        "Bytes of all copies from before commands such as rm; the project that uses the most loses its oldest, but "
-        "none of the last day.",
+        "Total bytes of the files saved for undo before commands such as rm.",
         1_000_000,
         16 << 40,
+        details="Above this size, HiveMesh deletes the oldest copies of the project that uses the most space. Copies "
+        "from the last day are kept.",
     ),
     Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
     Setting(
@@ -303,29 +318,29 @@ SETTINGS: tuple[Setting, ...] = (
         "folders",
         "",
         "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default.",
-        details="That is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`. "
-        "`hivemesh init --all-logins` adds those that it finds.",
+        details="The default is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`. `hivemesh "
+        "init --all-logins` finds and adds such folders.",
     ),
     Setting(
         "sessions.codex_dir",
         "folders",
         "",
         "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default.",
-        details="That is `CODEX_HOME`, else `~/.codex`.",
+        details="The default is `CODEX_HOME`, else `~/.codex`.",
     ),
     Setting(
         "sessions.gemini_dir",
         "folders",
         "",
         "Folders of Gemini CLI's files; empty uses its default.",
-        details="That is `.gemini` in `GEMINI_CLI_HOME`, else in the home folder.",
+        details="The default is `$GEMINI_CLI_HOME/.gemini`, else `~/.gemini`.",
     ),
     Setting(
         "sessions.opencode_dir",
         "folders",
         "",
         "Folders with opencode's database; empty uses its default.",
-        details="That is `opencode` in `XDG_DATA_HOME`, else in `~/.local/share`.",
+        details="The default is `$XDG_DATA_HOME/opencode`, else `~/.local/share/opencode`.",
     ),
     Setting(
         "sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720
@@ -334,48 +349,52 @@ SETTINGS: tuple[Setting, ...] = (
         "sessions.answer_from",
         "machines",
         [],
-        "Machines that may control sessions here: allow prompts, say, type, move sessions, lift a rule's stop, "
-        "accept and discard jobs; empty means none.",
+        "Machines that may control the agent sessions on this machine; empty means none.",
         stops=True,
-        details="This lets them run code here as you. Each of your machines may deny a prompt without it.",
+        details="A listed machine may allow prompts, send messages, type into terminals, move sessions, resume a "
+        "session that a rule stopped, and accept or discard jobs. It can therefore run code here as you. Any of your "
+        "machines may deny a prompt, even if it is not listed.",
     ),
     Setting(
         "sessions.codex_wait_s",
         "number",
         2,
-        "Seconds that Codex waits for an answer from another machine before it shows its own dialog.",
+        "Seconds that a permission prompt of Codex waits in the inbox before Codex shows it in its terminal.",
         0,
         600,
-        details="It waits only if `sessions.answer_from` names a machine. The same holds for Claude Code's sub-agents "
-        "in the background, which also wait for as long as nobody is at their terminal, unless this is 0.",
+        details="The delay lets you answer from another machine, so it applies only if `sessions.answer_from` names "
+        "one. Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
+        "also wait until somebody is at the terminal.",
     ),
     Setting(
         "sessions.auto_claims",
         "switch",
         True,
-        "Let an agent's edit claim its file, which stops other agents in that work tree while it works.",
-        details="With `off`, only claims that somebody asks for stop or warn other agents.",
+        "Claim each file that an agent edits, so that other agents in the work tree leave it alone meanwhile.",
+        details="With `off`, a file is claimed only when a person or agent asks for the claim.",
     ),
     Setting(
         "sessions.checkpoints",
         "switch",
         True,
-        "Keep the prompts, file names and open points of a session at compaction, and give them back after it.",
-        details="`off` also deletes the stored checkpoints, and `then=restart` is refused.",
+        "Remind an agent of its prompts, file names and open points after its conversation is compacted.",
+        details="`off` also deletes these saved reminders. Rules with `then=restart` need them, and are then refused.",
     ),
     Setting(
         "gate.mode",
         "choice",
         "advise",
-        "Use of lessons at permission prompts: off, advise, or auto (lines that you accepted answer).",
+        "Help at permission prompts: off, advise (suggest an answer) or auto (answer by accepted rules).",
         choices=("off", "advise", "auto"),
-        details="Rules and the danger table hold in every mode.",
+        details="Accepted rules are those that HiveMesh proposed and you confirmed. Rules that you wrote and the check "
+        "for dangerous calls apply in every mode.",
     ),
     Setting(
         "gate.insights",
         "switch",
         True,
-        "Look for insights daily and every ten decisions, and mention new ones below the inbox.",
+        "Look for recurring problems in your sessions, and mention new ones below the inbox.",
+        details="HiveMesh looks once a day, and after every ten decisions about tool calls.",
     ),
     Setting("hive.lessons", "switch", True, "Give lessons to new sessions and to delegated agents."),
     Setting(
@@ -390,13 +409,13 @@ SETTINGS: tuple[Setting, ...] = (
         "switch",
         False,
         "Have your agent write lessons from redacted excerpts of its sessions, which go to its provider.",
-        details="It runs without tools, at most 10 times a day. Switching `hive.lessons` off stops this too.",
+        details="The agent runs without tools, at most 10 times a day. Switching `hive.lessons` off stops this too.",
     ),
     Setting(
         "hive.memory",
         "choice",
         "off",
-        "Claude Code's memory of a project: mine (the same on your machines that have this setting) or off.",
+        "Sync of Claude Code's project memory: mine (among your machines that also set mine) or off.",
         choices=("mine", "off"),
     ),
     Setting(
@@ -413,11 +432,18 @@ SETTINGS: tuple[Setting, ...] = (
         "hive.max_units",
         "number",
         2000,
-        "Lessons of this machine that are in use; the weakest further ones are archived.",
+        "Maximum number of lessons in use on this machine; beyond it, the weakest are archived.",
         1,
         10_000,
     ),
-    Setting("hive.max_prompt_units", "number", 10, "Lessons that one session or delegated agent gets.", 0, 32),
+    Setting(
+        "hive.max_prompt_units",
+        "number",
+        10,
+        "Maximum number of lessons that one session or delegated agent gets.",
+        0,
+        32,
+    ),
     Setting(
         "brain.url",
         "url",
@@ -445,7 +471,7 @@ SETTINGS: tuple[Setting, ...] = (
         "terminals.agent",
         "choice",
         "shell",
-        "Program of a new terminal without --agent.",
+        "Program that terminal new starts if you omit --agent.",
         choices=("claude", "codex", "shell"),
     ),
     Setting(
@@ -466,7 +492,7 @@ SETTINGS: tuple[Setting, ...] = (
         "terminals.prefix",
         "line",
         "",
-        "Key that precedes the keys of attach and tui, such as C-a; empty uses C-b, and C-] inside tmux.",
+        "Prefix key for shortcuts in terminals and the TUI, such as C-a; empty uses C-b, or C-] inside tmux.",
     ),
     Setting(
         "terminals.clipboard",
@@ -509,7 +535,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tui.list_width",
         "number",
         0,
-        "Columns of the list of hivemesh fleet tui, at least 24; 0 takes a quarter of the screen.",
+        "Width of the TUI's list in columns, at least 24; the special value 0 means a quarter of the screen.",
         0,
         60,
     ),
@@ -520,17 +546,12 @@ SETTINGS: tuple[Setting, ...] = (
         "Colour by which hivemesh fleet tui marks what has the focus, such as #89b4fa; empty uses the terminal's blue.",
         details="The names red, green, yellow, blue, magenta, cyan and white work too.",
     ),
-    Setting(
-        "git.enabled",
-        "switch",
-        True,
-        "Read and show the branch and uncommitted work of the checkouts of sessions and terminals.",
-    ),
+    Setting("git.enabled", "switch", True, "Show the git branch and uncommitted changes of each session and terminal."),
     Setting(
         "git.poll_s",
         "number",
         30,
-        "Seconds between two readings of a checkout while somebody watches the fleet.",
+        "Seconds between refreshes of each session's git status while somebody watches the fleet.",
         1,
         3_600,
     ),
@@ -538,13 +559,13 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.quota_brake",
         "switch",
         True,
-        "Let tasks of an agent wait here while the quota of its login is nearly used up.",
+        "Delay an agent's new tasks while its subscription's quota is nearly used up.",
     ),
     Setting(
         "limits.quota_pause_5h_percent",
         "number",
         90,
-        "Used percentage of the 5-hour quota from which tasks wait.",
+        "New tasks wait once this percentage of the agent's 5-hour quota is used.",
         1,
         100,
     ),
@@ -552,7 +573,7 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.quota_pause_7d_percent",
         "number",
         95,
-        "Used percentage of the 7-day quota from which tasks wait.",
+        "New tasks wait once this percentage of the agent's 7-day quota is used.",
         1,
         100,
     ),
@@ -560,7 +581,7 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.quota_fresh_s",
         "number",
         1_800,
-        "Seconds for which a reading of a quota counts if it names no time of reset.",
+        "Seconds for which a reported quota usage stays valid, if the agent reports no reset time.",
         1,
         604_800,
     ),
@@ -568,15 +589,15 @@ SETTINGS: tuple[Setting, ...] = (
         "limits.resume",
         "choice",
         "ask",
-        "A session that stopped at its quota, at the reset: ask (the inbox offers to go on), auto (it goes on) or off.",
+        "Resume a session that ran out of quota when the quota resets: ask (in the inbox), auto or off.",
         choices=("ask", "auto", "off"),
-        details="With `auto`, a hold or a pause still keeps it waiting.",
+        details="Even with `auto`, a session that is paused or on hold does not resume.",
     ),
     Setting(
         "jobs.parallel",
         "number",
         4,
-        "Steps of a planned job that are written at the same time, unless its plan or --parallel says otherwise.",
+        "Steps of a planned job that run at the same time, unless its plan or --parallel says otherwise.",
         1,
         32,
     ),
@@ -584,8 +605,10 @@ SETTINGS: tuple[Setting, ...] = (
         "jobs.design",
         "choice",
         "auto",
-        "Depth of design for a goal without --design.",
+        "Default for job start --design, which sets how much a job plans before the work starts.",
         choices=("auto", "large", "full"),
+        details="With `full`, you approve an outline, a specification and a plan. `large` does the same, unless an "
+        "agent finds the goal small.",
     ),
     Setting(
         "jobs.docs_dir",
@@ -597,23 +620,25 @@ SETTINGS: tuple[Setting, ...] = (
         "jobs.alone_s",
         "number",
         0,
-        "Seconds without any other own machine after which jobs start nothing, as a hold could go unheard; 0 never.",
+        "Seconds without contact to any of your other machines until jobs start no new work; 0 disables this.",
         0,
         604_800,
+        details="An isolated machine would not notice if you paused all work with `fleet hold` elsewhere.",
     ),
     Setting(
         "jobs.stall_s",
         "number",
         600,
-        "Seconds without output, child process and processor time after which the agent of a step is ended; 0 never.",
+        "Seconds of inactivity after which the agent of a job's step is stopped; 0 disables this.",
         0,
         86_400,
+        details="An agent is inactive if it prints nothing, has no child process and uses no processor time.",
     ),
     Setting(
         "jobs.handoff_pct",
         "number",
         80,
-        "Used percentage of its context from which a job's lead is replaced by a fresh one; 0 never.",
+        "Replace a job's supervising agent when this percentage of its context is used; 0 disables this.",
         0,
         100,
     ),
@@ -621,7 +646,7 @@ SETTINGS: tuple[Setting, ...] = (
         "jobs.handoff_tokens",
         "number",
         300_000,
-        "Tokens in its context from which a job's lead is replaced by a fresh one; 0 never.",
+        "Replace a job's supervising agent when its context has this many tokens; 0 disables this.",
         0,
         100_000_000,
     ),
@@ -629,24 +654,26 @@ SETTINGS: tuple[Setting, ...] = (
         "jobs.keep_d",
         "number",
         90,
-        "Days that a finished job and its line are kept.",
+        "Days that a finished job and its commits are kept.",
         1,
         3_650,
-        details="Work that was never accepted is first saved for `undo`, and `status` names it.",
+        details="Before HiveMesh deletes a job that you never accepted, it saves the work for `undo` and tells you in "
+        "`status`.",
     ),
     Setting(
         "forge.kind",
         "choice",
         "github",
-        "Forge of remotes that are not on github.com: github (by gh) or gitea.",
+        "Hosting service of git remotes outside github.com: github (used through gh) or gitea.",
         choices=("github", "gitea"),
     ),
     Setting(
         "forge.url",
         "line",
         "",
-        "Address of that forge, and the only one that gets its token; every forge but github.com needs it.",
-        details="After a change, the pull requests on the earlier forge wait. Example: `https://git.example.org`.",
+        "Address of your git hosting service, unless that is github.com.",
+        details="HiveMesh sends the service's token only to this address. If you change the address, jobs stop working "
+        "on their pull requests at the old one. Example: `https://git.example.org`.",
     ),
     Setting(
         "forge.token_file", "file", "", "File with your token for Gitea.", details="It must be readable only by you."
@@ -655,7 +682,7 @@ SETTINGS: tuple[Setting, ...] = (
         "forge.poll_s",
         "number",
         60,
-        "Seconds between two looks at a job's pull requests; five times as many while nothing changes.",
+        "Seconds between checks of a job's pull requests; five times as long while nothing changes.",
         1,
         3_600,
     ),
@@ -663,7 +690,7 @@ SETTINGS: tuple[Setting, ...] = (
         "forge.ci_fix_max",
         "number",
         2,
-        "Fix jobs for the red CI of one pull request, after which you are asked.",
+        "Number of times that agents try to fix a pull request's failing CI before HiveMesh asks you.",
         0,
         20,
     ),
@@ -671,7 +698,7 @@ SETTINGS: tuple[Setting, ...] = (
         "forge.review_fix_max",
         "number",
         3,
-        "Fix jobs for the comments on one pull request, after which you are asked.",
+        "Number of times that agents address a pull request's review comments before HiveMesh asks you.",
         0,
         20,
     ),
@@ -679,8 +706,9 @@ SETTINGS: tuple[Setting, ...] = (
         "phone.interface",
         "line",
         "",
-        "Network interface on which phones and links to sessions are served; the first use fills in a VPN's.",
-        details="With a certificate, empty means all interfaces.",
+        "Network interface on which HiveMesh serves phones and shared links to sessions.",
+        details="If this is empty, HiveMesh stores your VPN's interface here at the first use. If `phone.certificate` "
+        "is set, empty means all interfaces instead.",
     ),
     Setting(
         "phone.port",
@@ -689,13 +717,13 @@ SETTINGS: tuple[Setting, ...] = (
         "Port for phones and links to sessions.",
         1,
         65_535,
-        details="If it is taken at the first use, one of the next ports is saved.",
+        details="If the port is taken at the first use, HiveMesh picks a nearby free port and stores it here.",
     ),
     Setting(
         "phone.certificate",
         "file",
         "",
-        "PEM file with a certificate that the phone trusts, and its chain; without one, only a VPN is served.",
+        "PEM file with a certificate chain that the phone trusts; without one, phones need a VPN.",
     ),
     Setting(
         "phone.key",
@@ -704,15 +732,23 @@ SETTINGS: tuple[Setting, ...] = (
         "PEM file with the key of phone.certificate; empty if that file holds it.",
         details="The key must have no passphrase.",
     ),
-    Setting("phone.host", "line", "", "Host name in links; empty uses the first name of phone.certificate."),
+    Setting(
+        "phone.host", "line", "", "Host name in links for phones; empty uses the first host name in phone.certificate."
+    ),
     Setting(
         "query.serve",
         "address or off",
         "off",
-        "Address at which the node keeps the server for outsiders running, or off.",
-        details="Example: `0.0.0.0:8787`. A server that you start yourself takes options instead of these settings.",
+        "Address of the server with which outsiders search your indexed projects, or off.",
+        details="HiveMesh keeps this server running. Example: `0.0.0.0:8787`. If you run `share index serve` yourself, "
+        "configure it with its options instead.",
     ),
-    Setting("query.host", "line", "", "Public name or URL of query.serve or its proxy; empty uses the IP address."),
+    Setting(
+        "query.host",
+        "line",
+        "",
+        "Public name or URL at which outsiders search your indexed projects; empty uses the IP address.",
+    ),
     Setting("query.tls", "switch", True, "Encrypt the connections to query.serve; turn it off behind a TLS proxy."),
     Setting(
         "query.certificate",
@@ -726,8 +762,8 @@ SETTINGS: tuple[Setting, ...] = (
         "query.allowed_hosts",
         "places",
         [],
-        "Further host names that requests to share index serve may be for, such as that of a TLS proxy.",
-        details="That server reads it when it starts.",
+        "Additional host names that share index serve accepts in requests, such as that of a TLS proxy.",
+        details="The server reads this setting only when it starts.",
     ),
     Setting(
         "log.level",

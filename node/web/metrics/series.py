@@ -66,7 +66,7 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_machines": Series(
         "gauge", "Other machines of the mesh.", {"state": ("live", "stale", "gone", "expelled", "expired")}
     ),
-    "hivemesh_links": Series("gauge", "Links of this machine.", {"kind": ("direct", "circuit")}),
+    "hivemesh_links": Series("gauge", "Connections to other machines.", {"kind": ("direct", "circuit")}),
     "hivemesh_link_round_trip_seconds": Series(
         "gauge",
         "Round trip of each link; peer is the start of the machine's id.",
@@ -78,7 +78,7 @@ SERIES: Mapping[str, Series] = {
     ),
     "hivemesh_inbox_items": Series(
         "gauge",
-        "Items that wait for a person on any own machine.",
+        "Items that wait for a person on any of your machines.",
         {"kind": ("permission", "question", "task", "proposal", "problem", "gate")},
     ),
     "hivemesh_inbox_oldest_age_seconds": Series(
@@ -95,22 +95,24 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_jobs": Series(
         "gauge", "Unfinished jobs of this machine, and its 50 newest finished ones.", {"state": JOB_STATES}
     ),
-    "hivemesh_job_steps": Series("gauge", "Steps of these jobs.", {"state": STEP_STATES}),
-    "hivemesh_job_retries_total": Series("counter", "Attempts at steps after their first, since the node started."),
+    "hivemesh_job_steps": Series("gauge", "Steps of the jobs in hivemesh_jobs.", {"state": STEP_STATES}),
+    "hivemesh_job_retries_total": Series("counter", "Retries of job steps since the node started."),
     "hivemesh_verdicts_total": Series(
         "counter",
         "Verdicts of checks and reviews since the node started.",
         {"kind": _VERIFIERS, "verdict": ("pass", "fail")},
     ),
     "hivemesh_cost_usd_total": Series(
-        "counter", "Cost of all agents at list prices, in US dollars; use without a price is missing.", _WHERE
+        "counter", "Cost of all agents at list prices, in US dollars; omits models without a price.", _WHERE
     ),
     "hivemesh_tokens_total": Series("counter", "Tokens of all agents.", _WHERE),
     "hivemesh_quota_used_ratio": Series(
-        "gauge", "Used part of the quota of the fullest login; absent without a reading.", _QUOTA, dense=False
+        "gauge", "Highest quota usage among the agent's accounts; absent if unknown.", _QUOTA, dense=False
     ),
-    "hivemesh_quota_braked": Series("gauge", "1 if tasks wait for the reset of such a quota.", _QUOTA, dense=False),
-    "hivemesh_holds": Series("gauge", "Holds in force.", {"scope": tuple(SCOPES.values())}),
+    "hivemesh_quota_braked": Series("gauge", "1 if tasks wait for the agent's quota to reset.", _QUOTA, dense=False),
+    "hivemesh_holds": Series(
+        "gauge", "Active holds, which keep new work from starting.", {"scope": tuple(SCOPES.values())}
+    ),
     "hivemesh_roles": Series(
         "gauge", "Running sessions with a role, on this machine and on the owner's other live ones.", _WHERE
     ),
@@ -118,7 +120,7 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_soft_claims": Series("gauge", "Soft claims on this machine."),
     "hivemesh_gate_decisions_total": Series(
         "counter",
-        "Decisions of the gate since the node started.",
+        "Decisions about tool calls since the node started.",
         {"verdict": ("allow", "ask", "deny", "none"), "source": _SOURCES},
     ),
     "hivemesh_events_total": Series("counter", "Events of the journal since the node started.", {"event": EVENTS}),
@@ -126,18 +128,20 @@ SERIES: Mapping[str, Series] = {
         "gauge", "Size of each database with its write-ahead log, and of the log files.", {"store": None}, dense=False
     ),
     "hivemesh_disk_free_bytes": Series("gauge", "Free space on the disk of the node's data."),
-    "hivemesh_tasks_by_state": Series("gauge", "Stored tasks of both sides, by claudectl's words.", _BY_OLD_STATE),
+    "hivemesh_tasks_by_state": Series(
+        "gauge", "Stored tasks sent or run here, with claudectl's state names.", _BY_OLD_STATE
+    ),
     "hivemesh_fleet_cost_usd_total": Series("counter", "The sum of hivemesh_cost_usd_total."),
     "hivemesh_retries_total": Series("counter", "Retries of tasks by hand, and of the steps of jobs.", _CAUSES),
     "hivemesh_verifier_pass_rate": Series(
-        "gauge", "Passed part of hivemesh_verdicts_total; absent without a verdict.", {"kind": _VERIFIERS}, dense=False
+        "gauge", "Share of checks and reviews that passed; absent if none has run.", {"kind": _VERIFIERS}, dense=False
     ),
     "claudectl_tasks_by_state": Series("gauge", "The same as hivemesh_tasks_by_state.", _BY_OLD_STATE),
     "claudectl_fleet_cost_usd_total": Series("counter", "The same as hivemesh_fleet_cost_usd_total."),
     "claudectl_retries_total": Series("counter", "The same as hivemesh_retries_total.", _CAUSES),
     "claudectl_verifier_pass_rate": Series(
         "gauge",
-        "The same as hivemesh_verifier_pass_rate; brain means model.",
+        "The same as hivemesh_verifier_pass_rate; the kind model is named brain.",
         {"kind": ("run", "brain", "agent")},
         dense=False,
     ),

@@ -125,7 +125,7 @@ class Task(_With):
     artifact_patterns: Annotated[list[str], "The values of `--artifact`."]
     as_me: Annotated[bool, "The task was sent with `--as-me`."]
     gpu: Annotated[bool, "The task asked for the GPU."]
-    reach: Annotated[list[int], "The ports that the task asked to reach."]
+    reach: Annotated[list[int], "The ports given with `--reach`."]
     project: Annotated[str | None, "The project's name."]
     tree: Annotated[str | None, "The commit that was sent to the worker."]
     workspace: Annotated[
