@@ -24,9 +24,9 @@ TROUBLES = {
         "commands say `no node runs`", "the node was stopped, or has never been started", "`hivemesh up -d`"
     ),
     "start": Trouble(
-        "the node ends at its start, or later with a message",
+        "the node exits with an error message, at startup or later",
         "the node could not go on, and ended by itself",
-        "remove the reason that `doctor` repeats, then `hivemesh up -d`",
+        "fix the error that `doctor` shows, then run `hivemesh up -d`",
     ),
     "crashed": Trouble(
         "the node is gone",
@@ -41,17 +41,17 @@ TROUBLES = {
     "hung": Trouble(
         "commands say `the node does not answer`",
         "its process is suspended, or waits for something that does not come",
-        "`kill -CONT PID`; or `kill -USR1 PID`, which writes `stacks.log`, and `hivemesh up -d`",
+        "resume it with `kill -CONT PID`; or run `kill -USR1 PID`, which writes `stacks.log`, then `hivemesh up -d`",
     ),
     "port": Trouble(
         "`up` says that a port is in use",
         "another program or node listens on the port for other machines",
-        "stop it, or `hivemesh config set listen :PORT`",
+        "stop that program, or run `hivemesh config set listen :PORT`",
     ),
     "http": Trouble(
         "no dashboard and no metrics, or `up` says that a port is in use",
         "another program or node listens on the port of the HTTP interface",
-        "stop it, or `hivemesh config set api.listen 127.0.0.1:PORT`; restart the node",
+        "stop that program, or run `hivemesh config set api.listen 127.0.0.1:PORT`; restart the node",
     ),
     "unreachable": Trouble(
         "a machine is `stale` or `gone`",
@@ -59,7 +59,7 @@ TROUBLES = {
         "`hivemesh up -d` there, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
     "no route": Trouble(
-        "a machine is `stale` or `gone` while this one is elsewhere",
+        "a machine is `stale` or `gone` while your machine is on another network",
         "it has only a private address of another network, or a public one that is not tried; "
         "or this machine is offline",
         "a VPN, `hivemesh invite --ssh SERVER --role relay`, or `hivemesh machine connect MACHINE HOST:PORT`",
@@ -77,7 +77,7 @@ TROUBLES = {
     "refused": Trouble(
         "a machine is `stale` or `gone`, though its node runs",
         "a node answers there, but does not take this machine for a member of its mesh",
-        "set clocks that are more than 36 h apart; else `hivemesh doctor` there",
+        "correct the clocks if they differ by over 36 hours; otherwise run `hivemesh doctor` on that machine",
     ),
     "multicast": Trouble(
         "`machine pair` and `machine discover` find nothing",
@@ -85,19 +85,19 @@ TROUBLES = {
         "open UDP port 5353, or `hivemesh machine connect MACHINE HOST:PORT`",
     ),
     "clock": Trouble(
-        "times are odd; a machine's sessions come late or not at all",
+        "times look wrong; a machine's sessions appear late or not at all",
         "records and invites carry times; those more than 10 min ahead are held back",
         "`sudo timedatectl set-ntp true` on the machine whose clock is wrong",
     ),
     "certificate": Trouble(
         "a machine is `expired`, or soon will be",
         "a certificate lasts 90 days, and only an admin machine renews it",
-        "link it to an admin machine, or `hivemesh machine key renew MACHINE` there",
+        "connect it to an admin machine, or run `hivemesh machine key renew MACHINE` on the admin",
     ),
     "restored": Trouble(
-        "grants and invites are refused",
+        "after a restore, invites and outsiders' tokens are refused",
         "an old copy of a database may lack revocations",
-        "link to another machine, or `hivemesh doctor --accept-restore`",
+        "connect to another machine, or run `hivemesh doctor --accept-restore`",
     ),
     "unserved": Trouble(
         "outsiders cannot connect",
@@ -119,7 +119,9 @@ TROUBLES = {
         "a node runs the program that it was started with",
         "`hivemesh down && hivemesh up -d`",
     ),
-    "hold": Trouble("tasks stay `accepted`", "a hold lasts until somebody ends it", "`hivemesh fleet release`"),
+    "hold": Trouble(
+        "tasks stay `accepted` and do not start", "a hold lasts until somebody ends it", "`hivemesh fleet release`"
+    ),
     "setting": Trouble(
         "the node does not start, or ignores a setting",
         "config.toml has an invalid value, an unknown key or a syntax error",
@@ -196,12 +198,12 @@ TROUBLES = {
         "`hivemesh config set sessions.claude_dir DIR`, or `sessions.codex_dir`",
     ),
     "trust": Trouble(
-        "rules do not hold; prompts do not reach the inbox",
+        "rules are not enforced; prompts do not reach the inbox",
         "agents skip hooks that are switched off or not trusted, without a word",
         "in Codex, `/hooks`; in Claude Code, delete `disableAllHooks`",
     ),
     "plugin": Trouble(
-        "rules do not hold, or every call asks",
+        "rules are not enforced, or you are asked about every tool call",
         "the plugin or the compiled rules were changed, or are of another installation",
         "`hivemesh init --upgrade`",
     ),
@@ -214,13 +216,13 @@ TROUBLES = {
         "`loginctl enable-linger`",
     ),
     "service": Trouble(
-        "no node after a reboot; tasks miss programs",
+        "no node after a reboot; tasks cannot find programs",
         "the service is disabled, or still has the paths from when it was installed",
         "`hivemesh self service install`",
     ),
     "stuck": Trouble(
         "commands hang",
         "a file on a network disk or a program does not answer",
-        "mount that disk again, or keep the home on a local one",
+        "mount that disk again, or keep HiveMesh's data folder on a local disk",
     ),
 }
