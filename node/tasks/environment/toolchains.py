@@ -303,6 +303,8 @@ def _binds_of(program: str, home: str, *, is_interpreter: bool = False) -> Itera
     """Yield the mounts for a program: the links to it, its installation, and the same for the interpreter in its first
     line.
     """
+    if not os.path.exists(program):
+        return  # bubblewrap skips a missing path, but fails at one that it may not reach.
     real = os.path.realpath(program)
     yield from links_to(program)
     if not is_system(top := installation_of(real, home)):

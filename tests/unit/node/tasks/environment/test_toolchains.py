@@ -12,7 +12,7 @@ import pytest
 from node.base.system.login_shell import login_shell
 from node.tasks.environment import user_shell
 from node.tasks.environment.pins import Pin, find_pin_untrusted
-from node.tasks.environment.toolchains import Toolchains, find_toolchains, installation_of, manager_variables
+from node.tasks.environment.toolchains import Toolchains, _binds_of, find_toolchains, installation_of, manager_variables
 from node.tasks.environment.user_shell import UserShell
 
 
@@ -142,3 +142,10 @@ def test_rustup_finds_its_toolchains_unless_setup_scripts_bring_their_own(tmp_pa
 def test_a_shell_that_allows_no_login_is_passed_over(tmp_path: Path):
     assert login_shell({"SHELL": "/bin/sh"}) == "/bin/sh"
     assert login_shell({"SHELL": str(program(tmp_path / "nologin"))}) == login_shell({})
+
+
+def test_an_interpreter_that_cannot_be_reached_is_not_mounted(tmp_path: Path):
+    # Root may enter every folder, so a file in the place of one stands for another user's home.
+    (tmp_path / "closed").touch()
+    (pip := tmp_path.resolve() / "pip").write_text(f"#!{tmp_path}/closed/bin/python3\n")
+    assert [bind.source for bind in _binds_of(str(pip), "/home/ana")] == [str(pip)]
