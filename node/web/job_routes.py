@@ -11,11 +11,11 @@ from node.web.start_arguments import START_FIELDS, start_arguments
 CHECK_WAIT_S = 45
 """Time for which one request waits for the check of a merge; the next one finds the same check."""
 _ORDERS = {
-    "approve": ("Approve the plan that has this digest.", ("digest",)),
+    "approve": ("Approve a plan; `digest` is the hash of the version that you read.", ("digest",)),
     "reject": ("Reject the plan that awaits approval.", ()),
     "changes": ("Send the plan back to the planner with a note.", ("text",)),
     "back": ("Return to the job's previous approval.", ()),
-    "rethink": ("Have the approach thought through again.", ()),
+    "rethink": ("Restart the job's design.", ()),
     "say": ("Send a message to the job's lead agent or a step.", ("text",)),
     "more": ("Give a finished job more work.", ("text",)),
     "retry": ("Give stopped steps another attempt.", ()),
@@ -61,7 +61,7 @@ def job_routes() -> list[Route]:
             "/api/jobs",
             "read",
             _listed,
-            "The jobs of all own machines that answer, newest first.",
+            "The jobs of all your reachable machines, newest first.",
             {"all": bool, "state": str},
             reply="Job[]",
         ),

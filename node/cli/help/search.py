@@ -22,15 +22,25 @@ Entry = tuple[str, str, str]
 
 
 def search(question: str) -> dict[str, list[tuple[str, str]]]:
-    """Return names and descriptions by kind, the best first."""
+    """Return names and descriptions by kind, the best first.
+
+    A kind comes first if the name or description of its best result has all the words.
+    """
     words = [word for word in re.findall(r"[^\W_]+", question.lower()) if not _FILLERS.fullmatch(word)][:WORDS_MAX]
     commands = [
         (path, one.title or one.about, " ".join((one.text, *one.examples, *_options(path))))
         for path, one in load_texts().items()
     ]
     settings = [(one.key, one.about, "") for one in SETTINGS]
-    kinds = {"commands": commands, "settings": settings, "sections": list(_sections())}
-    return {kind: _best(entries, words) if words else [] for kind, entries in kinds.items()}
+    kinds = {"commands": commands, "sections": list(_sections()), "settings": settings}
+    if not words:
+        return {kind: [] for kind in kinds}
+    found = {kind: _best(entries, words) for kind, entries in kinds.items()}
+    return dict(sorted(found.items(), key=lambda pair: not _is_about(pair[1], words)))
+
+
+def _is_about(results: list[tuple[str, str]], words: list[str]) -> bool:
+    return bool(results) and all(word in " ".join(results[0]).lower() for word in words)
 
 
 def _options(path: str) -> Iterator[str]:
@@ -41,11 +51,12 @@ def _options(path: str) -> Iterator[str]:
 
 def _sections() -> Iterator[Entry]:
     for name, path in list_pages().items():
-        if path.parent.name not in ("docs", "internals") and name not in ("commands", "settings", "json"):
+        if path.parent.name not in ("docs", "internals") and name not in ("settings", "json"):
             text = re.sub(r"(?ms)^```.*?^```", lambda code: code[0].replace("\n", " "), path.read_text("utf-8"))
             for section in re.split(r"(?m)^#+ ", text)[1:]:
                 heading, _, body = section.partition("\n")
-                yield name, heading, body
+                if heading != "All commands":  # That index repeats the results of the kind "commands".
+                    yield name, heading, body
 
 
 def _best(entries: Iterable[Entry], words: list[str]) -> list[tuple[str, str]]:

@@ -30,7 +30,8 @@ class InboxItem(TypedDict):
     can_answer: Annotated[bool, "You can allow the item from this machine."]
     how: Annotated[str | None, "What to type to answer the item."]
     advice: Annotated[
-        dict[str, Any] | None, "The reply of `rule test --lessons` for this tool call. Agents always get null."
+        dict[str, Any] | None,
+        "What your lessons advise for this tool call, as `rule test --lessons` prints it. Agents always get null.",
     ]
     covers: Annotated[
         list[dict[str, str]] | None,

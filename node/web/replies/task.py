@@ -160,8 +160,9 @@ class Task(_With):
     applied: NotRequired[
         Annotated[
             dict[str, Any] | None,
-            "Only `run --apply` prints this field. Its keys `changes` and `artifacts` each hold a reply of `apply`, "
-            "or null. The field is null if the task failed.",
+            "Only `run --apply` prints this field. Its key `changes` has the JSON that `hivemesh apply` prints, "
+            "and `artifacts` has the JSON of `apply --artifact`. Either key can be null. "
+            "The whole field is null if the task failed.",
         ]
     ]
     actions: NotRequired[Annotated[list[Action], "The possible actions. Only the HTTP interface adds this field."]]

@@ -142,6 +142,7 @@ def test_the_usual_terms_lead_to_their_pages():
         ("budget", "commands", "spend limit"),
         ("stop an agent", "commands", "stop"),
         ("if-hash", "commands", "config set"),
+        ("exit codes", "sections", "commands"),
         ("sandboxes", "settings", "tasks.sandbox"),
         ('"Slurm" AND (partition*', "sections", "slurm"),
     ],
@@ -149,6 +150,11 @@ def test_the_usual_terms_lead_to_their_pages():
 def test_words_find_commands_settings_and_sections(tmp_path, words, kind, name):
     found = json.loads(call_here(tmp_path, "--json", "help", *words.split()).out)
     assert name in [one["name"] for one in found[kind][:3]]
+
+
+@pytest.mark.parametrize(("word", "first"), [("database", "Manual"), ("backup", "Commands")])
+def test_the_kind_whose_best_result_names_the_word_comes_first(tmp_path, word, first):
+    assert call_here(tmp_path, "help", "how", word).out.startswith(first)
 
 
 @pytest.mark.parametrize("columns", [40, 80])
