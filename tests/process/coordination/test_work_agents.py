@@ -130,9 +130,16 @@ def test_an_agent_knows_the_machines_and_runs_a_command_there(fleet: Fleet, agen
     assert not agents.models.heard(f"{agent}-72")
 
 
+def requests_to_people(fleet: Fleet) -> list[object]:
+    return [
+        row for node in fleet.nodes for row in node.lines("events", "--since", "1d") if row["event"] == "inbox.asked"
+    ]
+
+
 @pytest.mark.parametrize(("caller", "worker"), [("claude", "codex"), ("codex", "claude")])
 def test_a_session_delegates_is_asked_answers_and_applies_without_a_person(fleet: Fleet, caller: str, worker: str):
     laptop, there, prompt = fleet.nodes[0], fleet.nodes[-1], f"Paint the shop for {caller}"
+    asked_before = requests_to_people(fleet)
     models = fleet.agents[there.name].models
     models.scripts[prompt] = "\n".join(
         (
@@ -193,9 +200,7 @@ def test_a_session_delegates_is_asked_answers_and_applies_without_a_person(fleet
         row["event"] for row in journal(there, task, *sent)
     }
     assert (len(sent), operate(laptop, "mail.show", message=sent[1])["reply_to"]) == (3, sent[0])
-    assert not [
-        row for node in fleet.nodes for row in node.lines("events", "--since", "1h") if row["event"] == "inbox.asked"
-    ]
+    assert requests_to_people(fleet) == asked_before
     terminal.close()
 
 
