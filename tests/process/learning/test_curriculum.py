@@ -157,6 +157,8 @@ def test_released_workers_and_requesters_work_beside_lessons(tmp_path: Path) -> 
         Installation(tmp_path / "installed", V0_1_0).given_to(old)
         network.pair(old.up("--runs", "mine"), new.up("--runs", "mine"))
         verb(new, "hive.teach", text="Prices are cents.", project="shop")
-        assert delegated(new, old, repository(new), "tidy up") == "tidy up"
-        assert "Prices are cents." in delegated(old, new, repository(old), "tidy up")
+        shop = repository(new)
+        git(old, old.user, "clone", "-q", str(shop))
+        assert delegated(new, old, shop, "tidy up") == "tidy up"
+        assert "Prices are cents." in delegated(old, new, old.user / "shop", "tidy up")
         assert old.ask("tasks")[0]["prompt"] == "tidy up"
