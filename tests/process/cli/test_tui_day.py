@@ -40,7 +40,7 @@ requirement = [{ id = "R1", text = "the 6th try is refused" }]
 [[task]]
 id = "limit"
 title = "Count them"
-owns = ["Makefile"]
+owns = ["Dockerfile"]
 brief = "Count each account's tries."
 done_when = ["the 6th is refused"]
 how = { size = "S", test = "check", covers = ["R1"], stage = 1 }
@@ -100,7 +100,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
     laptop, shop = fleet.home, fleet.shop
     laptop.ask("profile", "edit", "check", "true", "--anyway", cwd=shop)
     fleet.on(PLANNER).play(letter("plan.toml", PLAN))
-    fleet.on(WRITER).play(f"WRITE Makefile six\n{done()}")
+    fleet.on(WRITER).play(f"WRITE Dockerfile six\n{done()}")
     home = find_home(str(laptop.home), {})
     app = FleetApp(NodeClient(home), read_state(home), lambda: read_options(home.config_file, {}), str(shop))
     async with app.run_test(size=(80, 24)):
@@ -148,10 +148,10 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await press(app, "home", "j", "enter")
         await shows(app, "A accept")
         await press(app, "A", "y")
-        await shows(app, "Makefile", "all the same? Y yes")
+        await shows(app, "Dockerfile", "all the same? Y yes")
         await press(app, "Y")
         await shows(app, "accepted 1/1", "none waits")
-        assert (shop / "Makefile").read_text() == "six\n"
+        assert (shop / "Dockerfile").read_text() == "six\n"
 
         # Find yesterday's conversation.
         await press(app, B, "F", *"zebrafinch", "enter")

@@ -342,7 +342,7 @@ class JobPane(ListPane):
             finally:
                 self.reload()
             warnings = [Line(one, YELLOW) for one in accept_warnings(found)]
-            self._page = ("Accepted", warnings) if warnings else None
+            self._page = (f"accepted {progress(job)}", warnings) if warnings else None
             is_merged = found["state"] == "accepted"
             self.tell(f"accepted into {found['branch']}" if is_merged else "it is being updated; accept it when ready")
 
