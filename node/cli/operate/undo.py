@@ -267,11 +267,11 @@ def _find(typed: str, console: Console) -> Entry:
     refuse_agents_here("undo ID", console.home, creates=False)
     start = typed.strip().lower()
     if len(start) < ID_CHARS_MIN:
-        raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="hivemesh undo lists them")
+        raise Usage(f"give at least {ID_CHARS_MIN} characters of a copy's id", hint="to list them: hivemesh undo")
     found = find_by_id("copies", start, list_entries(console.home.undo_dir, start), lambda entry: entry.about.id)
     if not found:
         raise Usage(
-            f"no copy on this machine begins with {typed[:40]!r}", reason=NOT_FOUND, hint="hivemesh undo lists them"
+            f"no copy on this machine begins with {typed[:40]!r}", reason=NOT_FOUND, hint="to list them: hivemesh undo"
         )
     return found[0]
 

@@ -94,7 +94,7 @@ def test_an_unknown_id_is_a_usage_error(home: Path, tmp_path: Path, typed: str) 
     ran = call_here(home, "undo", typed)
 
     assert ran.code == 2
-    assert "hivemesh undo lists them" in ran.err
+    assert "to list them: hivemesh undo" in ran.err
 
 
 def test_an_agent_lists_only_its_repository_and_puts_nothing_back(home: Path, tmp_path: Path) -> None:
