@@ -1,1 +1,20 @@
-"""Claude Code's files."""
+"""Anthropic's Claude Code."""
+
+from node.base.agents.record import Agent
+
+
+class _Claude(Agent):
+    name = "claude"
+    title = "Claude Code"
+    program = "claude"
+    install = "npm install -g @anthropic-ai/claude-code"
+    tested = ("2.1.332", "2.1.357")
+    since = "0.1.0"
+    marks = ("CLAUDECODE",)
+    folder = ".claude"
+    folder_variable = "CLAUDE_CONFIG_DIR"
+    instruction_files = ("CLAUDE.md", "CLAUDE.local.md")
+    project_paths = (".claude/",)
+
+
+AGENT = _Claude()

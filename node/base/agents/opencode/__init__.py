@@ -1,1 +1,21 @@
-"""opencode's database."""
+"""opencode, in its versions 1 and 2."""
+
+from node.base.agents.record import Agent
+
+
+class _Opencode(Agent):
+    name = "opencode"
+    title = "opencode"
+    program = "opencode"
+    install = "npm install -g @opencode/cli"
+    tested = ("1.19.5", "2.2.5")
+    since = "0.1.0"
+    marks = ("OPENCODE",)
+    folder = ".local/share/opencode"
+    folder_variable = "XDG_DATA_HOME"
+    folder_in_variable = "opencode"
+    instruction_files = ("AGENTS.md",)
+    project_paths = (".opencode/", "opencode.json*")
+
+
+AGENT = _Opencode()

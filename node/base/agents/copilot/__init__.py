@@ -1,0 +1,25 @@
+"""GitHub's Copilot CLI."""
+
+from node.base.agents.record import Agent
+
+
+class _Copilot(Agent):
+    name = "copilot"
+    title = "Copilot CLI"
+    program = "copilot"
+    install = "npm install -g @github/copilot"
+    tested = ("1.0.102",)
+    marks = ("COPILOT_CLI",)
+    folder = ".copilot"
+    folder_variable = "COPILOT_HOME"
+    instruction_files = ("AGENTS.md", "copilot-instructions.md")
+    project_paths = (
+        ".github/hooks/",
+        ".github/copilot/",
+        ".github/extensions/",
+        ".github/mcp.json",
+        ".github/lsp.json",
+    )
+
+
+AGENT = _Copilot()

@@ -1,0 +1,5 @@
+"""Interface of an agent's part ``task``."""
+
+
+class TaskPart:
+    """Runs the agent as a delegated task."""

@@ -1,0 +1,112 @@
+"""The record of a coding agent: plain facts, and access to the parts in its folder.
+
+Hooks and commands load records at every start, so a record imports nothing, and a part is imported on first use.
+"""
+
+from __future__ import annotations
+
+import os
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+    from typing import Any, Literal
+
+    from node.base.agents.parts.extras import ExtrasPart
+    from node.base.agents.parts.hook import HookPart
+    from node.base.agents.parts.plugin import PluginPart
+    from node.base.agents.parts.sessions import SessionsPart
+    from node.base.agents.parts.task import TaskPart
+    from node.base.agents.parts.terminal import TerminalPart
+
+    PartName = Literal["hook", "plugin", "sessions", "task", "terminal", "extras"]
+
+
+class Agent:
+    """One coding agent. The ``__init__`` of its folder has a subclass, and an instance of that as ``AGENT``.
+
+    A part is a module of the folder with an object ``PART``. A missing part is a missing ability.
+    """
+
+    name: str
+    """Name of its folder, and in options, rules, settings and messages: at most 16 lower-case letters."""
+    title: str
+    """Its product name."""
+    program: str
+    """The command that starts it."""
+    install: str = ""
+    """Command that installs it."""
+    tested: tuple[str, ...] = ()
+    """Versions with which the tests ran, oldest first."""
+    since: str = "0.4.0"
+    """First version of HiveMesh that accepts its name in a rule."""
+    marks: tuple[str, ...] = ()
+    """Environment variables that it sets for the commands that it starts, and that a person's shell never has."""
+    folder: str = ""
+    """Folder with its sessions, relative to the user's home folder."""
+    folder_variable: str = ""
+    """Environment variable that moves this folder."""
+    folder_in_variable: str = ""
+    """The folder's name, if the variable names the folder above it."""
+    instruction_files: tuple[str, ...] = ()
+    """Names of a project's files that it reads as instructions."""
+    project_paths: tuple[str, ...] = ()
+    """A project's files, and folders with a final slash, from which it loads settings or code."""
+
+    def __init__(self) -> None:
+        self._parts: dict[str, Any] = {}
+        self._present: dict[str, bool] = {}
+
+    def default_folder(self, environ: Mapping[str, str]) -> str:
+        """Return the folder with its sessions in an environment; the path may begin with ``~``."""
+        moved = environ.get(self.folder_variable)
+        if not moved:
+            return f"~/{self.folder}"
+        return f"{moved}/{self.folder_in_variable}" if self.folder_in_variable else moved
+
+    def has(self, part: PartName) -> bool:
+        """Check that its folder has a part, without importing the part."""
+        if part not in self._present:
+            self._present[part] = os.path.exists(f"{os.path.dirname(__file__)}/{self.name}/{part}.py")
+        return self._present[part]
+
+    def _load(self, part: PartName) -> Any:
+        if part not in self._parts and self.has(part):
+            self._parts[part] = __import__(f"node.base.agents.{self.name}.{part}", fromlist=["PART"]).PART
+        return self._parts.get(part)
+
+    @property
+    def hook(self) -> HookPart | None:
+        """Translates the agent's events and tool calls, and the replies to them."""
+        part: HookPart | None = self._load("hook")
+        return part
+
+    @property
+    def plugin(self) -> PluginPart | None:
+        """Gives the files that make the agent start HiveMesh's hook."""
+        part: PluginPart | None = self._load("plugin")
+        return part
+
+    @property
+    def sessions(self) -> SessionsPart | None:
+        """Finds and reads the agent's sessions."""
+        part: SessionsPart | None = self._load("sessions")
+        return part
+
+    @property
+    def task(self) -> TaskPart | None:
+        """Runs the agent as a delegated task."""
+        part: TaskPart | None = self._load("task")
+        return part
+
+    @property
+    def terminal(self) -> TerminalPart | None:
+        """Starts the agent in a terminal, and reads its screen."""
+        part: TerminalPart | None = self._load("terminal")
+        return part
+
+    @property
+    def extras(self) -> ExtrasPart | None:
+        """Reads the agent's quota, notes and skills."""
+        part: ExtrasPart | None = self._load("extras")
+        return part
