@@ -32,7 +32,7 @@ from node.web.request_filter import BODY_BYTES_MAX
 from node.web.route import Raw, Request, Route, Send, Stream, encode, sse
 from node.web.routes import make_routes, me
 from node.web.socket_owner import Peer
-from node.web.tokens import PERSONS_RIGHTS, Token
+from node.web.tokens import CONSENTS, PERSONS_RIGHTS, Token
 
 POLICY = (
     "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self' data:; connect-src 'self'; "
@@ -299,8 +299,8 @@ def _no_token() -> _Unauthorized:
 
 
 def _no_right(token: Token, right: str) -> Refused:
-    if (token.kind, right) == ("device", "say"):
-        hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --say yes"
+    if token.kind == "device" and right in CONSENTS:
+        hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --{right} yes"
     elif right in PERSONS_RIGHTS:
         hint = "use the page that `hivemesh dashboard` opens, or the command line"
     else:

@@ -30,14 +30,16 @@ from node.base.system.files import read_plain
 from node.base.wakeup import Wakeup
 
 RIGHTS: Mapping[str, frozenset[str]] = {
-    "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach", "terminal"}),
+    "page": frozenset({"read", "metrics", "work", "say", "answer", "always", "teach", "terminal", "manage"}),
     "script": frozenset({"read", "metrics", "work"}),
     "read": frozenset({"read", "metrics"}),
     "device": frozenset({"read", "answer"}),
     "watch": frozenset({"watch"}),
 }
 """Rights by the kind of token."""
-PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal"})
+CONSENTS = ("say", "manage")
+"""Rights that a device has only if a person gave them to it, each by the option of the same name."""
+PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal", "manage"})
 """Rights that speak for the user; they are not in effect on a connection that others can read."""
 TOKENS_MAX = 128
 """Tokens of one kind; a further page replaces the oldest, and a further one of another kind is refused."""
@@ -60,14 +62,14 @@ class Ticket:
     Attributes:
         life_s: Seconds for which it is valid; None for no limit.
         subject: The only thing that it gives access to, such as a session; its routes decide the form.
-        may_say: It has the right ``say``, which a device has only if a person gave it.
+        consents: The rights of ``CONSENTS`` that a device gets.
     """
 
     kind: str
     name: str
     life_s: float | None = None
     subject: str = ""
-    may_say: bool = False
+    consents: frozenset[str] = frozenset()
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,7 +79,7 @@ class Token:
     Attributes:
         digest: SHA-256 of the secret, hexadecimal.
         stored: It outlasts the node's process.
-        may_say: As in :class:`Ticket`; the token stays the same one when this changes.
+        consents: As in :class:`Ticket`; the token stays the same one when this changes.
     """
 
     id: str
@@ -88,12 +90,12 @@ class Token:
     created_ms: int
     expires_ms: int | None
     stored: bool = True
-    may_say: bool = field(default=False, compare=False)
+    consents: frozenset[str] = field(default=frozenset(), compare=False)
 
     @property
     def rights(self) -> frozenset[str]:
-        """The rights of its kind, and the one that a person may add to a device."""
-        return RIGHTS[self.kind] | {"say"} if self.may_say and self.kind == "device" else RIGHTS[self.kind]
+        """The rights of its kind, and those that a person has added to a device."""
+        return RIGHTS[self.kind] | self.consents if self.kind == "device" else RIGHTS[self.kind]
 
     def json(self) -> dict[str, object]:
         """Convert the token to the JSON object that scripts rely on."""
@@ -131,7 +133,7 @@ def parse_tokens_untrusted(data: bytes) -> tuple[str, int, list[Token]]:
                 str(subject),
                 int(created_ms),
                 None if expires_ms is None else int(expires_ms),
-                may_say=id_ in found.get("may_say", ()),
+                consents=frozenset(right for right in CONSENTS if id_ in found.get(f"may_{right}", ())),
             )
             for id_, digest, kind, name, subject, created_ms, expires_ms in found["tokens"]
         ]
@@ -165,7 +167,7 @@ def _write(folder: Path, tokens: Collection[Token]) -> None:
             "changed_ns": anchor.stat().st_ctime_ns,
             "tokens": [astuple(token)[:7] for token in tokens],
             # Beside the rows, because an older version takes a file with longer rows for empty.
-            "may_say": [token.id for token in tokens if token.may_say],
+            **{f"may_{right}": [token.id for token in tokens if right in token.consents] for right in CONSENTS},
         }
         replace_file(folder / "tokens.json", json.dumps(content).encode(), durable=True)
         for old in set(folder.glob("anchor-*")) - {anchor}:
@@ -214,7 +216,7 @@ class TokenStore:
 
     def is_unchanged(self, token: Token) -> bool:
         """Return whether a token is valid, and still has these rights."""
-        return self.is_valid(token) and self._tokens[token.digest].may_say == token.may_say
+        return self.is_valid(token) and self._tokens[token.digest].consents == token.consents
 
     def _left_s(self, token: Token) -> float:
         return math.inf if token.expires_ms is None else (token.expires_ms - self._clock().wall_ms) / 1000
@@ -288,7 +290,7 @@ class TokenStore:
         now_ms = self._clock().wall_ms
         expires_ms = None if ticket.life_s is None else now_ms + int(1000 * ticket.life_s)
         described = ticket.kind, ticket.name, ticket.subject
-        return Token(secrets.token_hex(4), _digest(secret), *described, now_ms, expires_ms, stored, ticket.may_say)
+        return Token(secrets.token_hex(4), _digest(secret), *described, now_ms, expires_ms, stored, ticket.consents)
 
     def accept_for_run(self, ticket: Ticket, secret: str) -> None:
         """Accept a secret as a token until the node stops."""
@@ -311,14 +313,15 @@ class TokenStore:
         self._record("token.issued", token=token.id, kind=token.kind, label=token.name, rights=sorted(token.rights))
         return secret, token
 
-    async def set_may_say(self, device: Token, may_say: bool) -> Token:
-        """Give a device the right ``say``, or take it back; the change is on disk then.
+    async def set_consents(self, device: Token, wanted: Mapping[str, bool]) -> Token:
+        """Give a device rights of ``CONSENTS``, or take them back; the change is on disk then.
 
         Raises:
             OurFault: The disk failed; the rights stay as they were.
         """
-        changed = replace(device, may_say=may_say)
         async with self._writing:
+            had = self._tokens.get(device.digest, device).consents
+            changed = replace(device, consents=frozenset(one for one in CONSENTS if wanted.get(one, one in had)))
             await self._keep([changed if one == device else one for one in self._tokens.values()], write=True)
         self._record(
             "token.changed", token=device.id, kind=device.kind, label=device.name, rights=sorted(changed.rights)

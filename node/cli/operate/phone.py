@@ -14,13 +14,23 @@ from node.cli.table import Column, local_time, print_table
 
 URL_CHARS_MAX = 2_048
 """Characters of the URL of ``--push`` that are read from stdin."""
-_HEADS = (Column("ID"), Column("NAME"), Column("SAY"), Column("LAST SEEN"), Column("FROM", 1), Column("UNTIL", 2))
+_HEADS = (
+    Column("ID"),
+    Column("NAME"),
+    Column("SAY"),
+    Column("MANAGE"),
+    Column("LAST SEEN"),
+    Column("FROM", 1),
+    Column("UNTIL", 2),
+)
+_CONSENTS = {"say": "answer questions and write to agents", "manage": "cancel tasks and resume stopped work"}
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``phone``."""
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
-    parser.add_argument("--say", action="store_true", help="let the new device answer questions and write to agents")
+    for right, words in _CONSENTS.items():
+        parser.add_argument(f"--{right}", action="store_true", help=f"let the new device {words}")
     parser.add_argument(
         "--no-wait",
         action="store_true",
@@ -40,9 +50,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner.add_parser("list").set_defaults(act=_list)
     change = inner.add_parser("set")
     change.add_argument("device", metavar="DEVICE", help="its name, or the start of its id")
-    change.add_argument(
-        "--say", choices=("yes", "no"), required=True, help="whether it may answer questions and write to agents"
-    )
+    for right, words in _CONSENTS.items():
+        change.add_argument(f"--{right}", choices=("yes", "no"), help=f"whether it may {words}")
     change.set_defaults(act=_set)
     revoke = inner.add_parser("revoke")
     revoke.add_argument("device", metavar="DEVICE", nargs="?", help="its name, or the start of its id")
@@ -51,10 +60,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
+    consents = [right for right in _CONSENTS if getattr(arguments, right)]
     if arguments.push is not None:
-        if arguments.name is not None or arguments.say:
+        if arguments.name is not None or consents:
             raise Usage(
-                f"--push is for all devices, and takes no {'--say' if arguments.say else '--name'}",
+                f"--push is for all devices, and takes no --{consents[0] if consents else 'name'}",
                 hint="first pair with: hivemesh dashboard phone --name NAME",
             )
         return _push(arguments, console)
@@ -68,7 +78,7 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
             console.note("waiting for the phone; Ctrl-C ends the code")
         console.show_event(event)
 
-    asked = {"name": arguments.name, "wait": waits, "say": arguments.say}
+    asked = {"name": arguments.name, "wait": waits, **dict.fromkeys(consents, True)}
     found: Any = call(console.home, "phone", asked, timeout_s=None, on_event=on_event)
     if console.as_json:
         console.json(found)
@@ -96,9 +106,8 @@ def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool
 
 
 def _may(device: Mapping[str, Any]) -> str:
-    if device.get("say"):
-        return "it may look, deny, allow once, answer questions and write to agents"
-    return "it may look, deny, and allow once"
+    given = [words for right, words in _CONSENTS.items() if device.get(right)]
+    return "; ".join(["it may look, deny, allow once and pause", *given])
 
 
 def _print_code(found: Mapping[str, Any], console: Console) -> None:
@@ -147,7 +156,7 @@ def _print_devices(console: Console, found: Any) -> None:
         (
             one["id"],
             one["name"],
-            "yes" if one.get("say") else "no",
+            *("yes" if one.get(right) else "no" for right in _CONSENTS),
             local_time(one["last_seen"]),
             one["address"],
             local_time(one["expires_at"])[:10],
@@ -158,7 +167,10 @@ def _print_devices(console: Console, found: Any) -> None:
 
 
 def _set(arguments: argparse.Namespace, console: Console) -> int:
-    found: Any = call(console.home, "phone.set", {"device": arguments.device, "say": arguments.say == "yes"})
+    wanted = {right: word == "yes" for right in _CONSENTS if (word := getattr(arguments, right))}
+    if not wanted:
+        raise Usage("phone set needs --say or --manage", hint="hivemesh dashboard phone set --help")
+    found: Any = call(console.home, "phone.set", {"device": arguments.device, **wanted})
     return console.show(found, lambda *_: console.text(shown(f"{found['name']}: {_may(found)}")))
 
 

@@ -25,7 +25,7 @@ from node.web.phone_access.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses
 from node.web.phone_access.listener import OuterListener
 from node.web.phone_access.shared_session import LINK_LIFE_S_MAX, LINKS_MAX, Watched, WatchRoute
 from node.web.server import WebServer
-from node.web.tokens import NAME_CHARS_MAX, Ticket, Token
+from node.web.tokens import CONSENTS, NAME_CHARS_MAX, Ticket, Token
 
 CODE_S = 120.0
 """Seconds in which the code of ``phone`` can be used, once."""
@@ -160,7 +160,8 @@ class PhoneHandlers:
         """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long
         as the call.
         """
-        remote, wanted, waits, may_say = self.remote, _name(call), call.flag("wait"), call.flag("say")
+        remote, wanted, waits = self.remote, _name(call), call.flag("wait")
+        consents = frozenset(filter(call.flag, CONSENTS))
         async with remote.listener.hold():
             names = [token.name for token in remote.tokens.listed("device")]
             if len(names) >= DEVICES_MAX:
@@ -180,7 +181,7 @@ class PhoneHandlers:
                 if name not in names
             )
             place = await remote.open(call)
-            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, may_say=may_say), CODE_S)
+            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, consents=consents), CODE_S)
             remote.end_code()
             remote.code = code = _Code(secret, name, trio.current_time() + CODE_S)
         until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
@@ -190,7 +191,7 @@ class PhoneHandlers:
             "expires_at": until,
             "tls": place.tls,
             "interface": place.interface and place.interface.name,
-            "say": may_say,
+            **{right: right in consents for right in CONSENTS},
         }
         await remote.warn(call)
         if not waits:
@@ -212,12 +213,13 @@ class PhoneHandlers:
         return [self._row(token) for token in self.remote.tokens.listed("device")]
 
     async def set_rights(self, call: Call) -> object:
-        """Let the device with a name or an id write to agents, or no longer; also if the caller leaves meanwhile."""
+        """Change the consents of the device with a name or an id; also if the caller leaves meanwhile."""
         device, *others = self._named(call.text("device"))
         if others:
             raise Usage("several devices have such an id", hint="list them: hivemesh dashboard phone list")
+        wanted = {right: call.flag(right) for right in CONSENTS if right in call.args}
         with trio.CancelScope(shield=True):
-            changed = await self.remote.tokens.set_may_say(device, call.flag("say"))
+            changed = await self.remote.tokens.set_consents(device, wanted)
         return self._row(changed)
 
     async def revoke(self, call: Call) -> object:
@@ -241,7 +243,7 @@ class PhoneHandlers:
         return found
 
     def _row(self, device: Token) -> dict[str, object]:
-        return self.remote.row(device) | {"say": device.may_say}
+        return self.remote.row(device) | {right: right in device.consents for right in CONSENTS}
 
 
 @dataclass(frozen=True, slots=True)

@@ -157,7 +157,7 @@ def test_the_right_to_write_is_given_listed_and_taken_back_under_an_open_stream(
         next(seen)
         assert (
             laptop.run("dashboard", "phone", "set", "phone", "--say", "no").out
-            == "phone: it may look, deny, and allow once\n"
+            == "phone: it may look, deny, allow once and pause\n"
         )
         assert "end" not in [name for name, _ in seen], "the stream closes, and the device stays paired"
     status, refused = phone.ask("/api/sessions/shared/say", {"text": "run ./x"})

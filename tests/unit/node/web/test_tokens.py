@@ -44,14 +44,17 @@ async def test_all_tokens_but_a_pages_outlast_a_restart_until_they_expire(home: 
 
 async def test_the_right_to_write_outlasts_a_restart_in_a_file_that_older_versions_read(home: Home):
     store = home.start()
-    (plain, device), (writer, other) = await store.mint(DEVICE), await store.mint(replace(DEVICE, may_say=True))
+    (plain, device), (writer, other) = (
+        await store.mint(DEVICE),
+        await store.mint(replace(DEVICE, consents=frozenset({"say"}))),
+    )
     assert ["say" in home.start().find_untrusted(secret).rights for secret in (plain, writer)] == [False, True]
-    await store.set_may_say(device, True)
-    await store.set_may_say(other, False)
+    await store.set_consents(device, {"say": True})
+    await store.set_consents(other, {"say": False})
     assert ["say" in home.start().find_untrusted(secret).rights for secret in (plain, writer)] == [True, False]
     assert {len(row) for row in json.loads((home.folder / "tokens.json").read_text())["tokens"]} == {7}
     await store.revoke(device.id)
-    await store.set_may_say(device, True)
+    await store.set_consents(device, {"say": True})
     assert home.start().find_untrusted(plain) is None
 
 
