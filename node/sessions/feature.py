@@ -33,13 +33,13 @@ def _open_watcher(node: Node, nursery: Supervisor) -> Watcher:
     settings = node.live.current
     return Watcher(
         node.databases["sessions.db"],
-        settings.sessions_claude_dir,
-        settings.sessions_codex_dir,
+        settings.agent_folders["claude"],
+        settings.agent_folders["codex"],
         settings.sessions_listed_h,
         redact,
         read_clock,
-        settings.sessions_gemini_dir,
-        settings.sessions_opencode_dir,
+        settings.agent_folders["gemini"],
+        settings.agent_folders["opencode"],
         node.home.tasks_dir,
         SharedHome(node.home, named_folders(settings)),
     )

@@ -48,6 +48,8 @@ class Agent:
     """Environment variable that moves this folder."""
     folder_in_variable: str = ""
     """The folder's name, if the variable names the folder above it."""
+    login_signs: tuple[str, ...] = ()
+    """Patterns of files that only this folder has; with them, further logins such as ``~/.NAME-work`` are found."""
     instruction_files: tuple[str, ...] = ()
     """Names of a project's files that it reads as instructions."""
     project_paths: tuple[str, ...] = ()

@@ -219,7 +219,7 @@ class LiveSettings:
             terminals=now.terminals_allow,
             programs=now.programs,
             token_file=self._home.claude_token_file,
-            agent_folders={"claude": now.sessions_claude_dir, "codex": now.sessions_codex_dir},
+            agent_folders=now.agent_folders,
             speakers=self.session_answerers(),
         )
 
@@ -232,10 +232,8 @@ class LiveSettings:
             home.data_dir,
             home.config_dir,
             home.log_dir,
-            *settings.sessions_claude_dir,
-            *settings.sessions_codex_dir,
+            *(folder for folders in settings.agent_folders.values() for folder in folders),
         ]
-        own += [*settings.sessions_gemini_dir, *settings.sessions_opencode_dir]
         keys = [f"~/{name}" for name in (*KEY_FOLDERS, ".netrc")]
         return tuple(os.path.realpath(os.path.expanduser(folder)) for folder in (*map(str, own), *keys))
 

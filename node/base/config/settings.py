@@ -15,6 +15,8 @@ from pathlib import Path
 from mesh.base.errors import Usage
 from mesh.base.names import clean_name
 from mesh.link.address import Address, read_url
+from node.base.agents.record import Agent
+from node.base.agents.registry import all_agents
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
@@ -26,6 +28,22 @@ from node.base.home.paths import Home
 
 _GIB = 1 << 30
 _CLASSES = ("best_practice", "technique", "workflow_pattern")
+_FOLDER_KEYS = {f"sessions.{agent.name}_dir": agent for agent in all_agents() if agent.folder}
+_PROGRAM_KEYS = {f"agents.{agent.name}": agent for agent in all_agents() if agent.folder}
+
+
+def _folder_setting(key: str, agent: Agent) -> Setting:
+    usual, moved = agent.default_folder({}), agent.default_folder({agent.folder_variable: f"${agent.folder_variable}"})
+    details = f"The default is `{moved}`, else `{usual}`." if agent.folder_variable else f"The default is `{usual}`."
+    if agent.login_signs:
+        details += f" Example: `{usual},{usual}-work`. `hivemesh init --all-logins` finds and adds such folders."
+    return Setting(key, "folders", "", f"Folders of {agent.title}'s files; empty uses its default.", details=details)
+
+
+def _program_setting(key: str, agent: Agent) -> Setting:
+    about = f"Program that this machine starts for {agent.title}; empty looks for {agent.program}."
+    return Setting(key, "program", "", about, details="It is a name or a path, without arguments.")
+
 
 SETTINGS: tuple[Setting, ...] = (
     Setting(
@@ -313,35 +331,7 @@ SETTINGS: tuple[Setting, ...] = (
         "from the last day are kept.",
     ),
     Setting("notify", "switch", False, "Show a desktop notification when a run ends that nobody is watching."),
-    Setting(
-        "sessions.claude_dir",
-        "folders",
-        "",
-        "Folders of Claude Code's files, one for each CLAUDE_CONFIG_DIR in use; empty uses its default.",
-        details="The default is `CLAUDE_CONFIG_DIR`, else `~/.claude`. Example: `~/.claude,~/.claude-work`. `hivemesh "
-        "init --all-logins` finds and adds such folders.",
-    ),
-    Setting(
-        "sessions.codex_dir",
-        "folders",
-        "",
-        "Folders of Codex's files, one for each CODEX_HOME in use; empty uses its default.",
-        details="The default is `CODEX_HOME`, else `~/.codex`.",
-    ),
-    Setting(
-        "sessions.gemini_dir",
-        "folders",
-        "",
-        "Folders of Gemini CLI's files; empty uses its default.",
-        details="The default is `$GEMINI_CLI_HOME/.gemini`, else `~/.gemini`.",
-    ),
-    Setting(
-        "sessions.opencode_dir",
-        "folders",
-        "",
-        "Folders with opencode's database; empty uses its default.",
-        details="The default is `$XDG_DATA_HOME/opencode`, else `~/.local/share/opencode`.",
-    ),
+    *(_folder_setting(key, agent) for key, agent in _FOLDER_KEYS.items()),
     Setting(
         "sessions.listed_h", "number", 24, "Hours after its last activity during which a session is listed.", 1, 720
     ),
@@ -502,19 +492,7 @@ SETTINGS: tuple[Setting, ...] = (
         details="It applies from the next `terminal attach`, to terminals of your own machines outside a sandbox.",
     ),
     Setting("terminals.scrollback", "number", 5000, "Lines that a new terminal keeps above its screen.", 0, 100_000),
-    Setting(
-        "agents.claude",
-        "program",
-        "",
-        "Program that this machine starts for Claude Code, in terminals and tasks; empty looks for claude.",
-        details="It is a name or a path, without arguments.",
-    ),
-    Setting(
-        "agents.codex",
-        "program",
-        "",
-        "Program that this machine starts for Codex, in terminals and tasks; empty looks for codex.",
-    ),
+    *(_program_setting(key, agent) for key, agent in _PROGRAM_KEYS.items()),
     Setting(
         "bell.attention",
         "switch",
@@ -826,10 +804,7 @@ class Settings:
     undo_snapshots_bytes_max: int
     undo_copies_bytes_max: int
     notify: bool
-    sessions_claude_dir: tuple[Path, ...]
-    sessions_codex_dir: tuple[Path, ...]
-    sessions_gemini_dir: tuple[Path, ...]
-    sessions_opencode_dir: tuple[Path, ...]
+    agent_folders: Mapping[str, tuple[Path, ...]]
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
     sessions_codex_wait_s: int
@@ -855,8 +830,7 @@ class Settings:
     terminals_prefix: str
     terminals_clipboard: bool
     terminals_scrollback: int
-    agents_claude: str
-    agents_codex: str
+    agent_programs: Mapping[str, str]
     bell_attention: bool
     bell_done: bool
     tui_keep_finished_s: int
@@ -915,8 +889,8 @@ class Settings:
     def programs(self) -> dict[str, str]:
         """The name or path of the program of each agent that can be started."""
         return {
-            "claude": os.path.expanduser(self.agents_claude or "claude"),
-            "codex": os.path.expanduser(self.agents_codex or "codex"),
+            agent.name: os.path.expanduser(self.agent_programs[agent.name] or agent.program)
+            for agent in _PROGRAM_KEYS.values()
         }
 
 
@@ -974,7 +948,9 @@ def _with_types(
         elif setting.kind == "address or off":
             typed[setting.field] = None if value == "off" else parse_endpoint(str(value))
         elif setting.kind == "folders":
-            folders = value if isinstance(value, list) else [str(value) or _agent_folder(setting.key, environ)]
+            folders = (
+                value if isinstance(value, list) else [str(value) or _FOLDER_KEYS[setting.key].default_folder(environ)]
+            )
             typed[setting.field] = tuple(Path(folder).expanduser() for folder in folders)
         elif setting.kind == "policy":
             assert isinstance(value, list)
@@ -985,19 +961,11 @@ def _with_types(
         else:
             typed[setting.field] = value
     typed["name"] = values["name"] or clean_name(socket.gethostname().split(".")[0])
+    typed["agent_folders"] = {agent.name: typed.pop(_BY_KEY[key].field) for key, agent in _FOLDER_KEYS.items()}
+    typed["agent_programs"] = {agent.name: typed.pop(_BY_KEY[key].field) for key, agent in _PROGRAM_KEYS.items()}
     typed["models"] = {key: value for key, value in values.items() if key.startswith("models.")}
     assert set(typed) | {"warnings", "stated", "shared_rules"} == {field.name for field in fields(Settings)}
     return Settings(**typed, warnings=warnings, stated=stated)  # type: ignore[arg-type]
-
-
-def _agent_folder(key: str, environ: Mapping[str, str]) -> str:
-    if key == "sessions.claude_dir":
-        return environ.get("CLAUDE_CONFIG_DIR") or "~/.claude"
-    if key == "sessions.gemini_dir":
-        return f"{environ.get('GEMINI_CLI_HOME') or '~'}/.gemini"
-    if key == "sessions.opencode_dir":
-        return f"{environ.get('XDG_DATA_HOME') or '~/.local/share'}/opencode"
-    return environ.get("CODEX_HOME") or "~/.codex"
 
 
 def value_of(settings: Settings, key: str) -> Value | None:
@@ -1015,13 +983,16 @@ def value_of(settings: Settings, key: str) -> Value | None:
     """
     if setting_of(key).kind == "model":
         return settings.models.get(key, "")
+    if key in _PROGRAM_KEYS:
+        return settings.agent_programs[_PROGRAM_KEYS[key].name]
+    if key in _FOLDER_KEYS:
+        folders = [str(folder) for folder in settings.agent_folders[_FOLDER_KEYS[key].name]]
+        return folders[0] if len(folders) == 1 else folders
     value: object = getattr(settings, setting_of(key).field)
     if value is None:
         return "off"
     if isinstance(value, Endpoint):
         return str(value)
-    if setting_of(key).kind == "folders" and isinstance(value, tuple) and len(value) == 1:
-        return str(value[0])
     if isinstance(value, tuple):
         return [str(one) for one in value]
     assert isinstance(value, (str, bool, int))

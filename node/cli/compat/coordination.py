@@ -72,7 +72,9 @@ def _session_of(pid: str, console: Console) -> list[str]:
     from node.hooks.report import parse_object_untrusted, text_of
 
     for folder in (
-        load_settings(console.home, console.environ).sessions_claude_dir if pid.isdecimal() and len(pid) < 10 else ()
+        load_settings(console.home, console.environ).agent_folders["claude"]
+        if pid.isdecimal() and len(pid) < 10
+        else ()
     ):
         if session := text_of(
             parse_object_untrusted(read_plain(folder / "sessions" / f"{pid}.json", 1 << 16) or b"") or {}, "sessionId"

@@ -25,7 +25,10 @@ _FOCUSED = {"WezTerm": "WezTerm", "iTerm.app": "iTerm2", "Apple_Terminal": "Term
 
 
 def _folders(settings: Settings) -> dict[str, list[str]]:
-    return {CLAUDE: list(map(str, settings.sessions_claude_dir)), CODEX: list(map(str, settings.sessions_codex_dir))}
+    return {
+        CLAUDE: list(map(str, settings.agent_folders["claude"])),
+        CODEX: list(map(str, settings.agent_folders["codex"])),
+    }
 
 
 def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]:

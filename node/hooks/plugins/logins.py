@@ -22,7 +22,7 @@ _BACKUP = re.compile(r"(?i)[-_.](bak|backups?|old|orig)(?![a-z])")
 
 def named_folders(settings: Settings) -> dict[str, tuple[Path, ...]]:
     """Return the folders that the settings name for each agent that has a plugin."""
-    return {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}
+    return {CLAUDE: settings.agent_folders["claude"], CODEX: settings.agent_folders["codex"]}
 
 
 def further_logins(home: Home, settings: Settings, environ: Mapping[str, str]) -> list[Plugin]:

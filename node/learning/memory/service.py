@@ -50,7 +50,7 @@ async def open_memory(node: Node, nursery: Supervisor) -> Memory:
 
     database = await trio.to_thread.run_sync(open_database, node.home, "memory.db")
     node.get(MEMORY_SWITCH).resources.callback(database.close)
-    books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.sessions_claude_dir, author)
+    books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.agent_folders["claude"], author)
     memory = Memory(node, books)
     node.get(MEMORY_SWITCH).resources.push_async_callback(books.stop)
     memory.start(nursery)

@@ -200,7 +200,7 @@ def open_skills(node: Node, nursery: Supervisor) -> SkillHandlers:
     """Create the handlers, and answer other machines on the channel that they share with conversations."""
     record = node.get(RECORD)
     handlers = SkillHandlers(
-        lambda: node.live.current.sessions_claude_dir[0], record.conversations, node.replica, node.channels
+        lambda: node.live.current.agent_folders["claude"][0], record.conversations, node.replica, node.channels
     )
     record.answers[AskSkills] = handlers.answer
     return handlers

@@ -13,7 +13,7 @@ from node.learning.sync.handlers import ClaudeHandlers
 def _open(node: Node, nursery: Supervisor) -> ClaudeHandlers:
     curator, proposals = node.get(HIVE), node.get(INBOX).questions
     handlers = ClaudeHandlers(
-        node.home, lambda: node.live.current.sessions_claude_dir[0], curator, node.replica, node.channels, proposals
+        node.home, lambda: node.live.current.agent_folders["claude"][0], curator, node.replica, node.channels, proposals
     )
     curator.on_forget.append(handlers.remove_ended)
     node.wrap("hive.forget", handlers.forget)

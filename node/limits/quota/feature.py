@@ -11,7 +11,6 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
-from node.base.agents.catalog import CLAUDE
 from node.base.config.live import LiveSettings
 from node.base.features import Feature, Node
 from node.base.peers.record_readers import make_brake_sealer
@@ -86,7 +85,7 @@ def _settings(live: LiveSettings) -> QuotaSettings:
 
 
 def _folders(live: LiveSettings, agent: str) -> Sequence[Path]:
-    return live.current.sessions_claude_dir if agent == CLAUDE else live.current.sessions_codex_dir
+    return live.current.agent_folders[agent]
 
 
 def _is_held(node: Node, body: SessionBody) -> bool:

@@ -36,7 +36,9 @@ def sentence(problem: Problem) -> str:
 
 def plugins_here(home: Home, settings: Settings) -> list[Plugin]:
     """List the plugins of the home's receipts, and of the agents' folders that exist."""
-    return find_plugins(home, {CLAUDE: settings.sessions_claude_dir, CODEX: settings.sessions_codex_dir}, {"PATH": ""})
+    return find_plugins(
+        home, {CLAUDE: settings.agent_folders["claude"], CODEX: settings.agent_folders["codex"]}, {"PATH": ""}
+    )
 
 
 def _is_cautious(line: str) -> bool:

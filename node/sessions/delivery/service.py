@@ -186,7 +186,7 @@ def _is_paused(gate_dir: str, key: Key) -> bool:
 
 def start_delivery(home: Home, live: LiveSettings, watcher: Watcher, hooks: Hooks) -> Delivery:
     """Begin to answer the Stop and Idle hooks."""
-    folders = live.current.sessions_codex_dir
+    folders = live.current.agent_folders["codex"]
     delivery = Delivery(
         partial(_is_paused, home.gate_dir),
         lambda: CLAUDE in installed_agents(home),

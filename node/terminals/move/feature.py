@@ -9,7 +9,6 @@ from node.base.features import Feature, Node
 from node.base.git.command import Git
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
-from node.hooks.protocol import CLAUDE
 from node.sessions.feature import FLEET, SAY, WATCHER
 from node.terminals.checkouts.feature import worktrees_root
 from node.terminals.feature import HOST, TERMINALS
@@ -24,9 +23,7 @@ def _open(node: Node, nursery: Supervisor) -> MoveHandlers:
     terminals, host = node.get(TERMINALS), node.get(HOST)
 
     def agent_folders(agent: str) -> AgentFolders:
-        return AgentFolders(
-            agent, node.live.current.sessions_claude_dir if agent == CLAUDE else node.live.current.sessions_codex_dir
-        )
+        return AgentFolders(agent, node.live.current.agent_folders[agent])
 
     context = MoveContext(
         records=Records(node.home.gate_dir, terminals.machine_name),

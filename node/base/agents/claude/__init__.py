@@ -13,6 +13,7 @@ class _Claude(Agent):
     marks = ("CLAUDECODE",)
     folder = ".claude"
     folder_variable = "CLAUDE_CONFIG_DIR"
+    login_signs = (".credentials.json", ".claude.json", "projects/-*/*.jsonl")
     instruction_files = ("CLAUDE.md", "CLAUDE.local.md")
     project_paths = (".claude/",)
 

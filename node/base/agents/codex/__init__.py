@@ -13,6 +13,7 @@ class _Codex(Agent):
     marks = ("CODEX_SANDBOX", "CODEX_THREAD_ID")
     folder = ".codex"
     folder_variable = "CODEX_HOME"
+    login_signs = ("auth.json", "installation_id", "sessions/*/*/*/rollout-*")
     instruction_files = ("AGENTS.md", "AGENTS.override.md")
     project_paths = (".codex/",)
 

@@ -37,7 +37,10 @@ def state(home, text: str) -> None:
 
 
 def test_every_row_of_the_table_has_a_field_a_sentence_and_a_valid_default():
-    assert {setting.field for setting in SETTINGS} == {field.name for field in fields(Settings)} - {
+    plain = [setting for setting in SETTINGS if setting.kind not in ("folders", "program")]
+    assert {setting.field for setting in plain} == {field.name for field in fields(Settings)} - {
+        "agent_folders",
+        "agent_programs",
         "models",
         "warnings",
         "stated",
@@ -54,7 +57,7 @@ def test_the_defaults(home):
     assert settings.api_listen == Endpoint("127.0.0.1", 0), "a named home takes its API port from the system"
     assert (settings.runs, settings.tasks_slots, settings.tasks_keep_d, settings.sessions_listed_h) == ("ask", 2, 7, 24)
     assert settings.tasks_output_bytes_max == 256 << 20
-    assert settings.sessions_claude_dir == (Path("/c"),)
+    assert settings.agent_folders["claude"] == (Path("/c"),)
     assert settings.name
     assert settings.warnings == ()
     plain = load_settings(find_home(None, {"HOME": "/nowhere"}), {})
@@ -244,7 +247,7 @@ def test_an_agent_may_have_several_folders_and_one_stays_as_it_was(home):
     assert value_of(load_settings(home, {}), "sessions.claude_dir") == "/data/a,b"
     assert set_setting(home, "sessions.claude_dir", "/data/a, ~/.claude-work") == ["/data/a", "~/.claude-work"]
     settings = load_settings(home, {})
-    assert settings.sessions_claude_dir == (Path("/data/a"), Path("~/.claude-work").expanduser())
+    assert settings.agent_folders["claude"] == (Path("/data/a"), Path("~/.claude-work").expanduser())
     assert value_of(settings, "sessions.claude_dir") == ["/data/a", str(Path("~/.claude-work").expanduser())]
     assert set_setting(home, "sessions.claude_dir", "") == ""
     with pytest.raises(Usage, match="an absolute path, or a list"):
