@@ -1,7 +1,8 @@
 """The real Claude Code and Codex in a temporary home, headless or in a private tmux; only their models are a stand-in.
 
 Both come from npm in the versions that ``.ci/run`` installs. They are looked for in the folder that HIVEMESH_AGENTS
-names, else on PATH. Prompts script the model: see ``tests.fakes.models``.
+names, else on PATH. Prompts script the model: see ``tests.fakes.models``. ``open_agent`` sets up one of the other
+agents, by its entry in ``tests.fakes.recipes``.
 """
 
 from __future__ import annotations
@@ -17,13 +18,15 @@ import subprocess
 import tempfile
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.fakes.models import Models, models
+from tests.fakes.offline import call_inside, open_offline
+from tests.fakes.recipes import RECIPES
 from tests.process.nodes import START_S, Node, Ran, pause, until
 
 PLACES = f"{os.environ.get('HIVEMESH_AGENTS', '/nonexistent')}/node_modules/.bin:{os.environ.get('PATH', '')}"
@@ -135,6 +138,11 @@ class Terminal:
     def prompt(self, *lines: str) -> None:
         """Type a prompt and send it."""
         text = "\n".join(lines)
+        if self.agent in RECIPES:
+            asked = len(self.agents.models.seen)
+            self.type(text)
+            self._press("Enter", lambda: len(self.agents.models.seen) > asked)
+            return
         self.type(text)
         self._press("Enter", lambda: not self._holds(text))
 
@@ -145,6 +153,8 @@ class Terminal:
         self._press("Enter", lambda: self.screen().count(refusal) > shown)
 
     def _holds(self, text: str) -> bool:
+        if self.agent in RECIPES:
+            return any(shown in self.screen() for shown in (text.split("\n")[0][:40], "[Paste"))
         return self.draft().startswith((text.split()[0][:40], "[Pasted"))
 
     def _press(self, key: str, taken: Callable[[], bool]) -> None:
@@ -195,6 +205,7 @@ class Agents:
         self.models = service
         self._scratch = scratch
         self._terminals = 0
+        self.namespace = ""
         base = f"http://{service.address}"
         quiet = (
             "DISABLE_TELEMETRY",
@@ -229,6 +240,23 @@ class Agents:
         Path(scratch, "tmux.conf").write_text(
             "set -g remain-on-exit on\nset -g exit-empty off\nset -g status off\nset -s escape-time 0\n"
         )
+
+    def set_up(self, name: str) -> dict[str, str]:
+        """Follow an agent's recipe; returns its variables, with the PATH on which it is found."""
+        recipe = RECIPES[name]
+
+        def filled(text: str) -> str:
+            return text.replace("@URL@", f"http://{self.models.address}").replace("@KEY@", _KEY)
+
+        folder = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), recipe.prefix, "node_modules/.bin")
+        if not (folder / recipe.program).exists():
+            pytest.skip(f"not installed: {name}; .ci/run installs the agents from npm")
+        for path, document in recipe.files.items():
+            (self.user / path).parent.mkdir(parents=True, exist_ok=True)
+            (self.user / path).write_text(filled(json.dumps(document)))
+        variables = {key: filled(value) for key, value in recipe.environ.items()} | {"PATH": f"{folder}:{PLACES}"}
+        self.environ |= variables
+        return variables
 
     def install_hooks(self, agent: str, config: dict[str, Any]) -> None:
         """Give an agent the content of a ``hooks.json`` as the user's own hooks, trusted."""
@@ -269,6 +297,8 @@ class Agents:
         path.write_text(f"{rest}\n[{table}]\n{line}\n")
 
     def _trust_folder(self, agent: str, cwd: Path) -> None:
+        if agent in RECIPES:
+            return
         if agent == "codex":
             self._set_codex(f"projects.{json.dumps(str(cwd))}", 'trust_level = "trusted"')
             return
@@ -280,7 +310,8 @@ class Agents:
 
     def run(self, *words: str, cwd: Path | None = None, stdin: str = "") -> Ran:
         """Run any command in the agents' environment."""
-        done = subprocess.run(
+        run = functools.partial(
+            subprocess.run,
             words,
             env=self.environ,
             cwd=cwd or self.user,
@@ -290,12 +321,15 @@ class Agents:
             timeout=START_S,
             check=False,
         )
+        done = call_inside(self.namespace, run)
         return Ran(done.returncode, done.stdout, done.stderr)
 
     def headless(self, agent: str, cwd: Path, prompt: str, *options: str) -> Ran:
-        """Run ``claude -p`` or ``codex exec`` to its end; ``out`` has its last words."""
+        """Run an agent without a terminal to its end; ``out`` has its last words."""
         self._trust_folder(agent, cwd)
         words = ("-p",) if agent == "claude" else ("exec", "--skip-git-repo-check")
+        if agent in RECIPES:
+            return self.run(*_command(agent, (*RECIPES[agent].headless, *options)), cwd=cwd, stdin=prompt)
         return self.run(*_command(agent, (*words, *options)), cwd=cwd, stdin=prompt)
 
     def terminal(self, agent: str, cwd: Path, *options: str) -> Terminal:
@@ -314,6 +348,8 @@ class Agents:
             int(self.tmux("new-session", *window, "env", *variables, *_command(agent, options))),
         )
         ready = "for shortcuts| mode on|shift\\+tab" if agent == "claude" else f"\u00b7 \\S*{re.escape(cwd.name)}"
+        if agent in RECIPES:
+            ready = RECIPES[agent].ready
         terminal.until("the agent takes a prompt", lambda: re.search(ready, terminal.screen()))
         return terminal
 
@@ -382,6 +418,8 @@ def _link_program(source: str, target: str) -> None:
 
 def _command(agent: str, options: tuple[str, ...]) -> tuple[str, ...]:
     """Make an agent's command line; Claude Code asks before tools only in the mode that is called default."""
+    if agent in RECIPES:
+        return (RECIPES[agent].program, *options)
     return (agent, "--permission-mode", "default", *options) if agent == "claude" else (agent, *options)
 
 
@@ -406,12 +444,16 @@ def _kill(pids: list[int]) -> list[int]:
 
 
 @contextmanager
-def open_agents(where: Node | Path) -> Iterator[Agents]:
+def open_agents(where: Node | Path, namespace: str = "") -> Iterator[Agents]:
     """Set both agents up in a user's folder, or in that of a machine; best before its node starts, which then finds
     them on PATH.
     """
-    with models() as service, tempfile.TemporaryDirectory(prefix="agents-", ignore_cleanup_errors=True) as scratch:
+    with (
+        models(namespace) as service,
+        tempfile.TemporaryDirectory(prefix="agents-", ignore_cleanup_errors=True) as scratch,
+    ):
         agents = Agents(where if isinstance(where, Path) else where.user, service, scratch)
+        agents.namespace = namespace
         if isinstance(where, Node):
             where.environ = {
                 key: value for key, value in where.environ.items() if key not in ("CLAUDE_CONFIG_DIR", "CODEX_HOME")
@@ -421,3 +463,18 @@ def open_agents(where: Node | Path) -> Iterator[Agents]:
             yield agents
         finally:
             agents.close()
+
+
+@contextmanager
+def open_agent(where: Node | Path, name: str) -> Iterator[Agents]:
+    """Set up an agent of ``RECIPES``. It runs in the machine's network namespace, or else in one of its own.
+
+    Hooks reach a node in any namespace. A node that starts the agent itself needs one from ``open_offline``.
+    """
+    with ExitStack() as stack:
+        namespace = where.namespace if isinstance(where, Node) else ""
+        agents = stack.enter_context(open_agents(where, namespace or stack.enter_context(open_offline())))
+        variables = agents.set_up(name)
+        if isinstance(where, Node):
+            where.environ |= variables
+        yield agents

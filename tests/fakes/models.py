@@ -1,6 +1,6 @@
 """A stand-in for the model services that coding agents speak to, so that the real agents run without any.
 
-It speaks as much of two protocols as Claude Code and Codex need for a conversation with tools. What the model "decides"
+It speaks as much of four protocols as the agents need for a conversation with tools. What the model "decides"
 stands in the prompt, one step a line. A step is played for every tool result that came back since the prompt.
 
     DO command                   the shell runs it
@@ -16,7 +16,7 @@ stands in the prompt, one step a line. A step is played for every tool result th
     SAY text                     the last words (else ``done``)
 
 In a step, ``<<PATTERN>>`` stands for the group of that regular expression at its last match in the request, such as an
-id that the model has read.
+id that the model has read. Agents of ``tests.fakes.recipes`` get the tool and the fields that they offer for a step.
 """
 
 from __future__ import annotations
@@ -30,10 +30,18 @@ from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 from typing import Any
 
+from tests.fakes.offline import call_inside
+
 STEP = re.compile(r"^(DO|ESCALATE|READ|WRITE|EDIT|ASK|AGENT|TOOL|MCP|HOLD|SAY) (.*)$", re.M)
 HOST = "127.0.0.2"
 """Of the loopback, yet not the address that sandboxed programs go to without their proxy."""
 _PLUGIN_TOOL = "mcp__plugin_hivemesh_hivemesh__"
+_USUAL_TOOLS = {
+    "DO": ("bash", "shell", "run_shell_command"),
+    "READ": ("read", "view", "read_file"),
+    "WRITE": ("write", "create", "write_file"),
+    "EDIT": ("edit", "replace"),
+}
 
 
 class Models(ThreadingHTTPServer):
@@ -79,6 +87,10 @@ class Models(ThreadingHTTPServer):
         """Tell whether any request so far contains a text."""
         return any(json.dumps(text)[1:-1] in json.dumps(body) for _, _, body in reversed(self.seen))
 
+    def tools(self) -> dict[str, list[str]]:
+        """List the tools that agents of ``tests.fakes.recipes`` have offered, each with its fields."""
+        return {name: fields for _, _, body in self.seen for name, fields in _offered(body).items()}
+
     def server_close(self) -> None:
         with self._changed:
             self._closing = True
@@ -95,9 +107,9 @@ class Models(ThreadingHTTPServer):
 
 
 @contextmanager
-def models() -> Iterator[Models]:
+def models(namespace: str = "") -> Iterator[Models]:
     """Serve until the block ends."""
-    server = Models()
+    server = call_inside(namespace, Models)
     thread = threading.Thread(target=server.serve_forever, args=(0.05,))
     thread.start()
     try:
@@ -175,6 +187,8 @@ class _Talk(BaseHTTPRequestHandler):
         self.server.seen.append((path, {name.lower(): value for name, value in self.headers.items()}, body))
         if path.endswith("/count_tokens"):
             self._answer({"input_tokens": 10})
+        elif path.endswith(":countTokens"):
+            self._answer({"totalTokens": 10})
         elif status := self.server.error:
             self.server.failed += 1
             self._answer({"type": "error", "error": {"type": "api_error", "message": "the service is down"}}, status)
@@ -188,6 +202,14 @@ class _Talk(BaseHTTPRequestHandler):
             self._stream(_messages(body, self.server.hold))
         elif path.endswith("/responses"):
             self._stream(_responses(body, self.server.hold))
+        elif path.endswith("/chat/completions") and body.get("stream"):
+            self._send_events(f"data: {json.dumps(_completion(body, self.server.hold))}\n\ndata: [DONE]\n\n")
+        elif path.endswith("/chat/completions"):
+            self._answer(_completion(body, self.server.hold))
+        elif path.endswith(":streamGenerateContent"):
+            self._send_events(f"data: {json.dumps(_content(path, body, self.server.hold))}\n\n")
+        elif path.endswith(":generateContent"):
+            self._answer(_content(path, body, self.server.hold))
         else:
             self._answer({"error": {"type": "not_found_error", "message": path}}, 404)
 
@@ -205,7 +227,10 @@ class _Talk(BaseHTTPRequestHandler):
         self.wfile.write(data)
 
     def _stream(self, events: list[dict[str, Any]]) -> None:
-        data = "".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events).encode()
+        self._send_events("".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events))
+
+    def _send_events(self, text: str) -> None:
+        data = text.encode()
         self.send_response(200)
         self.send_header("content-type", "text/event-stream")
         self.send_header("content-length", str(len(data)))
@@ -324,6 +349,77 @@ def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
             "response": response | {"status": "completed", "output": [item], "usage": usage},
         },
     ]
+
+
+def _completion(body: Any, hold: Callable[[str], None]) -> dict[str, Any]:
+    """Answer as OpenAI's Chat Completions do."""
+    turns = [("", 1) if one["role"] == "tool" else (_text(one.get("content")), 0) for one in body["messages"]]
+    word, text = _filled(decide(turns, hold), body) if _offered(body) else ("SAY", "done")
+    message: dict[str, Any] = {"role": "assistant", "content": text}
+    if word != "SAY":
+        name, given = _offered_call(word, text, _offered(body))
+        function = {"name": name, "arguments": json.dumps(given)}
+        call = {"index": 0, "id": f"call_{uuid.uuid4().hex}", "type": "function", "function": function}
+        message |= {"content": None, "tool_calls": [call]}
+    kind, key = ("chat.completion.chunk", "delta") if body.get("stream") else ("chat.completion", "message")
+    return {
+        "id": f"chatcmpl-{uuid.uuid4().hex}",
+        "object": kind,
+        "created": 0,
+        "model": body.get("model"),
+        "choices": [{"index": 0, key: message, "finish_reason": "stop" if word == "SAY" else "tool_calls"}],
+        "usage": {"prompt_tokens": 1000, "completion_tokens": 100, "total_tokens": 1100},
+    }
+
+
+def _content(path: str, body: Any, hold: Callable[[str], None]) -> dict[str, Any]:
+    """Answer as the Gemini API does."""
+    turns = [
+        (_text(one["parts"]), sum("functionResponse" in part for part in one["parts"])) for one in body["contents"]
+    ]
+    word, text = _filled(decide(turns, hold), body) if _offered(body) else ("SAY", "done")
+    part: dict[str, Any] = {"text": text}
+    if word != "SAY":
+        name, given = _offered_call(word, text, _offered(body))
+        part = {"functionCall": {"name": name, "args": given}}
+    elif body.get("generationConfig", {}).get("responseMimeType") == "application/json":
+        part = {"text": json.dumps({"next_speaker": "user", "complexity_reasoning": "", "complexity_score": 10})}
+    return {
+        "candidates": [{"content": {"role": "model", "parts": [part]}, "finishReason": "STOP", "index": 0}],
+        "usageMetadata": {"promptTokenCount": 1000, "candidatesTokenCount": 100, "totalTokenCount": 1100},
+        "modelVersion": path.rpartition("/")[2].partition(":")[0],
+        "responseId": uuid.uuid4().hex,
+    }
+
+
+def _offered(body: Any) -> dict[str, list[str]]:
+    """Collect the fields of each tool in a request for Chat Completions or the Gemini API."""
+    found = {}
+    for tool in body.get("tools") or []:
+        for one in [tool["function"]] if "function" in tool else tool.get("functionDeclarations", []):
+            schema = one.get("parameters") or one.get("parametersJsonSchema") or {}
+            found[one["name"]] = list(schema.get("properties", {}))
+    return found
+
+
+def _offered_call(word: str, text: str, tools: dict[str, list[str]]) -> tuple[str, Any]:
+    """Translate a step into one of the tools on offer and its input."""
+    first, _, rest = text.partition(" ")
+    if word == "TOOL":
+        return first, json.loads(rest)
+    if word == "MCP":
+        return next((name for name in tools if "hivemesh" in name and name.endswith(first)), first), json.loads(rest)
+    old, _, new = rest.partition(" => ")
+    values = {
+        "command": text,
+        **dict.fromkeys(("description", "instruction"), "a step"),
+        **dict.fromkeys(("path", "file_path", "filePath"), first),
+        **dict.fromkeys(("content", "file_text"), f"{rest}\n"),
+        **dict.fromkeys(("old_string", "oldString", "old_str"), old),
+        **dict.fromkeys(("new_string", "newString", "new_str"), new),
+    }
+    name = next((name for name in _USUAL_TOOLS[word] if name in tools), word)
+    return name, {field: values[field] for field in tools.get(name, ()) if field in values}
 
 
 def _claude_call(word: str, text: str) -> tuple[str, Any]:
