@@ -13,10 +13,11 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels, Member, Sealer
+from mesh.base.printable import truncate
 from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
-from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, SCREEN, THERE, SessionRequest
-from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, WaitingBody
+from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, QUESTIONS_MAX, SCREEN, THERE, Picks, SessionRequest
+from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, RECORD_BYTES_MAX, WaitingBody
 from node.base.operations.call import Call
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.on_demand import whom_to_ask
@@ -24,7 +25,9 @@ from node.inbox.check_answer import read_answer
 from node.inbox.history import is_standing
 from node.inbox.inbox import Inbox, InboxItem
 from node.inbox.items.call_text import PLAN_ACTION
-from node.inbox.items.how_to_answer import answer_there, how_to_answer
+from node.inbox.items.choices import read_spans
+from node.inbox.items.how_to_answer import answer_there, how_to_answer, may_deny
+from node.inbox.items.offers import CHOOSE, read_picks, with_offers
 from node.inbox.items.open_items import OpenItems
 from node.inbox.items.upkeep import item_without_hook
 from node.inbox.remote import ask_hooks, fetch_whole
@@ -180,16 +183,19 @@ class InboxHandlers:
         if is_of_limit(item):
             covered = map(self.core.item_json, covered_by(item, self.core.items(), me.node))
             row["covers"] = [{name: one[name] for name in ("id", "node", "name")} for one in covered]
-        row["dangerous"] = bool(more.why) or GATE_ASKS in item.body.what
+        # The tasks of versions before 0.4.0 say it only in their sentence.
+        row["dangerous"] = bool(more.why) or item.body.dangerous or GATE_ASKS in item.body.what
         row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
+        deniable = bool(row["can_answer"])
         if item.body.of_session is not None and machine is not None:
+            deniable = may_deny(more, me, machine)
             row["can_answer"], row["how"] = how_to_answer(item.body, me, machine)
         if not reachable:
             row["can_answer"], row["how"] = (
                 False,
                 f"{row['name']} is unreachable, so this may be over already; answer it there",
             )
-        return row
+        return with_offers(row, item.body.asked, may_deny=reachable and deniable, yes_label=more.yes_label)
 
     def _agents_row(self, call: Call, item: InboxItem) -> dict[str, object]:
         """Return an item as an agent sees it: texts only of its own project, and never advice, secrets or the content
@@ -207,6 +213,11 @@ class InboxHandlers:
             "open": None,
             "digest": "",
             "advice": None,
+            "asked": [],
+            "rest": None,
+            "summary": None,
+            "actions": [],
+            "actionable": False,
         }
         if not readable:
             return row | {"what": "(another project)", "command": "", "cwd": None, "why": None, "complete": False}
@@ -262,6 +273,27 @@ class InboxHandlers:
                 nursery.start_soon(pass_on, twin)
         return sorted(notes)
 
+    def _read_answer(self, call: Call, item: InboxItem, word: str, reason: str) -> tuple[bool, str, Picks]:
+        """Return whether an answer is a yes, its text, and its picks if the item's machine takes them."""
+        choices = call.texts("choices", count_max=QUESTIONS_MAX)
+        own = call.texts("words", count_max=QUESTIONS_MAX, bytes_max=REASON_BYTES_MAX)
+        if any("\ud800" <= char <= "\udfff" for char in "".join([word, reason, *own])):
+            raise Usage("the answer is not valid UTF-8")
+        if not choices and not own:
+            kind, more = item.body.kind, item.body.of_session
+            if more is not None and more.mode == DECISION:
+                kind = PERMISSION if word == "allow" else QUESTION
+            return *read_answer(kind, word, reason, item.text_id[:12]), ()
+        if word != CHOOSE or reason:
+            raise Usage(f"choices and words go with the answer {CHOOSE}, and without a reason")
+        whole = self._wholes.get((item.node, item.body.digest), item.body)
+        picks, text = read_picks(self._row(InboxItem(item.node, whole)), choices, own)
+        if read_spans(whole.command, whole.asked):
+            return True, truncate(text, RECORD_BYTES_MAX), picks
+        if len(text.encode()) > REASON_BYTES_MAX:
+            raise Usage(f"an answer can have at most {REASON_BYTES_MAX} bytes")
+        return True, text, ()
+
     async def answer(self, call: Call) -> object:
         """Answer an inbox item; ``secret`` confirms words that look like a secret."""
         word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
@@ -269,8 +301,6 @@ class InboxHandlers:
             call.optional_text("digest", bytes_max=256),
             call.optional_text("reason", bytes_max=REASON_BYTES_MAX) or "",
         )
-        if any("\ud800" <= char <= "\udfff" for char in word + reason):
-            raise Usage("the answer is not valid UTF-8")
         item = next((item for item in self._of_older_machines() if item.text_id == text), None) or self.core.item(text)
         name, more = str(self.core.item_json(item)["name"]), item.body.of_session
         if more is not None and more.mode == THERE and seen == item.body.digest.hex():
@@ -280,8 +310,7 @@ class InboxHandlers:
                 "that dialog is answered with one of its choices",
                 hint=f"hivemesh inbox answer {item.text_id[:12]} NUMBER",
             )
-        kind = item.body.kind if more is None or more.mode != DECISION else PERMISSION if word == "allow" else QUESTION
-        allow, words = read_answer(kind, word, reason, item.text_id[:12])
+        allow, words, picks = self._read_answer(call, item, word, reason)
         mode, modes = call.optional_text("mode", bytes_max=16) or "", more.modes if more else ()
         if mode and not (allow and mode in modes):
             hint = (
@@ -290,7 +319,8 @@ class InboxHandlers:
                 else "leave it out; a machine with an older version takes none"
             )
             raise Usage("--mode is for approving a session's plan", hint=hint)
-        if contains_secret(words) and not call.flag("secret"):
+        typed = "\n".join(pick.words for pick in picks) if picks else words
+        if contains_secret(typed) and not call.flag("secret"):
             message = (
                 "this answer looks like a secret, and an agent would keep it in its transcript and send it to its "
                 "model."
@@ -308,6 +338,7 @@ class InboxHandlers:
                 reason=words,
                 mode=mode,
                 literal=literal,
+                picks=picks,
             )
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None

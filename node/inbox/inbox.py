@@ -22,6 +22,7 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Member, Records
 from node.base.journal.journal import Journal
+from node.base.messages.inbox import Picks
 from node.base.messages.tasks import ANSWER_LIFE_MS_MAX, Answer, AnswerBody, Answered, WaitingBody
 from node.base.operations.call import Call
 from node.base.supervisor import run_supervised
@@ -224,6 +225,7 @@ class Inbox:
         reason: str = "",
         mode: str = "",
         literal: bool = False,
+        picks: Picks = (),
     ) -> Answered:
         """Give a person's answer to a request on any machine.
 
@@ -236,6 +238,7 @@ class Inbox:
                 REASON_BYTES_MAX bytes.
             mode: The mode in which a session goes on after its plan, or empty.
             literal: A number in the answer to a question does not stand for a choice.
+            picks: The answer to each question, if the item has their positions.
 
         Returns:
             The confirmation of the request's machine.
@@ -248,11 +251,22 @@ class Inbox:
         seen = item.body.digest if digest is None else checked_digest(digest)
         expires_ms = self._now_ms() + ANSWER_LIFE_MS
         body = AnswerBody(
-            item.node, item.body.request, seen, ALLOW if allow else DENY, expires_ms, always, reason, mode, literal
+            item.node,
+            item.body.request,
+            seen,
+            ALLOW if allow else DENY,
+            expires_ms,
+            always,
+            reason,
+            mode,
+            literal,
+            picks,
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)
         signed = encode(body)
+        if len(signed) > ANSWER_BYTES_MAX:
+            raise Usage("the answer is too long to be sent to another machine")
         signature = self._signing_key.sign(Context.ANSWER, self._mesh, signed)
         return await send_answer(self._channels, item.node, Answer(signed, signature))
 

@@ -36,7 +36,8 @@ def encode_fitting(body: WaitingBody) -> bytes:
         body = dataclasses.replace(
             body, advice=dataclasses.replace(advice, because=advice.because[:-1]) if advice.because else None
         )
-    return plain
+    # Only a task's question with dozens of choices is still too long; it is then answered in words.
+    return plain if len(plain) <= BODY_BYTES_MAX else encode(dataclasses.replace(body, asked=()))
 
 
 class WaitingRecords:

@@ -35,7 +35,7 @@ from node.inbox.items.item import Item
 
 CONFIRM_S = 8.0
 """Time in which another machine must confirm an answer; after that its fate is reported as unknown."""
-_ENCODED_BYTES_MAX = WHOLE_BYTES_MAX + 64
+_ENCODED_BYTES_MAX = WHOLE_BYTES_MAX + 32 * 1024  # With the positions of the choices.
 
 
 async def send_answer(channels: Channels, node: NodeId, answer: Answer) -> Answered:
@@ -90,7 +90,7 @@ async def fetch_whole(channels: Channels, node: NodeId, body: WaitingBody) -> Wa
         whole = decode_untrusted(Whole, data, bytes_max=_ENCODED_BYTES_MAX)
     except MeshError:
         return None
-    return replace(body, what=whole.what, command=whole.command, digest=whole.digest, complete=True)
+    return replace(body, what=whole.what, command=whole.command, digest=whole.digest, asked=whole.asked, complete=True)
 
 
 async def ask_hooks(channels: Channels, node: NodeId) -> bool | None:
@@ -116,7 +116,7 @@ async def run_serving(
         if isinstance(asked, AskHooks):
             await conversation.send(HooksState(has_hooks()))
         elif isinstance(asked, AskWhole) and (item := find(asked.request)) is not None and not item.request.withheld:
-            data = encode(Whole(item.body.what, item.body.command, item.body.digest))
+            data = encode(Whole(item.body.what, item.body.command, item.body.digest, item.body.asked))
             await conversation.send_bytes(WholeChunk, data, CHUNK_BYTES)
 
     await serve(channels, directory, PURPOSE_INBOX, answer)

@@ -53,33 +53,19 @@ def _is_order(item: Row, words: str) -> bool:
 
 
 def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
-    """Add its actions to an inbox item."""
-    kind, how = row["kind"], row["how"] or "the machine that requested a task cannot approve it"
-    no_yes = (
-        None if row["can_answer"] and row["complete"] else how if not row["can_answer"] else "it is not shown in full"
-    )
-    may_deny = row["can_answer"] or how.startswith("hivemesh deny")
-    offered = {
-        "question": [("answer", "Answer", "text")],
-        "problem": [],
-        "permission": [("allow", "Allow", "confirm"), ("always", "Allow always", "confirm")],
-        "task": [("allow", "Allow", "confirm"), ("always", "Allow always", "confirm")],
-    }.get(kind, [("allow", "Accept", "confirm")])
-    if row.get("mode") == "decision":
-        first = [("allow", option.capitalize(), "confirm") for option in (row["options"] or ())[:1]]
-        actions = [
-            action(do, label, needs, answer_refusal(rights, row, do) or no_yes)
-            for do, label, needs in (*first, ("answer", "Answer", "text"))
-        ]
-        deny = answer_refusal(rights, row, "deny") or (None if may_deny else how)
-        return {
-            **row,
-            "actions": [*actions, action("deny", (row["options"] or ["deny"])[-1].capitalize(), "confirm", deny)],
-        }
-    actions = [action(do, label, needs, answer_refusal(rights, row, do) or no_yes) for do, label, needs in offered]
-    deny = answer_refusal(rights, row, "deny") or (None if may_deny else how)
-    reason = None if answer_refusal(rights, row, "answer") else "text"
-    return {**row, "actions": [*actions, action("deny", "Dismiss" if kind == "problem" else "Deny", reason, deny)]}
+    """Narrow the actions of an inbox item to the rights of a token."""
+    actions = []
+    for offered in row["actions"]:
+        narrowed = dict(offered)
+        do = "always" if offered["do"] == "mode" else offered["do"]
+        if refusal := answer_refusal(rights, row, do):
+            narrowed["refused"] = offered["refused"] or refusal
+            if not offered["refused"] and not answer_refusal({*rights, "say"}, row, do):
+                narrowed["lacks"] = "say"
+        if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, "answer"):
+            narrowed["needs"] = None
+        actions.append(narrowed)
+    return {**row, "actions": actions}
 
 
 def with_task_actions(row: Row) -> dict[str, Any]:

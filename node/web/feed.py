@@ -53,6 +53,13 @@ class Topic:
     name: str
     sent: Any = None
     refreshed_s: float = 0.0
+    rights: frozenset[str] = frozenset()
+    """Rights of its listeners, if its rows depend on them."""
+
+    @property
+    def key(self) -> str:
+        """Equal for the topics that listeners can share."""
+        return " ".join([self.name, *sorted(self.rights)])
 
     def whole(self) -> bytes:
         """Return the event for a listener that has nothing yet."""
@@ -127,18 +134,20 @@ class Feed:
             async for topic, scope in self._starts:
                 nursery.start_soon(self._run_topic, topic, scope)
 
-    async def listen(self, topics: Sequence[str], send: Send) -> None:
+    async def listen(self, topics: Sequence[str], send: Send, rights: Collection[str] = RIGHTS["page"]) -> None:
         """Send the events of some topics until cancelled; returns if the listener falls behind."""
         post, events = trio.open_memory_channel[bytes](BACKLOG_MAX)
-        listener = _Listener(topics, set(topics), post)
+        wanted = [Topic(name, rights=frozenset(rights if name == "inbox" else ())) for name in topics]
+        keys = [topic.key for topic in wanted]
+        listener = _Listener(keys, set(keys), post)
         self._listeners.add(listener)
         try:
-            for name in topics:
-                if name not in self._topics:
-                    self._topics[name] = Topic(name), trio.CancelScope()
-                    self._to_start.send_nowait(self._topics[name])
-                elif (topic := self._topics[name][0]).sent is not None:
-                    listener.tell(name, topic.whole())
+            for topic in wanted:
+                if topic.key not in self._topics:
+                    self._topics[topic.key] = topic, trio.CancelScope()
+                    self._to_start.send_nowait(self._topics[topic.key])
+                elif (running := self._topics[topic.key][0]).sent is not None:
+                    listener.tell(topic.key, running.whole())
             with listener.scope:
                 async for event in events:
                     await send(
@@ -151,26 +160,26 @@ class Feed:
                 self._topics.pop(name)[1].cancel()
 
     def _publish(self, topic: Topic, found: object) -> None:
-        if self._topics.get(topic.name, (None,))[0] is topic and (event := topic.update(found, trio.current_time())):
+        if self._topics.get(topic.key, (None,))[0] is topic and (event := topic.update(found, trio.current_time())):
             for listener in self._listeners:
-                if topic.name in listener.topics:
-                    listener.tell(topic.name, event)
+                if topic.key in listener.topics:
+                    listener.tell(topic.key, event)
 
     async def _run_topic(self, topic: Topic, scope: trio.CancelScope) -> None:
         with scope:
             while True:
                 with contained(f"sending {topic.name} to the open pages"):
-                    await self._follow(topic.name, partial(self._publish, topic))
+                    await self._follow(topic.name, topic.rights, partial(self._publish, topic))
                 await trio.sleep(RETRY_S)
 
-    async def _follow(self, name: str, publish: Callable[[object], None]) -> None:
+    async def _follow(self, name: str, rights: Collection[str], publish: Callable[[object], None]) -> None:
         run = partial(self._operations.run, pids=())
 
         def of_watch(event: Mapping[str, Any]) -> None:
             if event["kind"] == "fleet":
                 publish(event["fleet"])
             elif event["kind"] == "inbox":
-                publish([with_item_actions(row, RIGHTS["page"]) for row in event["inbox"]])
+                publish([with_item_actions(row, rights) for row in event["inbox"]])
 
         async def tasks() -> object:
             return [with_task_actions(row) for row in await run("tasks", {"finished_max": TASKS_MAX})]

@@ -66,8 +66,7 @@ def _object(shape: str) -> dict[str, Any]:
 
 def _components() -> dict[str, Any]:
     declared = reply_schemas()
-    for name in ("Task", "InboxItem"):  # Commands print these without actions, but every route adds them.
-        declared[name]["required"].append("actions")
+    declared["Task"]["required"].append("actions")  # Commands print it without them, but every route adds them.
     return declared | {name: _object(shape) for name, shape in _SHAPES.items()}
 
 

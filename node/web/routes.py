@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
+from node.inbox.items.offers import read_picks
 from node.tasks.state.task import FINAL
 from node.web.actions import answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
 from node.web.agent_output import agent_conversation
@@ -78,6 +79,8 @@ async def _answer(request: Request) -> object:
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
     words = args["answer"] if do == "answer" else args.get("reason") or ""
+    if row.get("mode") == "decision" and (args.get("choices") or args.get("words")):
+        words = read_picks(row, args.get("choices", ()), args.get("words", ()))[1]
     if refusal := answer_refusal(request.rights, row, do, words):
         raise (
             Refused(refusal, reason="rights")
@@ -232,7 +235,7 @@ async def _events(feed: Feed, request: Request) -> object:
     if not set(topics) <= set(TOPICS):
         raise Usage(f"the topics are {', '.join(TOPICS)}")
     request.operations.refuse_agents("the stream of all events", request.pids)
-    return Stream(partial(feed.listen, topics))
+    return Stream(partial(feed.listen, topics, rights=request.rights))
 
 
 def me(request: Request) -> dict[str, object]:
@@ -268,6 +271,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
     }
     task |= {**START_FIELDS, "install": str, "yes": bool}
     answer = {"answer": str, "digest": str, "reason": str, "always": bool, "mode": str, "secret": bool}
+    answer |= {"choices": list, "words": list}
     sessions = {"all": bool, "project": str, "node": str, "status": str}
     return [
         get("/api/me", "", who, "The token of this request.", reply="Token"),

@@ -18,7 +18,7 @@ from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = [needs_browser, needs_tmux, needs("claude")]
 BACKSPACE = "\ue003"
-ANSWER = "document.querySelector('.options input').value"
+PICKED = "document.querySelector('.options [aria-pressed=true]')?.textContent"
 SETTINGS = """hive.distil = false
 terminals.allow = "mine"
 rules = ['ask command="touch asked"']"""
@@ -134,9 +134,9 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.find(".detail .request", "Count the tries")
     waits(page, 1)
     page.type(".options input", "less")
-    for option, answer in (("reject", "reject: less"), ("changes", "changes: less"), ("changes", "less")):
+    for option, picked in (("reject", "reject"), ("changes", "changes"), ("changes", None)):
         page.click(".options button", option)
-        until(f"the field has {answer!r}", lambda: page.browser.evaluate(ANSWER) == answer)
+        until(f"{picked} is chosen", lambda: page.browser.evaluate(PICKED) == picked)
     page.type(".options input", BACKSPACE * len("less"))
     page.click(".request button.primary", "Approve")
     until("the job is ready", lambda: fleet.call("ready"), 180)

@@ -141,7 +141,7 @@ def test_questions_take_options_or_text_and_a_secret_needs_a_second_yes(page: Pa
 def test_always_adds_a_rule_after_a_confirmation(page: Page, machines: list[Node]):
     laptop = machines[0]
     hook = Session(laptop, repository(laptop)).prompt(command="make docs")
-    page.click("button", "Always allow")
+    page.click("button", "Allow always")
     page.confirm()
     assert reply(hook) == ALLOW
     until("the rule is written", lambda: "make docs" in laptop.run("rules").out)
@@ -173,7 +173,7 @@ def test_always_for_a_task_says_that_it_covers_other_commands(page: Page, machin
     laptop, mini = machines
     verb(laptop, "config.set", key="runs", value="ask")
     task = run_task(mini, laptop, "echo", "always")
-    page.click(".request button", "Always allow")
+    page.click(".request button", "Allow always")
     assert "any command" in page.browser.call("/alert/text", "GET")
     page.confirm()
     page.find(".outcome", "repository=")
@@ -188,7 +188,7 @@ def test_allow_and_deny_are_answers_to_a_question_like_other_words(page: Page, m
     page.click(".options button", word)
     page.click(".answers button", "Answer")
     page.find(".outcome", "Answered")
-    assert reply(hook)["updatedInput"]["answers"]["Default?"].strip() == word
+    assert reply(hook)["updatedInput"]["answers"]["Default?"] == word
 
 
 def test_variation_selectors_cannot_hide_text_in_a_command(page: Page, machines: list[Node]):

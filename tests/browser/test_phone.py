@@ -61,6 +61,6 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
 
         hook = agent.prompt(command="make release")
         page.type(".request:not(.over) .reason", "not on Friday")
-        assert not page.has("button", "Always")
+        assert not page.has("button", "always")
         page.click(".request:not(.over) button", "Deny")
         assert "not on Friday" in reply(hook)["message"]

@@ -23,6 +23,10 @@ OPTIONS_MAX = 8
 """Options that an item lists; further ones can be typed."""
 OPTION_BYTES_MAX = 24
 """Bytes of a listed option; a longer one can only be typed."""
+QUESTIONS_MAX = 16
+"""Questions of an item whose positions it carries; an item with more is read like one of an older version."""
+CHOICES_MAX = 64
+"""Choices of one question, in the same way."""
 SCORE_ZERO = 1 << 30
 
 DIALOG = "dialog"
@@ -51,6 +55,43 @@ _Field = Annotated[str, Size(0, FIELD_BYTES_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
+class Span:
+    """Part of an item's text, counted in code points."""
+
+    start: Annotated[int, Range(0, 1 << 31)]
+    end: Annotated[int, Range(0, 1 << 31)]
+
+
+@dataclass(frozen=True, slots=True)
+class ChoiceSpan:
+    """Place of a choice's label and explanation."""
+
+    label: Span
+    about: Span | None
+
+
+@dataclass(frozen=True, slots=True)
+class QuestionSpan:
+    """Place of a question and its choices; with ``several`` it takes more than one of them."""
+
+    text: Span
+    several: bool
+    choices: Annotated[tuple[ChoiceSpan, ...], Count(CHOICES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class Pick:
+    """Answer to one question: the numbers of choices, from 1, and the person's own words."""
+
+    choices: Annotated[tuple[Annotated[int, Range(1, CHOICES_MAX)], ...], Count(CHOICES_MAX)]
+    words: Annotated[str, Size(0, 4096)] = ""
+
+
+QuestionSpans = Annotated[tuple[QuestionSpan, ...], Count(QUESTIONS_MAX)]
+Picks = Annotated[tuple[Pick, ...], Count(QUESTIONS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
 class SessionRequest:
     """Further fields of a ``waiting`` record that belongs to an ordinary session.
 
@@ -68,6 +109,7 @@ class SessionRequest:
             decision, none means all.
         options: Words that answer a decision.
         modes: For a plan: the modes in which the session can go on after a yes; the first one is that of a plain yes.
+        yes_label: Says what a yes to a proposal does, for its button; or empty.
     """
 
     mode: _Word
@@ -87,6 +129,7 @@ class SessionRequest:
         default=(), metadata=LATER
     )
     modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
+    yes_label: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +181,7 @@ class Whole:
     what: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     command: Annotated[str, Size(0, WHOLE_BYTES_MAX)]
     digest: Annotated[bytes, Size(32, 32)]
+    asked: QuestionSpans = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,7 @@ from node.base.messages.agent_config import ConfigOffer
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.extra_files import ExtraFiles
-from node.base.messages.inbox import ItemAdvice, SessionRequest
+from node.base.messages.inbox import ItemAdvice, Picks, QuestionSpans, SessionRequest
 from node.base.messages.output import LeftOutput
 from node.base.messages.spend import FleetUse
 from node.base.messages.steps import StepFileChunk, StepSpec, WantStepFiles
@@ -265,6 +265,7 @@ class AnswerBody:
         reason: Reason for a denial, to be shown to the requester; or the answer to a question; or empty.
         mode: For a yes to a session's plan: one of its item's ``modes``; empty for the first.
         literal: A number in the answer to an agent's question is that number, and not one of the choices.
+        picks: The answer to each question of an item that has ``asked``; ``reason`` then only sums them up.
     """
 
     worker: Id
@@ -276,6 +277,7 @@ class AnswerBody:
     reason: Annotated[str, Size(0, REASON_BYTES_MAX)] = ""
     mode: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
     literal: bool = field(default=False, metadata=LATER)
+    picks: Picks = field(default=(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -425,6 +427,8 @@ class WaitingBody:
         advice: The hive's advice, or None; only the owner's machines get it.
         cause: Hash of the limit's count for which it waits, or empty. A machine that may speak can accept such a
             proposal.
+        asked: Positions of the questions and choices in ``command``, if that is complete.
+        dangerous: The gate of a task asks about this call.
     """
 
     kind: Annotated[str, Size(1, 16)]
@@ -440,6 +444,8 @@ class WaitingBody:
     of_session: SessionRequest | None = field(default=None, metadata=LATER)
     advice: ItemAdvice | None = field(default=None, metadata=LATER)
     cause: Annotated[bytes, Size(0, 8)] = field(default=b"", metadata=LATER)
+    asked: QuestionSpans = field(default=(), metadata=LATER)
+    dangerous: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -8,12 +8,13 @@ from __future__ import annotations
 
 import difflib
 import json
-import re
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
+from node.base.messages.inbox import Pick
+from node.inbox.items.choices import Asked, Choice, Spans, answers_to, as_lines
 
 ASKING_TOOL = "AskUserQuestion"
 """Tool with which Claude Code asks a question that is answered with text."""
@@ -43,12 +44,21 @@ class CallText:
         form: ``command``, ``diff`` or ``text``.
         text: Neither escaped nor redacted.
         questions: Number of questions that it asks.
+        asked: Their positions in the text.
     """
 
     action: str
     form: str
     text: str
     questions: int = 0
+    asked: Spans = ()
+
+
+def questions_text(questions: Sequence[Asked], rest: str = "") -> CallText:
+    """Format questions with their choices; ``rest`` follows them, and begins with a line end."""
+    text, spans = as_lines(questions)
+    asks = "asks a question" if len(questions) == 1 else f"asks {len(questions)} questions"
+    return CallText(asks, "text", text + rest, len(questions), spans)
 
 
 def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None) -> CallText:
@@ -62,9 +72,7 @@ def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None)
     action = f"wants to use {tool}"
     try:
         if tool in (ASKING_TOOL, CODEX_ASKING_TOOL):
-            count = len(given["questions"])
-            asks = "asks a question" if count == 1 else f"asks {count} questions"
-            return CallText(asks, "text", _questions(given["questions"]) + _rest(given, "questions"), count)
+            return questions_text(questions_of(given), _rest(given, "questions"))
         if tool == PLAN_TOOL:
             return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan"))
         if tool == "Write":
@@ -93,19 +101,22 @@ def _rest(given: Mapping[str, Any], *shown: str) -> str:
     return f"\n# with {json.dumps(rest, ensure_ascii=False)}" if rest else ""
 
 
-def _questions(questions: Any) -> str:
-    if not questions or len({one["question"] for one in questions}) != len(questions):
-        raise ValueError
-    lines = []
-    for number, one in enumerate(questions, 1):
-        lines.append(
-            f"{number}. " * (len(questions) > 1) + one["question"] + " (one or more)" * bool(one.get("multiSelect"))
+def questions_of(tool_input: Mapping[str, Any]) -> list[Asked]:
+    """Read the questions in the input of a tool that asks.
+
+    Raises:
+        ValueError, KeyError, TypeError, AttributeError: The input is malformed.
+    """
+    questions = []
+    for one in tool_input["questions"]:
+        choices = tuple(
+            Choice(option["label"], ": ".join(option[part] for part in ("description", "preview") if option.get(part)))
+            for option in one.get("options") or ()
         )
-        for option in one.get("options", ()):
-            lines.append(
-                "  - " + ": ".join(option[part] for part in ("label", "description", "preview") if option.get(part))
-            )
-    return "\n".join(lines)
+        questions.append(Asked(one["question"], choices, bool(one.get("multiSelect"))))
+    if not questions or len({one.text for one in questions}) != len(questions):
+        raise ValueError
+    return questions
 
 
 def _edit(given: Mapping[str, Any], before: str | None) -> str:
@@ -149,22 +160,10 @@ def _common(old: list[str], new: list[str]) -> int:
     )
 
 
-def with_answers(tool_input: Mapping[str, Any], words: str, *, literal: bool = False) -> dict[str, Any]:
-    """Add a person's answers to the input of a question: one line for each question, or else the whole text for all.
-
-    Unless the answers are ``literal``, a number stands for that choice.
-    """
-    asked, lines = tool_input["questions"], words.splitlines()
-    answers = lines if len(lines) == len(asked) else [words] * len(asked)
-    if not literal:
-        answers = list(map(_named, asked, answers))
-    return {**tool_input, "answers": {one["question"]: text for one, text in zip(asked, answers, strict=True)}}
-
-
-def _named(question: Mapping[str, Any], answer: str) -> str:
-    """Put the labels of choices in place of their numbers, unless a number could be the answer itself."""
-    labels = {str(number): one.get("label") or "" for number, one in enumerate(question.get("options", ()), 1)}
-    chosen = [labels.get(number.strip(), "") for number in answer.split(",")]
-    if not all(chosen) or any(re.search("[0-9]", label) for label in labels.values()):
-        return answer
-    return ", ".join(chosen) if len(chosen) == 1 or question.get("multiSelect") else answer
+def with_answers(
+    tool_input: Mapping[str, Any], words: str, picks: Sequence[Pick] = (), *, literal: bool = False
+) -> dict[str, Any]:
+    """Add a person's answers to the input of a question; see :func:`node.inbox.items.choices.answers_to`."""
+    asked = questions_of(tool_input)
+    answers = answers_to(asked, words, picks, literal=literal)
+    return {**tool_input, "answers": {one.text: ", ".join(parts) for one, parts in zip(asked, answers, strict=True)}}

@@ -61,6 +61,16 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     )
 
 
+def may_deny(request: SessionRequest, me: Member, machine: Member) -> bool:
+    """Return whether this machine can deny a session's item, which mostly needs fewer rights than a yes."""
+    here, named = me.node == machine.node, me.node[:4] in request.answerers
+    if request.mode == DECISION:
+        return here or ("member" in me.roles and (named or not request.answerers))
+    if request.mode in (SCREEN, PROBLEM):
+        return here or named
+    return request.mode in (DIALOG, PASS, PROPOSAL)
+
+
 def _how_to_choose(
     body: WaitingBody, request: SessionRequest, me: Member, machine: Member, *, named: bool
 ) -> tuple[bool, str]:
@@ -77,8 +87,8 @@ def _how_to_choose(
 
 
 def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:
-    short, here, options = base32(body.request)[:12], me.node == machine.node, request.options
-    if not here and ("member" not in me.roles or (request.answerers and me.node[:4] not in request.answerers)):
+    short, options = base32(body.request)[:12], request.options
+    if not may_deny(request, me, machine):
         return False, f"this machine may not answer for {machine.name}; type there: hivemesh inbox {short}"
     if request.withheld:
         return (

@@ -15,6 +15,7 @@ from mesh.base.printable import escaped_exactly, truncate
 from node.base.messages.inbox import FIELD_BYTES_MAX, WHOLE_BYTES_MAX, SessionRequest
 from node.base.messages.tasks import SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
 from node.inbox.items.call_text import CallText, escaped_lines
+from node.inbox.items.choices import after_escape
 from node.inbox.records import BODY_BYTES_MAX
 
 REDACTED_CHARS = 8 * SHOWN_BYTES_MAX
@@ -59,10 +60,15 @@ class Item:
 
     def _cut(self, body: WaitingBody) -> WaitingBody:
         head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
-        # The length of a longer text takes two more bytes.
-        room = BODY_BYTES_MAX - len(encode(replace(head, advice=None))) - 2
-        cut = replace(head, command=truncate(body.command, min(SHOWN_BYTES_MAX, room)))
-        return body if cut == body and body.complete else replace(cut, complete=False, digest=self.cut_digest)
+        if body.complete and replace(head, command=truncate(body.command, _room(head))) == body:
+            return body
+        head = replace(head, asked=(), complete=False, digest=self.cut_digest)
+        return replace(head, command=truncate(body.command, _room(head)))
+
+
+def _room(head: WaitingBody) -> int:
+    """Return the bytes that a record has left for the text, whose length takes two more."""
+    return max(0, min(SHOWN_BYTES_MAX, BODY_BYTES_MAX - len(encode(replace(head, advice=None))) - 2))
 
 
 def make_item(kind: str, session: str, call: CallText, request: SessionRequest, *, nonce: bytes, now_ms: int) -> Item:
@@ -90,17 +96,19 @@ def make_item(kind: str, session: str, call: CallText, request: SessionRequest, 
         project=_field(request.project, 64),
         folder=_field(request.folder, FIELD_BYTES_MAX),
         why=_field(request.why, FIELD_BYTES_MAX),
+        yes_label=_field(request.yes_label, 64),
         form=call.form,
         questions=call.questions,
         text_bytes=size,
         withheld=withheld,
     )
-    seen = digest(*(text.encode() for text in shown), key=nonce[16:], person=b"hivemesh-prompt")
-    return Item(
-        WaitingBody(kind, nonce[:16], _field(session, 64) or None, None, None, *shown, True, seen, now_ms),
-        request,
-        redacted,
-    )
+    asked = after_escape(call.asked, call.text, escaped_lines)
+    covered = [*(text.encode() for text in shown), *map(encode, asked)]
+    if request.yes_label:
+        covered.append(request.yes_label.encode())
+    seen = digest(*covered, key=nonce[16:], person=b"hivemesh-prompt")
+    body = WaitingBody(kind, nonce[:16], _field(session, 64) or None, None, None, *shown, True, seen, now_ms)
+    return Item(replace(body, asked=asked), request, redacted)
 
 
 def _public(text: str) -> str:

@@ -86,6 +86,7 @@ class Proposal:
         advice: The evidence for it, which may change while the id stays.
         cause: Hash of the count, if it is about a limit; see :mod:`node.inbox.shared_cause`.
         settle_remote: Takes the place of ``settle`` for an answer from another machine.
+        yes_label: Says what a yes does, for its button.
     """
 
     key: str
@@ -98,6 +99,7 @@ class Proposal:
     advice: ItemAdvice | None = None
     cause: bytes = b""
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
+    yes_label: str = ""
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -105,6 +107,10 @@ def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, st
     words = words.strip()
     if not allowed or not words:
         return (options[0 if allowed else -1] if options else "" if allowed else "deny"), words
+    # The longest first, since an option can have a colon itself.
+    for option in sorted(options, key=len, reverse=True):
+        if words == option or words.startswith(f"{option}:"):
+            return option, words[len(option) + 1 :].strip()
     first, _, rest = words.partition(":")
     return next(
         ((option, rest.strip()) for option in options if option.casefold() == first.strip().casefold()), ("", words)
@@ -224,7 +230,7 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
     """Build a question's item. One that is published without its secret gets a random id, which betrays nothing."""
     if isinstance(question, Proposal):
         text = CallText(question.what, question.form, question.text)
-        request = SessionRequest(PROPOSAL, "", question.project)
+        request = SessionRequest(PROPOSAL, "", question.project, yes_label=question.yes_label)
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
         item = replace(item, body=replace(item.body, cause=question.cause))
         guessable = item.request.withheld == "secret" and question.published

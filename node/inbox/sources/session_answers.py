@@ -143,7 +143,7 @@ class AnswerHandler:
             self._items.close(one)
         if one.call is None:
             return True
-        one.reply = _hook_reply(one.item, one.call, allowed, words, answer.mode, literal=answer.literal)
+        one.reply = _hook_reply(one.item, one.call, allowed, words, answer)
         if one.mode == PASS:
             now_ms = self._items.now_ms()
             self._passes = {bound: kept for bound, kept in self._passes.items() if now_ms < kept[1]} | {
@@ -183,16 +183,16 @@ class AnswerHandler:
         )
 
 
-def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, mode: str, *, literal: bool) -> HookReply:
+def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, answer: AnswerBody) -> HookReply:
     """Build the reply for the agent. An answer never changes the call; it only adds the answers to questions."""
     if not allowed:
         return HookReply("deny", f"{DENIED} Their reason: {escaped_exactly(words)}" if words else DENIED)
     if item.request.questions:
-        return HookReply("allow", tool_input=with_answers(call.tool_input, words, literal=literal))
+        return HookReply("allow", tool_input=with_answers(call.tool_input, words, answer.picks, literal=answer.literal))
     if call.tool == PLAN_TOOL:
         # Claude Code ignores the approval unless the input comes back with it. Told no mode, it takes the last one
         # before the plan, also one that Shift-Tab only passed through.
-        return HookReply("allow", tool_input=call.tool_input, mode=PLAN_MODES[mode or "manual"])
+        return HookReply("allow", tool_input=call.tool_input, mode=PLAN_MODES[answer.mode or "manual"])
     return HookReply("allow")
 
 

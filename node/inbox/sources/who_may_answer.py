@@ -12,6 +12,7 @@ from node.base.messages.inbox import DIALOG, PASS, PROBLEM, PROPOSAL, THERE
 from node.base.messages.tasks import AnswerBody
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.inbox.check_answer import ALLOW, check_expiry, may_answer
+from node.inbox.items.choices import check_picks
 from node.inbox.items.how_to_answer import WITHHELD, answer_command, answer_there
 from node.inbox.items.item import Item
 
@@ -123,7 +124,9 @@ def _check_fit(item: Item, answer: AnswerBody) -> None:
         raise Refused(f"a problem cannot be allowed; to dismiss it: hivemesh deny {short}", reason="problem")
     if answer.digest != item.body.digest:
         raise Refused(f"this was not shown in full; read it first: hivemesh inbox {short}", reason="incomplete")
-    if request.questions and (
+    if answer.picks:
+        check_picks(item.body.asked, answer.picks)
+    elif request.questions and (
         not answer.reason.strip() or request.questions not in (1, len(answer.reason.splitlines()))
     ):
         raise Refused(f"each question needs one answer: {answer_command(short, request.questions)}", reason="answers")

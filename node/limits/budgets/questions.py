@@ -83,6 +83,9 @@ class Questions:
             yes += f" to {whom}" if standing.scope else ""
             yes += " on all machines where the one that answers may control sessions"
         text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
+        label = "Continue"
+        if standing.is_reached and line.measure != "quota":
+            label = f"Allow {line.shown(line.amount)} more and continue"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
             _key(standing),
@@ -93,6 +96,7 @@ class Questions:
             # Each machine has this item, so the others list it only if something waits here.
             published=not is_common or bool(subject.session),
             cause=self.cause(standing),
+            yes_label=label,
             # Another machine's yes is not shared, or it would borrow this machine's right to speak.
             settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),
         )

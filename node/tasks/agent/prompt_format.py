@@ -16,11 +16,12 @@ from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.printable import escaped_exactly, truncate
 from node.base.agents.transcript import encodable
-from node.base.messages.inbox import PERMISSION, QUESTION
+from node.base.messages.inbox import PERMISSION, QUESTION, Picks
 from node.base.messages.tasks import GATE_ASKS, SHOWN_BYTES_MAX, WHAT_BYTES_MAX, WaitingBody
 from node.hooks.protocol import TEXT_CHARS_MAX
 from node.hooks.report import text_of
-from node.inbox.items.call_text import ASKING_TOOL, PLAIN_FIELDS, with_answers
+from node.inbox.items.call_text import ASKING_TOOL, PLAIN_FIELDS, questions_of, with_answers
+from node.inbox.items.choices import Spans, after_escape, as_one_line
 from node.tasks.state.task import Task
 
 QUESTION_BYTES_MAX = 256 * 1024
@@ -43,6 +44,7 @@ class AgentQuestion:
         subject: Its command line, path or URL, not escaped.
         folder: The agent's folder, as the task states it.
         decision: Id of the gate's decision to ask, as the task states it.
+        asked: Positions of the questions and choices in ``command``.
     """
 
     request: bytes
@@ -54,6 +56,7 @@ class AgentQuestion:
     subject: str = ""
     folder: str = ""
     decision: str = ""
+    asked: Spans = ()
 
     @property
     def kind(self) -> str:
@@ -77,12 +80,13 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
     """
     if len(data) > QUESTION_BYTES_MAX:
         raise Malformed("the request is too long to be shown to a person")
+    spans: Spans = ()
     try:
         found = json.loads(data)
         tool, given = found["tool_name"], found["tool_input"]
         needs_text = tool == ASKING_TOOL
         if needs_text:
-            command = _format_questions(given["questions"])
+            command, spans = _format_questions(given)
         else:
             command = (
                 given["command"]
@@ -93,7 +97,6 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
         raise Malformed("the request of the agent cannot be read") from None
     if not isinstance(tool, str) or not 0 < len(tool) <= 200:
         raise Malformed("the request of the agent names no tool")
-    command = command.replace("\\u{", "\\u{5c}u{")  # So that no text passes for an escaped line end.
     seen = digest(
         data,
         name.encode("utf-8", "replace"),
@@ -104,32 +107,33 @@ def read_question_untrusted(data: bytes, name: str, task: Task) -> AgentQuestion
     )
     why = escaped_exactly(reason[:WHY_CHARS_MAX]) if isinstance(reason := found.get("reason"), str) else ""
     subject = text_of(given, "command", "file_path", "notebook_path", "path", "url") if isinstance(given, dict) else ""
-    stated = map(encodable, (subject, text_of(found, "cwd")[:TEXT_CHARS_MAX], text_of(found, "decision")[:16]))
     return AgentQuestion(
-        seen[:16], escaped_exactly(tool), escaped_exactly(command), seen, given if needs_text else None, why, *stated
+        seen[:16],
+        escaped_exactly(tool),
+        _escaped(command),
+        seen,
+        given if needs_text else None,
+        why,
+        subject=encodable(subject),
+        folder=encodable(text_of(found, "cwd")[:TEXT_CHARS_MAX]),
+        decision=encodable(text_of(found, "decision")[:16]),
+        asked=after_escape(spans, command, _escaped),
     )
 
 
-def _format_questions(questions: Any) -> str:
+def _escaped(text: str) -> str:
+    return escaped_exactly(text.replace("\\u{", "\\u{5c}u{"))  # So that no text passes for an escaped line end.
+
+
+def _format_questions(tool_input: Mapping[str, Any]) -> tuple[str, Spans]:
     """Format questions with their choices; the choices' descriptions are included if there is room.
 
     Raises:
         ValueError, KeyError, TypeError, AttributeError: The input is malformed.
     """
-    if not questions or len({one["question"] for one in questions}) != len(questions):
-        raise ValueError
-    for explained in (True, False):
-        asked = []
-        for one in questions:
-            choices = [
-                one["label"] + (f" ({one['description']})" if explained and one.get("description") else "")
-                for one in one.get("options", ())
-            ]
-            asked.append(" ".join([one["question"], ", ".join(choices)]).strip())
-        text = "; ".join(asked)
-        if len(text.encode("utf-8", "replace")) <= SHOWN_BYTES_MAX:
-            break
-    return text
+    questions = questions_of(tool_input)
+    text, spans = as_one_line(questions, explained=True)
+    return (text, spans) if len(_escaped(text).encode()) <= SHOWN_BYTES_MAX else as_one_line(questions, explained=False)
 
 
 def question_body(
@@ -166,10 +170,14 @@ def question_body(
         complete=clipped == (what, question.command),
         digest=question.digest,
         since_ms=since_ms,
+        asked=question.asked if clipped[1] == question.command else (),
+        dangerous=bool(question.why),
     )
 
 
-def encode_answer(question: AgentQuestion | None, allowed: bool, words: str, *, literal: bool = False) -> bytes:
+def encode_answer(
+    question: AgentQuestion | None, allowed: bool, words: str, picks: Picks = (), *, literal: bool = False
+) -> bytes:
     """Encode an answer for the agent's hook. It never changes the input of the tool that the agent wants to use.
 
     Args:
@@ -177,11 +185,12 @@ def encode_answer(question: AgentQuestion | None, allowed: bool, words: str, *, 
         allowed: The decision; a question that needs text is "allowed" by answering it.
         words: Reason for a denial, or the answer. If there are several questions and as many lines, each question
             gets its own line.
+        picks: The answer to each question, in place of ``words``.
         literal: A number does not stand for a choice.
     """
     decision: dict[str, object] = (
         {"behavior": "allow"} if allowed else {"behavior": "deny", "message": words or "a person denied this"}
     )
     if allowed and question is not None and question.tool_input is not None:
-        decision["updatedInput"] = with_answers(question.tool_input, words, literal=literal)
+        decision["updatedInput"] = with_answers(question.tool_input, words, picks, literal=literal)
     return json.dumps({"hookSpecificOutput": {"hookEventName": "PermissionRequest", "decision": decision}}).encode()

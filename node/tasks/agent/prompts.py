@@ -23,7 +23,7 @@ from mesh.base.ports import Member
 from mesh.base.printable import truncate
 from node.base.agents.catalog import ANSWERED, ASKED, QUESTIONS
 from node.base.journal.journal import Journal
-from node.base.messages.inbox import ItemAdvice
+from node.base.messages.inbox import ItemAdvice, Picks
 from node.base.messages.tasks import RECORD_BYTES_MAX, AnswerBody, Answered, AnswerRecord, WaitingBody
 from node.base.system.open_at import open_file, open_inner, read_file
 from node.hooks.decisions import record_decision
@@ -31,6 +31,7 @@ from node.hooks.event import parse_report_untrusted
 from node.hooks.protocol import DECIDED
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.inbox import Inbox
+from node.inbox.items.choices import check_picks
 from node.tasks.agent.prompt_format import (
     QUESTION_BYTES_MAX,
     AgentQuestion,
@@ -151,6 +152,8 @@ class AgentPrompts:
             raise refusal
         if answer.always and one.question.tool_input is not None:
             raise Refused("--always does not apply to a question; answer it without --always", reason="always")
+        if answer.picks:
+            check_picks(one.question.asked, answer.picks)
         async with self._publisher.answering(answer, answerer, one.task.key.task):
             allowed = answer.decision == ALLOW
             self._reply(
@@ -160,6 +163,7 @@ class AgentPrompts:
                 machine=answerer.name,
                 always=answer.always,
                 literal=answer.literal,
+                picks=answer.picks,
             )
         return Answered(True, "", "")
 
@@ -172,6 +176,7 @@ class AgentPrompts:
         machine: str = "",
         always: bool = False,
         literal: bool = False,
+        picks: Picks = (),
     ) -> None:
         """Write the reply to a prompt if it is still open.
 
@@ -182,6 +187,7 @@ class AgentPrompts:
             machine: Name of the machine on which a person answered; empty if nobody did.
             always: Answer the same prompt in the same way until the task ends or the node restarts.
             literal: A number in the answer does not stand for a choice.
+            picks: The answer to each question, in place of ``words``.
         """
         one = self._open.pop(request, None)
         if one is None:
@@ -195,7 +201,7 @@ class AgentPrompts:
             self.gate.task_answered(one, allowed)
         if always:
             self._repeated[one.task.key, one.question.tool, one.question.command] = allowed, words
-        self._write(one.task, one.name, encode_answer(one.question, allowed, words, literal=literal))
+        self._write(one.task, one.name, encode_answer(one.question, allowed, words, picks, literal=literal))
 
     async def _record_answers(self) -> None:
         """Store the latest answers with their tasks."""

@@ -175,8 +175,8 @@ class DialogWatch:
             why=hooked.request.why if hooked else "",
             opener=self._opener(terminal),
         )
-        shown = _with_calls(dialog, replaced).shown()
-        text = CallText("shows a dialog", "text", shown, int(bool(dialog.choices)))
+        shown, spans = _with_calls(dialog, replaced).as_question()
+        text = CallText("shows a dialog", "text", shown, int(bool(dialog.choices)), spans)
         item = self.items.make(QUESTION, terminal.session, text, request)
         if not terminal.session:
             item = replace(item, body=replace(item.body, task=unbase32(terminal.id)))

@@ -11,6 +11,7 @@ import textwrap
 from collections.abc import Sequence
 from dataclasses import dataclass, field
 
+from node.inbox.items.choices import Asked, Choice, Spans, as_lines
 from node.terminals.picture.input_box import find_input_box
 from node.terminals.picture.styles import plain
 
@@ -45,10 +46,14 @@ class Dialog:
         lines = [line.strip() for line in self.text.split("\n")]
         return next((line[: line.index("?") + 1] for line in lines if "?" in line), lines[0]) or "a dialog"
 
-    def shown(self) -> str:
-        """Format it as the inbox shows a question; no line of its text looks like a choice."""
+    def as_question(self) -> tuple[str, Spans]:
+        """Format it as the inbox shows a question; no line of its text looks like a choice to an older version."""
         text = re.sub(r"^(?=  - )", " ", self.text, flags=re.M)
-        return "\n".join([text, *(f"  - {number}. {one}" for number, one in enumerate(self.choices, 1))])
+        return as_lines([Asked(text, tuple(map(Choice, self.choices)))], numbered=True)
+
+    def shown(self) -> str:
+        """Return its text with its choices."""
+        return self.as_question()[0]
 
     def choice(self, words: str) -> int | None:
         """Return the index of the one choice that words name, by its number or its start; else None."""

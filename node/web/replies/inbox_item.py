@@ -7,6 +7,35 @@ from typing import Annotated, Any, NotRequired, TypedDict
 from node.web.replies.action import Action
 
 
+class ItemChoice(TypedDict):
+    """A choice is an answer that a question offers. Choices are numbered from 1."""
+
+    label: Annotated[str, "The answer."]
+    about: Annotated[str | None, "An explanation of the answer."]
+    action: Annotated[str | None, "The item's action that has the same effect: `allow` or `deny`."]
+    asks: Annotated[str | None, "What to ask the user for, if the choice needs words."]
+    draft: Annotated[str | None, "A text for the user to edit. Send the edited text instead of the choice."]
+
+
+class ItemQuestion(TypedDict):
+    """A question of an inbox item. Its texts are parts of the item's `command` or `options`."""
+
+    text: Annotated[str, "The question."]
+    several: Annotated[bool, "You can pick more than one choice."]
+    words: Annotated[str | None, "Your own words can stand `instead` of a choice, or `also` with one. Null if neither."]
+    choices: Annotated[list[ItemChoice], "The answers that the question offers."]
+
+
+class ItemAction(Action):
+    """An action of an inbox item is `allow`, `always`, `mode`, `answer` or `deny`."""
+
+    send: Annotated[dict[str, Any], "The fields to post with the item's `digest`."]
+    done: Annotated[str, "The word that reports the action afterwards, such as `allowed`."]
+    usual: Annotated[bool, "The action is the item's plain yes."]
+    warning: Annotated[str | None, "A question that the user should confirm first."]
+    lacks: NotRequired[Annotated[str, "`say` if the action is refused only because the token lacks that right."]]
+
+
 class InboxItem(TypedDict):
     """An inbox item is a request that waits for a person's answer."""
 
@@ -56,4 +85,8 @@ class InboxItem(TypedDict):
     questions: Annotated[int | None, "The number of questions that the agent asks."]
     modes: Annotated[list[str] | None, "The permission modes that you can choose when you approve an agent's plan."]
     options: Annotated[list[str] | None, "The answers that you can choose for a decision."]
-    actions: NotRequired[Annotated[list[Action], "The possible answers. Only the HTTP interface adds this field."]]
+    summary: Annotated[str | None, "One line for a list. Agents always get null."]
+    asked: Annotated[list[ItemQuestion], "The item's questions with their choices."]
+    rest: Annotated[str | None, "The part of `command` that follows the questions."]
+    actions: Annotated[list[ItemAction], "The possible answers."]
+    actionable: Annotated[bool, "You can allow or deny the item from this machine. The screens list such items first."]

@@ -5,47 +5,32 @@ import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
 import { away, drafts, may, now, redraw, state, waitingCount } from "../state.js";
-import { action, badge, button, diffLines, dot, draft, empty, field, heading, meta, paged, problem, refusal, unheard } from "../widgets.js";
+import { action, badge, button, diffLines, dot, draft, empty, field, heading, meta, paged, problem, unheard } from "../widgets.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
 const LONG_LINES = 12;
-/** The right that a yes needs; for other kinds it is "always". */
-const RIGHTS = { permission: "answer", task: "work" };
-const USUAL = ["approve", "accept", "ok"];
-const VERBS = { proposal: ["Accept", "Reject"], problem: [null, "Dismiss"] };
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
 const places = new Map();
 
-const decides = (item) => item.mode === "decision";
-const usualOf = (item) => decides(item) && USUAL.find((word) => word === item.options?.[0]);
-const takesWords = (item) => item.kind === "question" || decides(item);
-const asksForWords = (item) => item.kind === "question" && item.mode !== "screen";
-const hasRight = (item) => may("answer") && may(asksForWords(item) ? "say" : (RIGHTS[item.kind] ?? "always"));
-const canAllow = (item) => hasRight(item) && item.complete && refusal(item, takesWords(item) ? "answer" : "allow") === "";
+/** The numbers of the chosen answers, by request and question. */
+const picks = new Map();
 
+const possible = (item, name) => item.actions.find((one) => one.do === name && !one.refused);
+
+/** The requests to draw; those that cannot be answered from here come last. */
 export function listed() {
   const waiting = new Set(state.inbox.map((item) => item.id));
   for (const item of state.inbox) places.set(item.id, { item, seenAt: performance.now() });
   for (const [id, place] of places) {
     if (waiting.has(id)) continue;
     place.overAt ??= performance.now();
-    if (performance.now() - place.overAt > SETTLED_MS || place.overAt - place.seenAt > SETTLED_MS) places.delete(id);
+    if (performance.now() - place.overAt > SETTLED_MS || place.overAt - place.seenAt > SETTLED_MS) {
+      places.delete(id);
+      picks.delete(place.item.digest);
+    }
   }
-  return [...places.values()];
-}
-
-/** Split a question's text into questions with their options; without options if the text has another form. */
-export function questionsOf(item) {
-  if (decides(item)) return [{ options: (item.options ?? []).filter((option) => option !== usualOf(item)) }];
-  const count = item.questions ?? 1;
-  const found = [];
-  for (const line of item.command.split("\n")) {
-    const option = /^ {2}- (.+?)(?:: .*)?$/.exec(line);
-    if (option) found.at(-1)?.options.push(option[1]);
-    else if (count > 1 ? line.startsWith(`${found.length + 1}. `) : !found.length) found.push({ several: line.endsWith(" (one or more)"), options: [] });
-  }
-  return found.length === count ? found : Array.from({ length: count }, () => ({ options: [] }));
+  return [...places.values()].sort((one, other) => other.item.actionable - one.item.actionable);
 }
 
 /** Make Enter in a field press a button of its request. */
@@ -53,44 +38,44 @@ const pressing = (key) => (event) => {
   if (event.key === "Enter" && !event.repeat && !event.isComposing) event.target.closest(".request").querySelector(`[data-answer="${key}"]`)?.click();
 };
 
-/** Split the answer to a decision, such as "retry: use the other port", into its option and the person's own words. */
-function splitDecision(answer, options) {
-  const option = options.find((one) => answer === one || answer.startsWith(`${one}:`));
-  return option ? [option, answer.slice(option.length + 1).trim()] : ["", answer.trim()];
+const pickedOf = (item) => picks.get(item.digest) ?? item.asked.map(() => []);
+const wordsName = (item, at) => `answer ${item.id} ${at}`;
+
+function setPicked(item, at, numbers) {
+  picks.set(item.digest, pickedOf(item).with(at, numbers));
+  redraw();
 }
 
-function questionFields(item) {
-  return questionsOf(item).map(({ several, options }, at, all) => {
-    const name = `answer ${item.id} ${at}`;
-    const label = all.length > 1 ? `Answer ${at + 1}` : "Your answer";
-    const split = () => (decides(item) && item.kind !== "proposal" ? splitDecision(draft(name), options) : [draft(name), ""]);
-    const chosen = several ? draft(name).split(", ").filter(Boolean) : [split()[0]];
-    const pick = (option) => {
-      const [current, words] = split();
-      const others = chosen.filter((one) => one !== option);
-      const answer = item.kind === "proposal" && option === "edit" ? item.command.split("\n")[0] : option;
-      const single = [usualOf(item) && current === answer ? "" : answer, words].filter(Boolean).join(": ");
-      drafts.set(name, !several ? single : (others.length < chosen.length ? others : [...others, option]).join(", "));
-      redraw();
-    };
-    return h("div.tools.options",
-      options.map((option) => button(option, () => pick(option), { "aria-pressed": String(chosen.includes(option)) })),
-      field("input", name, { placeholder: label, "aria-label": label, onkeydown: pressing("y") }));
-  });
-}
-
-// The options of a single question that say no more than their buttons are not shown twice.
-function withoutBareOptions(item) {
-  const [first, ...rest] = item.command.split("\n");
-  const asButtons = canAllow(item) && questionsOf(item).flatMap((one) => one.options.map((option) => `  - ${option}`));
-  return asButtons && asButtons.join("\n") === rest.join("\n") ? first : item.command;
+function question(item, { text: asked, several, words, choices }, at) {
+  const title = asked && h("pre.command.prose", asked);
+  const about = (choice) => choice.about && h("span.hint", choice.about);
+  if (!possible(item, "answer")) return [title, choices.length > 0 && h("ol.offered", choices.map((choice) => h("li", choice.label, about(choice))))];
+  const [name, picked] = [wordsName(item, at), pickedOf(item)[at]];
+  const pick = (choice, number) => {
+    if (words === "instead") drafts.set(name, choice.draft ?? "");
+    const others = several ? picked.filter((one) => one !== number) : [];
+    setPicked(item, at, choice.draft || picked.includes(number) ? others : [...others, number]);
+  };
+  const oninput = (event) => {
+    drafts.set(name, event.target.value);
+    setPicked(item, at, words === "instead" ? [] : picked);
+  };
+  // The usual answer is the bright button below.
+  const option = (choice, index) => !possible(item, choice.action)?.usual &&
+    button([h("span", choice.label), about(choice)], () => pick(choice, index + 1), { "aria-pressed": String(picked.includes(index + 1)) });
+  const label = item.asked.length > 1 ? `Answer ${at + 1}` : "Your answer";
+  const placeholder = choices[picked[0] - 1]?.asks ?? (choices.length ? "Your own words" : label);
+  return [
+    title,
+    several && h("p.hint", "Choose one or more."),
+    h("div.tools.options", { class: choices.some((choice) => choice.about) && "explained" }, choices.map(option),
+      words && field("input", name, { placeholder, "aria-label": label, oninput, onkeydown: pressing("y") })),
+  ];
 }
 
 function text(item) {
-  if (!item.command) return null;
-  if (decides(item)) return h("pre.command.prose", item.command);
-  if (item.kind === "question") return h("pre.command.prose", withoutBareOptions(item));
-  return h("pre.command", item.form === "diff" ? diffLines(item.command) : item.command);
+  if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
+  return item.command && h("pre.command", item.form === "diff" ? diffLines(item.command) : item.command);
 }
 
 function advice({ advice: word, because }) {
@@ -98,58 +83,49 @@ function advice({ advice: word, because }) {
   return word !== "none" && h("div", h("span.dim", "Lessons advise "), badge(word), reasons);
 }
 
-// For a task, the policy line names its person and repository, but not its command.
-function alwaysQuestion(item) {
-  if (item.kind === "task") return "Allow more than this request? From now on this person's tasks of this kind and repository run there without asking, with any command or prompt.";
-  return `Allow exactly this request ${item.task ? "until its task ends" : "from now on"}, without asking?`;
+function whyNot(item) {
+  const { lacks, refused } = item.actions[0];
+  if (lacks === "say") return `To answer from this device, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --say yes`;
+  return refused ?? item.how;
 }
 
 function controls(item, over, answering) {
-  const asks = takesWords(item);
-  const last = item.options?.at(-1);
-  const capital = (word) => word[0].toUpperCase() + word.slice(1);
-  // Until something else is chosen or typed, the bright button is the usual yes.
-  const usual = !draft(`answer ${item.id} 0`).trim() && usualOf(item);
-  const [yes, no] = asks ? [usual ? capital(usual) : "Answer", last ? capital(last) : "Decline"] : (VERBS[item.kind] ?? ["Allow", "Deny"]);
+  if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
   const off = over || answering.blocked || Boolean(answering.result);
-  const allowable = canAllow(item);
-  const whyNot = !item.can_answer || !yes ? (item.how ?? refusal(item, "allow"))
-    : !hasRight(item) && asksForWords(item) ? `To answer from this device, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --say yes`
-    : !hasRight(item) ? "From this device it can only be declined. For more, use one of your machines."
-    : `This is not all of it. To read and allow it, on ${item.name}: hivemesh inbox ${item.id.slice(0, 12)}`;
-  const canDeny = refusal(item, "deny") === "";
-  const send = (body) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), body);
-  const deny = () => send({ answer: "deny", reason: draft(`reason ${item.id}`) || undefined });
-  const answers = usual ? [usual] : asks ? questionsOf(item).map((_, at) => draft(`answer ${item.id} ${at}`).trim()) : ["allow"];
+  const [allow, answer, deny] = ["allow", "answer", "deny"].map((name) => possible(item, name));
+  const choices = pickedOf(item).map((numbers) => numbers.join(","));
+  const words = item.asked.map((_, at) => draft(wordsName(item, at)).trim());
+  const given = choices.map((numbers, at) => Boolean(numbers || words[at]));
+  // Until something else is chosen or typed, the bright button is the usual yes.
+  const yes = allow?.usual && !given.some(Boolean) ? allow : (answer ?? allow);
+  const send = (body, done) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), { body, done });
+  const perform = (one, more) => (!one.warning || confirm(one.warning)) && send({ ...one.send, ...more }, one.done);
   const guardedButton = (label, act, props) => {
     const name = `${item.id} ${item.digest} ${label}`;
     const inert = () => off || props.unready || !isArmed(name);
     return button(label, () => inert() || act(), { key: label, "data-guard": name, "aria-disabled": String(inert()), class: props.class, "data-answer": props.key });
   };
-  const joined = answers.join("\n");
-  // A space tells the node that these words answer the question, and are no decision.
-  const allow = (more) => send({ answer: asks && ["allow", "deny"].includes(joined) ? `${joined} ` : joined, ...more });
-  const always = () => confirm(alwaysQuestion(item)) && allow({ always: true });
+  const further = item.actions.filter((one) => !one.refused && ![allow, answer, deny].includes(one));
+  const deniesByChoice = answer && item.asked.some((one) => one.choices.some((choice) => choice.action));
+  const reason = `reason ${item.id}`;
   const secret = answering.error?.reason === "needs_yes";
-  const again = () => send({ ...answering.sent, secret: true });
-  if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
   return [
-    asks && allowable && questionFields(item),
-    !allowable && h("p.hint", whyNot),
+    !yes && h("p.hint", whyNot(item)),
     h("div.tools.answers",
-      allowable && guardedButton(yes, allow, { class: item.dangerous ? "danger" : "primary", key: "y", unready: !answers.every(Boolean) }),
-      canDeny && !(allowable && last) && button(no, () => off || (last && !confirm(`${no}?`)) || deny(), { class: item.dangerous && "primary", "aria-disabled": String(off), "data-answer": "N" }),
-      ...(allowable && may("always") ? (item.modes ?? []).slice(1) : []).map((mode) => guardedButton(`Allow, then ${mode} mode`, () => allow({ mode }), { class: "quiet" })),
-      allowable && !item.modes && may("always") && refusal(item, "always") === "" && guardedButton("Always allow", always, { class: "quiet" }),
-      canDeny && !asks && may("say") && !VERBS[item.kind] && field("input.reason", `reason ${item.id}`, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
+      yes && guardedButton(yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
+        { class: item.dangerous ? "danger" : "primary", key: "y", unready: yes === answer && !given.every(Boolean) }),
+      deny && !deniesByChoice && button(deny.label, () => off || perform(deny, { reason: draft(reason) || undefined }),
+        { class: item.dangerous && "primary", "aria-disabled": String(off), "data-answer": "N" }),
+      further.map((one) => guardedButton(one.label, () => perform(one), { class: "quiet" })),
+      deny?.needs === "text" && !answer && field("input.reason", reason, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
     problem(secret ? { message: answering.error.message } : answering.error),
-    secret && h("div", guardedButton("Send it anyway", again, {})),
+    secret && h("div", guardedButton("Send it anyway", () => send({ ...answering.sent.body, secret: true }, answering.sent.done), {})),
   ];
 }
 
-function outcome({ result, busy, error }) {
+function outcome({ result, busy, error, sent }) {
   if (!result) return busy ? "Sending…" : ["No longer waits", error?.message].filter(Boolean).join(": ");
-  return [{ allow: "Allowed", deny: "Denied" }[result.answer] ?? "Answered", result.line, result.note].filter(Boolean).join(": ");
+  return [sent.done[0].toUpperCase() + sent.done.slice(1), result.line, result.note].filter(Boolean).join(": ");
 }
 
 // A title may be an agent's word, so it is quoted behind a label.
@@ -170,7 +146,7 @@ export function request({ item, overAt }, level = "h3") {
   const over = overAt !== undefined;
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot("needs_you"), h(level, item.what.replace(` (${item.cwd})`, "")), h("span.dim.number", age(item.since))),
+    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.what.replace(` (${item.cwd})`, "")), h("span.dim.number", age(item.since))),
     source(item),
     text(item),
     item.why && h("p", h("span.dim", "Reason of the gate: "), item.why),

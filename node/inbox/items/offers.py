@@ -1,0 +1,178 @@
+"""What an inbox item offers: its questions, choices and actions. The command line and the screens only draw these."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Mapping, Sequence
+from itertools import zip_longest
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.base.messages.inbox import DECISION, EDIT, GATE, PASS, PERMISSION, PROBLEM, PROPOSAL, QUESTION, SCREEN, Pick
+from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
+
+SUMMARY_CHARS_MAX = 200
+CHOOSE = "choose"
+"""The ``answer`` that comes with ``choices`` and ``words``."""
+_USUAL = ("approve", "accept", "ok")
+"""First options of a decision that are its usual answer."""
+
+Row = Mapping[str, Any]
+
+
+def with_offers(row: Row, spans: Spans = (), *, may_deny: bool = True, yes_label: str = "") -> dict[str, Any]:
+    """Add ``asked``, ``rest``, ``summary``, ``actions`` and ``actionable`` to an item's row.
+
+    Args:
+        row: The item.
+        spans: Positions of the questions in its text.
+        may_deny: This machine may deny it.
+        yes_label: Says what a yes to a proposal does.
+    """
+    questions, rest = _questions(row, spans)
+    actions = _actions(row, may_deny, yes_label)
+    return {
+        **row,
+        "asked": [_question_json(row, one) for one in questions],
+        "rest": rest if questions else None,
+        "summary": _summary(row, questions)[:SUMMARY_CHARS_MAX],
+        "actions": actions,
+        "actionable": bool(row["can_answer"] or may_deny),
+    }
+
+
+def offered(row: Row) -> dict[str, Any]:
+    """Return a row with its offers, which a node that still runs an older version leaves out."""
+    return dict(row) if "asked" in row else with_offers(row)
+
+
+def action_of(row: Row, do: str) -> Row | None:
+    """Return an item's action with a name, even if it is refused; None if it has none."""
+    return next((one for one in row["actions"] if one["do"] == do), None)
+
+
+def _questions(row: Row, spans: Spans) -> tuple[list[Asked], str]:
+    text = row["command"]
+    if row.get("mode") == DECISION:
+        return [Asked(text, tuple(map(Choice, row["options"] or ())))], ""
+    if row["kind"] != QUESTION or not row["complete"]:
+        return [], ""
+    if found := read_spans(text, spans):
+        return found
+    return parse_older(text, row.get("questions") or 1, numbered=row.get("mode") == SCREEN), ""
+
+
+def _question_json(row: Row, question: Asked) -> dict[str, Any]:
+    choices: list[dict[str, Any]] = [
+        {"label": one.label, "about": one.about or None, "action": None, "asks": None, "draft": None}
+        for one in question.choices
+    ]
+    is_decision = row.get("mode") == DECISION
+    if is_decision and choices:
+        choices[-1]["action"] = "deny"
+        choices[0]["action"] = "allow"
+        for choice in choices:
+            if (row["kind"], choice["label"]) == (PROPOSAL, EDIT):
+                choice.update(asks="new text", draft=question.text.partition("\n")[0])
+            elif (row["kind"], choice["label"]) == (GATE, "changes"):
+                choice.update(asks="what should be different")
+    words: str | None = "instead"
+    if row.get("mode") == SCREEN:
+        words = None
+    elif question.several or (is_decision and row["kind"] != PROPOSAL):
+        words = "also"
+    return {"text": question.text, "several": question.several, "words": words, "choices": choices}
+
+
+def _summary(row: Row, questions: Sequence[Asked]) -> str:
+    if row.get("mode") in (DECISION, PROPOSAL):
+        return str(row["what"])
+    lines = (questions[0].text if questions else row["command"]).split("\n")
+    if row.get("mode") == SCREEN:  # The picture can begin with earlier output.
+        lines = [line.strip() for line in reversed(lines) if line.rstrip().endswith("?")] or lines
+    if row.get("form") == "diff" and lines[0].startswith("--- "):
+        return f"edit {lines[0].removeprefix('--- ').rpartition('/')[2]}"
+    return str(lines[0] or row["what"])
+
+
+def _action(do: str, label: str, needs: str | None, refused: str | None, **more: object) -> dict[str, Any]:
+    send = {"answer": {"deny": "deny", "answer": CHOOSE}.get(do, "allow")}
+    done = {"deny": "denied", "answer": "answered"}.get(do, "allowed")
+    action = {"do": do, "label": label, "needs": needs, "refused": refused}
+    return {**action, "send": send, "done": done, "usual": False, "warning": None, **more}
+
+
+def _actions(row: Row, may_deny: bool, yes_label: str) -> list[dict[str, Any]]:
+    elsewhere = row.get("how") or f"answer on {row['name']} or on another machine; this one requested the task"
+    no_yes, no_deny = None, None if may_deny else elsewhere
+    if not row["can_answer"]:
+        no_yes = elsewhere
+    elif not row["complete"]:
+        no_yes = f"it is not shown in full; to read all of it, type on {row['name']}: hivemesh inbox {row['id'][:12]}"
+    answer = _action("answer", "Answer", "text", no_yes)
+    if row.get("mode") == DECISION:
+        options = row["options"] or ()
+        first = [_action("allow", one.capitalize(), "confirm", no_yes, usual=one in _USUAL) for one in options[:1]]
+        last = options[-1].capitalize() if options else "Deny"
+        return [*first, answer, _action("deny", last, "confirm", no_deny, warning=f"{last}?" if options else None)]
+    if row["kind"] == PROBLEM:
+        return [_action("deny", "Dismiss", None, no_deny, done="dismissed")]
+    if row["kind"] == QUESTION:
+        return [answer, _action("deny", "Deny", None if row.get("mode") == SCREEN else "text", no_deny)]
+    if row["kind"] not in (PERMISSION, "task"):
+        accept = _action("allow", yes_label or "Accept", "confirm", no_yes, usual=True)
+        return [accept, _action("deny", "Deny", None, no_deny)]
+    modes = [
+        _action("mode", f"Allow, then {mode} mode", "confirm", no_yes, send={"answer": "allow", "mode": mode})
+        for mode in (row.get("modes") or ())[1:]
+    ]
+    allow = _action("allow", "Allow", "confirm", no_yes, usual=True)
+    return [allow, _always(row, no_yes), _action("deny", "Deny", "text", no_deny), *modes]
+
+
+def _always(row: Row, refused: str | None) -> dict[str, Any]:
+    if row.get("modes"):
+        refused = refused or "a plan is approved only once"
+    elif row.get("why") or row.get("mode") == PASS:
+        refused = refused or "a rule asks about this call, and no allow rule overrides that"
+    if row["kind"] == "task":  # Its policy line names the person and the repository, but not the command.
+        warning = (
+            "Allow more than this request? From now on this person's tasks of this kind and repository run there "
+            "without asking, with any command or prompt."
+        )
+    else:
+        warning = (
+            f"Allow exactly this request {'until its task ends' if row['task'] else 'from now on'}, without asking?"
+        )
+    send = {"answer": "allow", "always": True}
+    return _action("always", "Allow always", "confirm", refused, send=send, warning=warning)
+
+
+def read_picks(row: Row, choices: Sequence[str], words: Sequence[str]) -> tuple[tuple[Pick, ...], str]:
+    """Read an answer that has for each question the numbers of choices, such as ``1,3``, and own words.
+
+    Returns:
+        The picks, and the same answer as text, for decisions, dialogs and older machines.
+
+    Raises:
+        Usage, Refused: The answer does not fit the item.
+    """
+    if not row["asked"]:
+        why = "has no choices" if row["complete"] else "was not shown in full"
+        raise Usage(f"that item {why}", hint=f"hivemesh inbox {row['id'][:12]}")
+    picks = []
+    for numbers, own in zip_longest(choices, words, fillvalue=""):
+        if not re.fullmatch(r"([0-9]{1,9}(,[0-9]{1,9})*)?", numbers):
+            raise Usage("choices are numbers with commas between them, such as 1,3")
+        picks.append(Pick(tuple(dict.fromkeys(map(int, re.findall("[0-9]+", numbers)))), own))
+    questions = [
+        Asked(one["text"], tuple(Choice(each["label"]) for each in one["choices"]), one["several"])
+        for one in row["asked"]
+    ]
+    check_picks(questions, picks)
+    answers = answers_to(questions, "", picks)
+    if row.get("mode") == SCREEN and picks[0].choices:
+        return tuple(picks), str(picks[0].choices[0])
+    if row.get("mode") == DECISION:
+        return tuple(picks), ": ".join(answers[0])
+    return tuple(picks), "\n".join(", ".join(parts) for parts in answers)
