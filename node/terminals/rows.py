@@ -151,10 +151,22 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         yield _action("deny", "Deny", "text", away)
     if row["session"] and not row["task"] and row["agent"] in AGENTS:
         yield from _session_actions(row, terminal, away or unnamed, lacks)
+    if row["session"] and row["status"] != "ended":
+        yield _stop_or_resume(row)
     if row["session"] and not row["task"] and row["status"] != "ended":
         yield _action("role", "Set the role", "text", away)
     if terminal is not None:
         yield from _terminal_actions(terminal, fleet.me.node, lacks)
+
+
+def _stop_or_resume(row: Row) -> dict[str, str | None]:
+    """Neither needs the session's machine to be connected: it follows when it is back."""
+    if row["task"]:
+        return _action("stop", "Stop", "confirm", None)
+    if "paused" in row["health"] or "stopped" in row["health"]:
+        return _action("resume", "Resume", None, None)
+    refused = None if row["agent"] in AGENTS else f"{row['agent']} has no hooks that could pause it"
+    return _action("stop", "Stop", None, refused)
 
 
 def _session_actions(

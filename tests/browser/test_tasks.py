@@ -39,7 +39,7 @@ def test_output_comes_live_with_colours_and_a_task_is_cancelled(page: Page, mach
     (mini.user / "go").touch()
     page.find(".output", "later")
     assert page.text(".output").split() == ["red", "\ufffd", "later"]
-    page.click("button", "Cancel task")
+    page.click("button", "Stop")
     page.confirm()
     page.find(".detail .badge", "cancelled")
 

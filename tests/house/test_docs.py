@@ -114,7 +114,7 @@ def test_every_command_and_option_has_help():
 
 
 FIELDS = [
-    ("stop", "node.cli.verbs.stop", "_result"),
+    ("stop", "node.limits.hold.stop", "json"),
     ("status", "node.machines.handlers", "status"),
     ("status", "node.machines.handlers", "_links"),
     ("machine list", "node.machines.handlers", "_peer"),

@@ -6,7 +6,7 @@ import argparse
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Usage
 from node.base.operations.unheard import unheard_note
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
@@ -14,6 +14,7 @@ from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
 from node.hooks.gate.work_tree import working_folder
+from node.limits.hold.stop import require_sessions
 from node.sessions.share.named_repositories import note_named
 
 _WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
@@ -71,27 +72,13 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     args["session"] = arguments.session and session_named(console, arguments.session)
     if word == "on" and arguments.project:
         note_named(console.home.gate_dir, [arguments.project], working_folder())
-    found = hold_on(console, args) if word == "on" else call(console.home, f"hold.{word}", args)
+    found: Any = call(console.home, f"hold.{word}", args)
+    if word == "on" and arguments.sessions:
+        require_sessions(found)
     console.show(found, _print_holds, word)
     if arguments.session and arguments.word is None and word == "status" and not console.as_json:
         console.note(f"nothing was changed; to pause it: hivemesh stop {shown(arguments.session)}")
     return 0
-
-
-def hold_on(console: Console, args: Mapping[str, object]) -> Any:
-    """Set a hold.
-
-    Raises:
-        Refused: The running node is from before ``sessions``, and has ignored that argument.
-    """
-    found: Any = call(console.home, "hold.on", args)
-    if args.get("sessions") and not found.pop("sessions", False):
-        raise Refused(
-            "the fleet is on hold, but the running node is too old to pause all sessions",
-            reason="version",
-            hint="restart the node: hivemesh down, then hivemesh up -d",
-        )
-    return found
 
 
 def _print_holds(console: Console, found: Any, word: str) -> None:

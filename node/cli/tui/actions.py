@@ -17,6 +17,7 @@ from node.cli.tui.calls import Host
 from node.cli.tui.dialogs import Alert, Confirmation, Field, Form, Menu, MenuItem
 from node.cli.tui.keys import first_key
 from node.cli.tui.state import Row
+from node.cli.tui.stop_actions import StopActions
 from node.cli.tui.task_actions import TaskActions
 from node.cli.tui.tree import Entry, actions_of, is_task
 from node.terminals.picture.input_box import find_input_box
@@ -41,6 +42,10 @@ def _why_not(do: str, entry: Entry) -> str:
     """Explain an action that a row does not list."""
     if do in ("allow", "deny"):
         return f"{entry.name} asks for nothing"
+    if do == "resume":
+        return f"{entry.name} is not paused"
+    if do == "stop" and any(one["do"] == "resume" for one in entry.row.get("actions", ())):
+        return f"{entry.name} is paused already; C resumes it"
     if do in ("rename", "restart", "kill", "rm") and entry.kind == "session" and not entry.row.get("terminal"):
         return f"{entry.name} runs in no terminal of HiveMesh; Tab leads to its own"
     if do == "say" and entry.row.get("terminal") and not entry.row.get("session"):
@@ -50,7 +55,7 @@ def _why_not(do: str, entry: Entry) -> str:
     return f"{entry.name} has no action '{do}' now; . lists those that it has"
 
 
-class Actions(TaskActions):
+class Actions(TaskActions, StopActions):
     """The actions. Each is bound to the row as it was when its key was pressed, whatever the list does meanwhile."""
 
     def __init__(self, app: Host) -> None:

@@ -258,8 +258,7 @@ class FleetApp(App[None], inherit_bindings=False):
     @property
     def _list_columns(self) -> int:
         wanted = max(
-            WIDTH_MIN,
-            min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, min(52, self.size.width // 4))),
+            WIDTH_MIN, min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, self.size.width // 3))
         )
         return min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
 
@@ -389,7 +388,7 @@ class FleetApp(App[None], inherit_bindings=False):
                     columns,
                 )
             ]
-        return [keys.list_hints(self._allowed(entry), columns, self.list_keys)]
+        return [keys.list_hints(self._allowed(entry), columns, self.list_keys, is_held=self.state.held() == "HELD")]
 
     def _allowed(self, entry: Entry | None) -> list[str]:
         """List the actions of an entry that hints and help suggest: no yes to a dangerous call or a question, and no
@@ -426,7 +425,7 @@ class FleetApp(App[None], inherit_bindings=False):
         await self._fill(kind, subject, (kind, entry))
 
     async def on_show_pane(self, wish: ShowPane) -> None:
-        """Go from one pane to the next; Esc in the list later leads to the page that it belongs to."""
+        """Go from one pane to the next; the bottom line names the page that it belongs to."""
         page = {"job": "jobs", "worker": "jobs", "conversation": "search"}.get(wish.kind, wish.kind)
         await self._fill(wish.kind, wish.subject, (page, None))
 
@@ -665,19 +664,12 @@ class FleetApp(App[None], inherit_bindings=False):
             await self._run("clear", key)
             return
         self._overview = False
-        if self._opened is not None:
-            kind, entry = self._opened
-            listed = entry and next((one for one in self.sidebar.entries if one.key == entry.key), None)
-            if listed or entry is None:
-                await self.open_pane(kind, listed)
 
     async def _press_tree(self, _: str) -> None:
         self._overview = False
         await self.on_close_pane()
 
     async def _press_overview(self, _: str) -> None:
-        if not (self.pane or self._overview):  # Esc then leads back to the list.
-            self._opened = None
         self._overview = True
         await self.on_close_pane()
 
@@ -723,6 +715,12 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def _press_close_all(self, _: str) -> None:
         await self.actions.close_all()
+
+    async def _press_stop_all(self, _: str) -> None:
+        await self.actions.stop_all()
+
+    async def _press_resume_all(self, _: str) -> None:
+        await self.actions.resume_all()
 
     async def _press_hold(self, _: str) -> None:
         await self.actions.hold()

@@ -142,6 +142,8 @@ class Alert(Dialog):
         """Confirm at Enter."""
         if key == "enter":
             self.close(True)
+        elif key in ("down", "up"):
+            self.view.scroll_relative(y=_STEPS[key], animate=False, immediate=True)
 
 
 @dataclass(slots=True)

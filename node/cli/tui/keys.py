@@ -32,7 +32,7 @@ KEYS: tuple[Key, ...] = (
     Key("fold", "space", "", "fold or unfold"),
     Key("enter", "enter", "", "enter the terminal, else the conversation or task"),
     Key("do:open", "tab", "", "open the session, also outside HiveMesh's terminals"),
-    Key("back", "escape", "", "clear the filters, else go back to the main pane"),
+    Key("back", "escape", "", "clear the filters, else leave the overview"),
     Key("tree", "", "t", "give the keys to the list, with the inspector"),
     Key("overview", "T", "T", "the overview: the list and the jobs as a graph"),
     Key("next", "", "j n", "enter the next session"),
@@ -43,6 +43,8 @@ KEYS: tuple[Key, ...] = (
     Key("do:allow", "y", "", "allow the request that is shown"),
     Key("do:deny", "N", "", "deny it, with a reason"),
     Key("do:say", "i", "i", "say something to the agent"),
+    Key("do:stop", "Z", "Z", "stop it: pause the session, or cancel the task"),
+    Key("do:resume", "C", "C", "resume the paused session"),
     Key("do:compact", "c", "", "compact the conversation"),
     Key("do:show", "m", "m", "read the conversation"),
     Key("do:diff", "d", "D", "read the diff"),
@@ -60,6 +62,8 @@ KEYS: tuple[Key, ...] = (
     Key("do:kill", "x", "x", "end it; x again confirms"),
     Key("do:rm", "X", "X", "remove it, or dismiss a result"),
     Key("close_all", "", "Q", "end all terminals of this machine"),
+    Key("stop_all", "E", "E", "stop every agent of the fleet; y confirms"),
+    Key("resume_all", "U", "U", "resume all sessions, and let tasks start; y confirms"),
     Key("hold", "h", "H", "put the fleet on hold, or end the hold; y confirms"),
     Key("search", "/", "", "search the list"),
     Key("page:search", "F", "F", "find words in the conversations of all machines"),
@@ -102,6 +106,12 @@ OF_GRAPH = (
 OVERVIEW = (*OF_GRAPH, *TABLES["anthrex"])
 """The table of the overview."""
 PREFIXED = {name: key.command for key in KEYS for name in key.prefixed.split()}
+ROW_ACTS = {
+    key.in_list: key.command.removeprefix("do:")
+    for key in KEYS
+    if key.command in ("do:say", "do:stop", "do:resume", "do:diff", "do:apply", "do:undo")
+} | {".": "actions"}
+"""The actions by key in a pane that shows one session or task, so that a verb has the same key as in the list."""
 
 MEANINGS = (
     ("1-9", "a session keeps its number while it is listed"),
@@ -150,10 +160,12 @@ _LIST_HINTS = (
     ("goal", "goal"),
     ("page:inbox", "inbox"),
     ("page:search", "find"),
+    ("stop_all", "stop all"),
     ("quit", "leave"),
 )
 _STARTING = ("new", "delegate", "run", "goal")
-_FIRST = ("allow", "deny", "say", "apply", "undo", "show", "diff")
+_STOPPING = ("stop_all", "resume_all")
+_FIRST = ("allow", "deny", "resume", "say", "stop", "apply", "undo", "show", "diff")
 """Actions whose keys lead the help, if the chosen row has them."""
 _OVERVIEW_HINTS = (("pan", "pan"), ("inspector", "inspector"), ("fold", "fold"), ("search", "search"), ("back", "back"))
 
@@ -186,12 +198,13 @@ def hint_line(
     return tuple(span for key, word in parts for span in ((f" {key}", "bold"), (f" {word} ", "dim")))
 
 
-def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key]) -> Line:
+def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key], *, is_held: bool) -> Line:
     """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
-    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in _FIRST[:5] if do in allowed), ("menu", "actions")]
-    return hint_line(
-        [*of_row * bool(allowed), *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table
-    )
+    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in _FIRST[:-2] if do in allowed), ("menu", "actions")]
+    hints = of_row if allowed else []
+    if is_held:
+        hints.append(("resume_all", "resume all"))
+    return hint_line([*hints, *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table)
 
 
 def help_lines(
@@ -206,7 +219,7 @@ def help_lines(
     """
     of_row = ["enter", *(f"do:{do}" for do in _FIRST if do in allowed), "menu"] * bool(allowed)
     pans = ["pan"] * (table is OVERVIEW)
-    first = [*of_row, *_STARTING, *pans]
+    first = [*of_row, *_STARTING, *_STOPPING, *pans]
 
     def rows(commands: Sequence[str]) -> list[tuple[str, str]]:
         found = (key for command in dict.fromkeys(commands) for key in table if key.command == command)
@@ -215,6 +228,7 @@ def help_lines(
     of_list = [
         ("For the chosen row", rows(of_row)),
         ("Start something", rows(_STARTING)),
+        ("Stop everything", rows(_STOPPING)),
         (
             "In the overview" if table is OVERVIEW else "In the list",
             rows([*pans, *(key.command for key in table if key.command not in first)]),

@@ -224,7 +224,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         for id_, task in state.all_tasks().items()
         if id_ not in of_sessions
         and (not task["ended_at"] or view.filtered or is_recent(task["ended_at"]) or id_ in state.handled)
-        and (view.filtered or not task.get("job") or task["state"] != "done")  # Those are on the page of their job.
+        and (view.filtered or not task.get("job") or not task["ended_at"])  # Those are on the job's or profile's page.
     ]
     asking = [entry.row for entry in tasks] + [row for key, row in rows.items() if key in current]
     owned = {id(item) for row in asking for item in state.items_of(row)} if state.inbox else set()
@@ -364,7 +364,7 @@ def _task_labels(task: Mapping[str, Any]) -> dict[str, str]:
         labels |= {"undo": "Undo its changes"} if task.get("applied_in") else {"apply": "Apply its changes"}
     if task.get("agent") and not task.get("job") and task.get("side") != "worked":
         labels["say"] = "Send a message"
-    return labels | ({} if task["ended_at"] else {"kill": "Cancel"})
+    return labels | ({} if task["ended_at"] else {"stop": "Stop", "kill": "Cancel"})
 
 
 def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
@@ -388,7 +388,7 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     elif entry.kind in ("session", "ready") and (task := state.all_tasks().get(entry.row.get("task") or "")):
         labels |= _task_labels(task)
     if entry.kind == "ready" and entry.row.get("task"):  # The list of tasks may not have the result yet.
-        labels = {do: label for do, label in labels.items() if do not in ("kill", "undo")}
+        labels = {do: label for do, label in labels.items() if do not in ("stop", "kill", "undo")}
         labels |= {"diff": "Show the changes", "apply": "Apply its changes"}
         labels["rm"] = "Dismiss it; it can still be applied"
     own = (do for do in labels if all(one["do"] != do for one in listed))

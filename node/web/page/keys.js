@@ -16,8 +16,12 @@ const HELP = [
   ["e", "terminal", '[data-key="e"]'],
   ["d", "diff", '[data-key="d"]'],
   ["p", "plan", '[data-key="p"]'],
-  ["a", "apply the result", '[data-key="a"]'],
+  ["Y", "apply the result", '[data-key="Y"]'],
   ["u", "undo that", '[data-key="u"]'],
+  ["Z", "stop the agent, task or job", '[data-key="Z"]'],
+  ["C", "resume it", '[data-key="C"]'],
+  ["E", "stop all agents", '[data-key="E"]'],
+  ["U", "resume them all", '[data-key="U"]'],
   ["j k", "next and previous row, request or line", "[data-row]"],
   ["Enter", "open the row", "a[data-row]"],
   ["n", "new session, task or job", '[data-key="n"]'],
@@ -27,6 +31,8 @@ const HELP = [
   ["t", "dark or light"],
   ["?", "this help"],
 ];
+/** Keys of earlier versions, which still work. */
+const FORMER = { a: "Y" };
 let here = [];
 const all = (selector, root = document) => [...root.querySelectorAll(selector)].filter((element) => element.getClientRects().length);
 const dialog = () => document.querySelector("dialog");
@@ -89,6 +95,6 @@ export function onKey(event) {
   else if (event.repeat) return;
   else if (key === "?") showHelp();
   else if (key === "y" || key === "N") answer(key);
-  else if (!press(key)) return;
+  else if (!press(FORMER[key] ?? key)) return;
   event.preventDefault();
 }

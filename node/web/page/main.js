@@ -2,13 +2,14 @@
 
 import { findToken, keptToken, logIn, logOut, stored } from "./api.js";
 import { h, patch } from "./dom.js";
-import { age, clock } from "./format.js";
+import { age, clock, counted } from "./format.js";
 import { guarded } from "./guard.js";
 import { help, onKey, showHelp } from "./keys.js";
 import { connect } from "./live.js";
 import { onRedraw, redraw, redrawNow, state, waitingCount } from "./state.js";
 import { inboxView } from "./views/inbox.js";
 import { sessionsView } from "./views/sessions.js";
+import { resumeAllButton, stopOutcome } from "./views/stop.js";
 import { action, button, dot, icon, lazy, loading, problem } from "./widgets.js";
 
 const THEME = "hivemesh.theme";
@@ -51,9 +52,18 @@ function side() {
       tool("out", "Log out", () => confirm("Log out? To log in again you need a new link.") && action("logout").run(logOut))));
 }
 
-function holdText({ scope, project, session, by, since, reason }) {
+function holdText({ scope, project, by, since, reason }) {
   const what = { fleet: "No task starts in the fleet", machine: "No task starts on this machine", project: `No task of ${project} starts` }[scope];
-  return `${what ?? `Session ${session?.slice(0, 8)} is paused`}. Set on ${by} ${age(since)} ago${reason ? `, reason: “${reason}”` : ""}.`;
+  return `${what}. Set on ${by} ${age(since)} ago${reason ? `, reason: “${reason}”` : ""}.`;
+}
+
+/** One banner for all holds, however many sessions are paused; each of those has its mark in the list. */
+function holdBanner(holds) {
+  const running = new Set(state.sessions?.filter((row) => row.status !== "ended").map((row) => row.session));
+  const paused = new Set([...holds, ...(state.hold?.paused ?? [])].map((one) => one.session).filter((id) => id && running.has(id)));
+  const texts = holds.filter((hold) => hold.scope !== "session").map(holdText);
+  if (paused.size) texts.push(`${counted(paused.size, "session")} paused.`);
+  return texts.length > 0 && h("div.banner.outcome.violet", h("p", h("strong", "On hold"), texts.join(" ")), resumeAllButton());
 }
 
 function banners() {
@@ -63,8 +73,8 @@ function banners() {
   const found = [
     state.connection === "lost" && banner("red", "Connection lost", `Reconnecting…${since} ${state.refusal?.message ?? ""}`),
     action("logout").error && banner("red", "Not logged out", action("logout").error.message),
-    ...holds.map((hold) => banner("violet", "On hold", holdText(hold))),
-    ...(state.hold?.paused ?? []).map((one) => banner("violet", "Paused", `A rule has paused session ${one.session.slice(0, 8)}.`)),
+    stopOutcome(),
+    holdBanner(holds),
     ...[...new Set(state.status?.warnings)].map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
   ].filter(Boolean);
   return h("div.banners", { role: "group", "aria-label": "Notices", tabindex: found.length > 0 && 0 }, found);

@@ -108,7 +108,7 @@ class Session(TypedDict):
     actions: Annotated[
         list[Action],
         "The possible actions are `open`, `show`, `allow`, `deny`, `say`, `compact`, `move`, `role`, `diff`, "
-        "`rename`, `restart`, `kill` and `rm`.",
+        "`stop`, `resume`, `rename`, `restart`, `kill` and `rm`.",
     ]
     role: NotRequired[Annotated[str, "The session's mail address, such as `reviewer`."]]
     background: NotRequired[

@@ -121,7 +121,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await type_and_see(app, ["ctrl+u", *"a draft"], "a draft")
         (shop / "a.txt").write_text("mine\n")
         await press(app, B, "D")
-        await shows(app, "1 file on mini: api", "asked", "a apply")
+        await shows(app, "1 file on mini: api", "asked", "Y apply")
         await press(app, "a")
         await shows(app, "Apply the changes of api on mini")
         await press(app, "y")

@@ -15,6 +15,7 @@ from mesh.base.errors import OurFault
 from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
+from node.cli.tui.keys import ROW_ACTS
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView, diff_style
 from node.cli.tui.panes.markdown import markdown_lines
@@ -33,7 +34,7 @@ PARTS_MAX = 20_000
 """Those that are kept; for earlier ones the pane names the command that exports all."""
 _PASTED = re.compile(r'</?pasted_content(?: id="\w*")?>\n?')
 """Claude Code's marks around a paste, which the person has not typed."""
-_ACTS = {"i": "say", "o": "open", "d": "diff", ".": "actions"}
+_ACTS = ROW_ACTS | {"o": "open"}
 CHANGING = ("session", "status", "since", "last_active", "doing", "last_words", "tokens", "subagents", "stale")
 
 Part = dict[str, Any]
@@ -105,6 +106,7 @@ class ConversationPane(Pane):
 
     HELP: ClassVar[Any] = (
         ("i", "say something to the agent"),
+        ("Z C", "stop it, resume it"),
         ("Enter", "unfold a call, or open a sub-agent"),
         ("Space", "fold or unfold a call"),
         ("o", "enter its terminal"),
@@ -246,6 +248,8 @@ class ConversationPane(Pane):
         self.view.show(lines or [Line(empty, DIM)])
         back = "back" if self._callers or self._search else "close"
         say, terminal = ("", "") if row.get("status") == "ended" else ("i say  ", "o terminal  ")
+        offered = {one["do"] for one in row.get("actions", ()) if not one["refused"]} & {"stop", "resume"}
+        say += "".join(f"{key} {do}  " for key, do in ROW_ACTS.items() if do in offered)
         answer = ". answer  " * (row.get("status") == "needs_you")
         keys = f"{answer or say}Enter unfold  / search  Esc {back}  {terminal}d changes  ? keys"
         self.set_keys("reading earlier turns…" if self._reads_earlier else keys)

@@ -15,6 +15,7 @@ from node.cli.client import NodeError
 from node.cli.console import counted
 from node.cli.tasks.diff_and_apply import DIFF_S
 from node.cli.tui.client import NodeClient
+from node.cli.tui.keys import ROW_ACTS
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView, diff_style
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, explained
 from node.cli.tui.tree import name_of, task_name
@@ -23,7 +24,8 @@ DIFF_BYTES_MAX = 1 << 20
 DIFF_LINES_MAX = 20_000
 """Bytes and lines of a diff that are shown; of a longer one, the start and the command that prints all."""
 _FILE = "diff --git "
-_ACTS = {"a": "apply", "u": "undo", "s": "say", ".": "actions"}
+_ACTS = ROW_ACTS | {"a": "apply", "s": "say"}
+"""With the keys of earlier versions."""
 
 
 async def read_diff(found: Mapping[str, Any]) -> bytes:
@@ -98,8 +100,8 @@ class DiffPane(Pane):
     """The changes of a task or of a row of ``fleet``, as they were when it was opened."""
 
     HELP: ClassVar[Any] = (
-        ("a u", "apply them to your work tree, undo that"),
-        ("s", "say something to the agent"),
+        ("Y u", "apply them to your work tree, undo that"),
+        ("i", "say something to the agent"),
         ("] [", "next, previous file"),
         ("r", "read the changes again"),
         (".", "all actions of the session or task"),
@@ -146,7 +148,7 @@ class DiffPane(Pane):
         count = "" if self._files is None else f"{counted(self._files, 'file')} "
         self.set_title("Changes", f"{count}on {row['name']}: {name}")
         self.view.show(self._lines)
-        self.set_keys("a apply  u undo  " * bool(self._task_id) + "s say  ] [ file  q close  / search  ? keys")
+        self.set_keys("Y apply  u undo  " * bool(self._task_id) + "i say  ] [ file  q close  / search  ? keys")
 
     def press(self, key: str, event: events.Key) -> bool:
         """Go from file to file, read again, or ask for an action."""

@@ -47,7 +47,8 @@ READ_S = 2.0
 """Time between two readings of the job."""
 ORDER_S = 180.0
 """Time in which the node must answer an action."""
-_BY_KEY = {key: do for do, key in ACTION_KEYS.items()}
+_BY_KEY = {key: do for do, key in ACTION_KEYS.items()} | {"s": "say", "z": "pause", "u": "resume"}
+"""With the keys of earlier versions."""
 _OPERATIONS = {"cancel": "job.cancel", "discard": "job.discard"}
 _CONFIRMED_BY = {"runs_later": "yes_executes", "claimed": "ignore_claims", "stale_token": "ignore_claims"}
 """By the reason for which a job is not accepted: the argument that confirms it."""
@@ -68,10 +69,11 @@ class JobPane(ListPane):
         ("a c x", "at a gate: approve, ask for changes, reject"),
         ("e", "at a gate: edit the plan"),
         ("B R", "at a gate: go back, think again"),
-        ("i", "answer in the inbox"),
-        ("s", "say something to the lead or the step"),
-        ("r o u", "retry, override, resume"),
-        ("z U", "pause; merge the newest work into the step"),
+        ("i", "say something to the lead or the step"),
+        ("y", "answer its request in the inbox"),
+        ("Z C", "pause, resume"),
+        ("r o", "retry, override"),
+        ("U", "merge the newest work into the step"),
         ("F N", "finish; have a lead plan the rest"),
         ("A m", "accept, ask for more"),
         ("X D", "cancel, discard"),
@@ -155,7 +157,7 @@ class JobPane(ListPane):
         looks = (
             ["Enter watch", "b brief"]
             if step
-            else ["i answer"] * bool(self._items and "approve" not in allowed) + ["e edit"] * bool(job["gate"])
+            else ["y answer"] * bool(self._items and "approve" not in allowed) + ["e edit"] * bool(job["gate"])
         )
         self.set_keys("  ".join([*first, ". actions", *looks, "p plan", "d diff", "Space more", "q back"]))
 
@@ -198,7 +200,7 @@ class JobPane(ListPane):
             self.start_reading(partial(self._read_diff, step["step"] if step else None))
         elif key == "e":
             self._edit()
-        elif key == "i" and self._items:
+        elif key == "y" and self._items:
             self.post_message(ShowPane("inbox", dict(self._items[0])))
         elif key == "enter" and step is not None and step["task"]:
             self.start_reading(partial(self._watch, job, step))

@@ -26,15 +26,15 @@ ACTION_KEYS = {
     "reject": "x",
     "back": "B",
     "rethink": "R",
-    "say": "s",
+    "say": "i",
     "more": "m",
     "accept": "A",
     "retry": "r",
     "override": "o",
-    "resume": "u",
+    "resume": "C",
     "cancel": "X",
     "discard": "D",
-    "pause": "z",
+    "pause": "Z",
     "refresh": "U",
     "finish": "F",
     "promote": "N",
@@ -68,6 +68,8 @@ def progress(job: Row) -> str:
 
 def state_word(job: Row) -> str:
     """Return a job's state, or that it waits for a person."""
+    if job.get("paused") and job["state"] == "running" and not job.get("inbox"):
+        return "paused"
     return "needs you" if job.get("inbox") else str(job["state"])
 
 

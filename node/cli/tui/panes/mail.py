@@ -9,9 +9,11 @@ from typing import Any, ClassVar
 
 from textual import events
 
+from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
 from node.base.operations.unheard import away_names, unheard_note
 from node.cli.coordination.role import address_of
+from node.cli.names.targets import split_machine, targets_of
 from node.cli.table import Column, local_time, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
@@ -23,11 +25,11 @@ MESSAGES_MAX = 100
 """Open messages that are listed, and as many that were sent from here; ``mail --all`` has more."""
 TABS = ("messages", "roles", "claims")
 _EMPTY = {
-    "messages": "No mail. w writes a message.",
+    "messages": "No mail. i writes a message.",
     "roles": "No roles. Ctrl-r in the list gives a session one.",
     "claims": "No claims. An agent's edits take them.",
 }
-_KEYS = {"messages": "w write  r reply  a done", "roles": "w write  x free  o open", "claims": "x free  o open"}
+_KEYS = {"messages": "i write  r reply  a done", "roles": "i write  x free  o open", "claims": "x free  o open"}
 _HEADS = {
     "messages": (Column("STATE"), Column("FROM", 2, 8), Column("TO", 0, 8), Column("KIND", 3), Column("TEXT", 0, 12)),
     "roles": (Column("ROLE", 0, 12), Column("MACHINE", 0, 8), Column("SESSION", 2), Column("STATUS"), Column("BY", 1)),
@@ -125,7 +127,7 @@ class MailPane(ListPane):
     HELP: ClassVar[Any] = (
         ("Tab l h", "messages, roles, claims"),
         *ListPane.DETAIL_KEYS,
-        ("w r", "write a message; write to its sender"),
+        ("i r", "write a message; write to its sender"),
         ("a", "mark the message as done"),
         ("x", "free the role or claim"),
         ("o", "open its session"),
@@ -191,13 +193,17 @@ class MailPane(ListPane):
     def press(self, key: str, event: events.Key) -> bool:
         """Change the tab, or act on the chosen row as it is now."""
         row = (self._rows or {}).get(str(self.entries.item))
+        if key == "w":  # The key of earlier versions.
+            key = "i"
         if step := {"tab": 1, "l": 1, "right": 1, "shift+tab": -1, "h": -1, "left": -1}.get(key):
             self._tab, self._rows = TABS[(TABS.index(self._tab) + step) % len(TABS)], None
             self.entries.rewind()
             self.draw()
             self.reload()
-        elif key == "w" and not (row and self._tab == "roles"):
-            self.ask_text("to which role or session?", lambda to: self._write(to, {"to": to}) if to.strip() else None)
+        elif key == "i" and not (row and self._tab == "roles"):
+            self.ask_text(
+                "to which role, session or terminal?", lambda to: self._write(to, to.strip()) if to.strip() else None
+            )
         elif row and (act := self._acts(row).get(key)):
             act()
         else:
@@ -211,7 +217,7 @@ class MailPane(ListPane):
             )
             sender = row["from"]["session"]
             return {
-                "r": partial(self._write, _who(row["from"]), {"to": sender})
+                "r": partial(self._write, _who(row["from"]), sender)
                 if sender
                 else partial(self.tell, "no session has sent this"),
                 "a": done,
@@ -229,7 +235,7 @@ class MailPane(ListPane):
         role = address_of(row)
         return {
             "o": go,
-            "w": partial(self._write, role, {"to": role}),
+            "i": partial(self._write, role, role),
             "x": partial(self._confirm, f"free {role}", "role.free", {"role": role}),
         }
 
@@ -240,9 +246,23 @@ class MailPane(ListPane):
 
         self.ask_key(f"{what}? y yes", {"y": partial(self.start, work)})
 
-    def _write(self, to: str, args: Mapping[str, object]) -> None:
+    async def _address(self, typed: str) -> str:
+        """Return the session of the terminal that a text names, as NAME or MACHINE:NAME; a role of that name wins."""
+        machine, name = split_machine(typed)
+        rows = await self.client.call("fleet", {"own": True, "without_git": True})
+        running = targets_of(row for row in rows if row["status"] != "ended")
+        found = [one for one in running if one.has_name(name) and (not machine or one.is_on(machine))]
+        if not found or any(row["role"] == typed for row in await self.client.call("role.list")):
+            return typed
+        if len(found) > 1:
+            raise Usage(f"several terminals are called {name}", hint=f"name one, such as {found[0].machine}:{name}")
+        if found[0].session is None:
+            raise Usage(f"no agent's session runs in the {found[0].label}")
+        return found[0].session
+
+    def _write(self, to: str, address: str) -> None:
         async def send(text: str) -> None:
-            found = await self.client.call("mail.send", {**args, "text": text})
+            found = await self.client.call("mail.send", {"to": await self._address(address), "text": text})
             self.tell(
                 f"{found['state']}: your message to {_to(found)}" + (f": {found['reason']}" if found["reason"] else "")
             )

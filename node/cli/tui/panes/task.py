@@ -16,6 +16,7 @@ from node.cli.table import machine
 from node.cli.tasks.task_report import answer_text, details, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
+from node.cli.tui.keys import ROW_ACTS
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
@@ -32,7 +33,8 @@ DRAW_S = 0.2
 """Shortest time between two drawings of the output."""
 TABLE_COLUMNS = 76
 """Width up to which a table of an agent is aligned; its lines are kept, whatever the width of the pane."""
-_ACTS = {"d": "diff", "s": "say", "a": "apply", "u": "undo", ".": "actions"}
+_ACTS = ROW_ACTS | {"a": "apply", "s": "say"}
+"""With the keys of earlier versions."""
 
 
 class OutputTail:
@@ -104,9 +106,10 @@ class TaskPane(Pane):
 
     HELP: ClassVar[Any] = (
         ("d", "its changes"),
-        ("a u", "apply them to your work tree, undo that"),
-        ("s", "say something to its agent"),
-        ("i", "details, or output again"),
+        ("Y u", "apply them to your work tree, undo that"),
+        ("i", "say something to its agent"),
+        ("Z", "stop it"),
+        ("=", "details, or output again"),
         (".", "all actions of the task"),
         *MOVE_KEYS,
         *SEARCH_KEYS,
@@ -159,8 +162,10 @@ class TaskPane(Pane):
         """Show the output or the details."""
         self._due, task = False, self._known
         takes_words = bool(task and task.get("agent") and not task.get("job"))
-        keys = ["d changes  a apply"] * has_changes(task or {}) + ["s say"] * takes_words
-        self.set_keys("  ".join([*keys, f"i {'output' if self._details else 'details'}  q close  / search  ? keys"]))
+        keys = ["d changes  Y apply"] * has_changes(task or {}) + ["i say"] * takes_words
+        if task and not task["ended_at"]:
+            keys.append("Z stop")
+        self.set_keys("  ".join([*keys, f"= {'output' if self._details else 'details'}  q close  / search  ? keys"]))
         if task is None:
             self.set_title("Task", self.subject["task"][:12])
             return
@@ -176,7 +181,8 @@ class TaskPane(Pane):
 
     def press(self, key: str, event: events.Key) -> bool:
         """Change between output and details, or ask for an action."""
-        if key == "i":
+        # Where there is no agent to write to, i keeps its meaning of earlier versions.
+        if key == "=" or (key == "i" and not (self._known or self.subject).get("agent")):
             self._details = not self._details
             self.view.rewind()
             self.draw()

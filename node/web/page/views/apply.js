@@ -24,7 +24,7 @@ export function applyControls(id, appliedIn) {
   const isOpen = appliedIn === undefined;
   return h("div.parts",
     h("div.tools",
-      (isOpen || !isApplied) && button("Apply", () => send("apply", { undo: false }), { class: "primary", disabled: blocked, "data-key": "a" }),
+      (isOpen || !isApplied) && button("Apply", () => send("apply", { undo: false }), { class: "primary", disabled: blocked, "data-key": "Y" }),
       (isOpen || isApplied) && button("Undo", () => send("apply", { undo: true }), { disabled: blocked, "data-key": "u" }),
       !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),

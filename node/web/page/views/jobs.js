@@ -19,7 +19,7 @@ const diffView = lazy("diff", "diffView", (text) => text);
 let ordered = 0;
 
 const current = (name, url) => resource(name, () => get(url), { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
-const stateOf = (job) => (job.inbox.length ? "needs_you" : job.state);
+const stateOf = (job) => (job.inbox.length ? "needs_you" : job.paused && job.state === "running" ? "paused" : job.state);
 const colour = (job) => ({ ready: "blue" })[stateOf(job)] ?? tone(stateOf(job));
 const progress = (job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
 
@@ -74,9 +74,9 @@ function controls(job, step) {
   const kinds = { accept: "primary", cancel: "danger", discard: "danger" };
   return [
     offered.some((one) => one.needs === "text" || WITH_REASON.includes(one.do)) &&
-      field("textarea", name, { rows: 1, placeholder: "Your words or reason", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
+      field("textarea", name, { rows: 1, placeholder: "Your words or reason", "data-key": "i", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
     offered.length > 0 && h("div.tools",
-      offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
+      offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], "data-key": { pause: "Z", resume: "C" }[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
     acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),
   ];

@@ -10,6 +10,7 @@ import { applyControls } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
 import { recipient, sayBox } from "./say.js";
+import { stopButtons } from "./stop.js";
 
 const diffView = lazy("diff", "diffView", (text) => text);
 const terminalView = lazy("terminal", "terminalView", (text) => text);
@@ -69,6 +70,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   const top = h("div.tools", badge(row.status === "unknown" && !row.session ? "open" : row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since)),
     (hasDiff || (hasTerminal && row.session)) &&
       tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
+    stopButtons(row),
     endButton(row));
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);

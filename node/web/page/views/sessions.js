@@ -8,6 +8,7 @@ import { away, may, redraw, state, waitingCount } from "../state.js";
 import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
 import { readyRows, waitingRow } from "./ready.js";
+import { stopAllButton } from "./stop.js";
 
 const ORDER = ["needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended"];
 const REQUESTS_SHOWN = 2;
@@ -91,7 +92,7 @@ export function sessionsView(node, id, part) {
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",
-      heading("Sessions", tally(present), search("sessions", "Search sessions and conversations"), toggle,
+      heading("Sessions", tally(present), search("sessions", "Search sessions and conversations"), toggle, stopAllButton(),
         may("terminal") && h("a.button", { href: "#/sessions/new", "data-key": "n" }, "New session")),
       !node && !wanted && waiting(),
       problem(older.error),

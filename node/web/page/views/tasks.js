@@ -12,6 +12,7 @@ import { listed, request } from "./inbox.js";
 import { outputView } from "./output.js";
 import { recipient, sayBox } from "./say.js";
 import { newTask } from "./start.js";
+import { stopButtons } from "./stop.js";
 import { attemptWord, isListed, lastAttempts, stateWord, taskRow } from "./task_row.js";
 
 const TITLE_CHARS = 120;
@@ -60,7 +61,9 @@ function taskDetail(id, shown) {
         [hasAgent ? "Conversation" : "Output", link("tasks", id), !["diff", "raw"].includes(shown), "c"],
         hasDiff && ["Diff", link("tasks", id, "diff"), shown === "diff", "d"],
         hasAgent && ["Raw output", link("tasks", id, "raw"), shown === "raw"]),
-      !isOver(task) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
+      stopButtons(task),
+      // For any other task, Stop cancels.
+      !isOver(task) && (task.job || task.kind === "terminal" || !may("manage")) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
     task.side === "requested" && !task.job && task.result?.files_changed > 0 && applyControls(id, task.applied_in),
     shown === "diff" ? diffView(to, path("tasks", id, "diff")) : [

@@ -169,7 +169,7 @@ async def test_tree_mode_with_the_inspector():
         await shows(app, "search OTH", "started by lead", "add a limit")
         assert [entry.name for entry in app.sidebar.entries] == ["shop", "other"]
         await press(app, "escape", "escape")
-        assert opened(app) == ("ConversationPane", "inner")
+        assert (app.pane, app.view.filtered) == (None, False), "Esc ends at the list"
 
 
 @on_asyncio

@@ -77,7 +77,7 @@ async def test_a_gate_without_a_plan_to_approve_points_to_the_inbox(tmp_path):
     item = {"id": "i", "kind": "problem", "what": "The planner failed", "command": "", "digest": "1", "complete": True}
     with FakeDaemon(home, {"job.show": job, "inbox": [item]}):
         async with hosting(JobPane(NodeClient(home), {"job": "j"})) as host:
-            await host.sees("The planner failed", "i answer")
+            await host.sees("The planner failed", "y answer")
 
 
 @in_asyncio

@@ -198,7 +198,7 @@ async def test_a_diff_and_the_overview_lead_back_to_where_they_were_opened():
     app = app_of(state_of(tasks=(done,)))
     app.client.answers["diff"] = diff
     async with app.run_test(size=(80, 24)):
-        in_task, in_list = "i details", "q leave"
+        in_task, in_list = "= details", "q leave"
         for keys, text in (
             *((["enter"], in_task), ("d", "the diff"), ("q", in_task), ("q", in_list)),
             *(("d", "the diff"), ("q", in_list), (["T", "escape"], in_list)),

@@ -1,0 +1,68 @@
+"""The actions that stop and resume one agent or all of them."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from contextlib import suppress
+from functools import partial
+
+from mesh.base.errors import MeshError
+from node.cli.tui.calls import Calls
+from node.cli.tui.dialogs import Alert, Confirmation
+from node.cli.tui.state import HOLD_ARGS
+from node.cli.tui.tree import Entry, is_task
+from node.limits.hold.stop import Ask, Outcome, pause_session, resume_all, resume_session, stop_all, stop_task
+
+STEP_S = 180.0
+"""Time in which the node must answer one operation of a stop."""
+
+
+class StopActions(Calls):
+    """They do what ``stop``, ``session resume`` and ``fleet release --sessions`` do."""
+
+    async def _do_stop(self, entry: Entry) -> None:
+        if not is_task(entry):
+            self._carry_out("stopping a session", partial(pause_session, row=entry.row))
+            return
+        question = Confirmation("Stop", f"Stop {self._named(entry)}? Its work so far is kept.", "Z")
+        await self._app.ask(question, lambda _: self._carry_out("stopping a task", partial(stop_task, row=entry.row)))
+
+    async def _do_resume(self, entry: Entry) -> None:
+        self._carry_out("resuming a session", partial(resume_session, row=entry.row))
+
+    async def stop_all(self) -> None:
+        """Ask, then stop every agent of the fleet."""
+        text = (
+            "Stop all agents? Sessions pause, and no task starts. "
+            "Delegated agents are cancelled, also other people's on your machines."
+        )
+        await self._app.ask(Confirmation("Stop all", text), lambda _: self._carry_out("stopping all agents", stop_all))
+
+    async def resume_all(self) -> None:
+        """Ask, then end the holds of the fleet and of its sessions."""
+        question = Confirmation("Resume all", "Resume all sessions, and let tasks start?")
+        await self._app.ask(question, lambda _: self._carry_out("resuming all sessions", resume_all))
+
+    def _carry_out(self, doing: str, work: Callable[[Ask], Awaitable[Outcome]]) -> None:
+        app, inputs = self._app, self._app.inputs
+
+        async def run() -> None:
+            self._state.under_way.append(doing)
+            try:
+                outcome = await work(partial(app.client.call, timeout_s=STEP_S))
+            except (MeshError, OSError) as error:
+                app.tell("; ".join(filter(None, (str(error), getattr(error, "hint", "")))), error=True)
+                return
+            finally:
+                self._state.under_way.remove(doing)
+            with suppress(MeshError, OSError):
+                self._state.holds = (await app.client.call("hold.status", HOLD_ARGS))["holds"]
+            first, *others = outcome.lines()
+            lines = [first, *(f"warning: {one}" for one in outcome.warnings), *others]
+            # A notice has only a few rows, but a dialog must not appear under the fingers of someone who types on.
+            if len(lines) > 2 and app.inputs == inputs:
+                await app.ask(Alert("\n".join(f"- {line}" for line in lines), doing.capitalize()))
+            else:
+                app.tell("; ".join(lines), error=bool(outcome.warnings))
+
+        app.start(run)

@@ -1,0 +1,310 @@
+"""Stop and resume of a session, a task or all agents, for the command line, the TUI and the dashboard.
+
+Each is a sequence of the node's operations, so every step passes its own caller check, and ``stop --all`` also works
+while an older node still runs. The caller brings the way to call them and its own event loop.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field
+from shlex import quote
+from typing import Any, Literal
+
+from mesh.base.errors import MeshError, Refused
+from mesh.base.printable import one_line
+
+Row = Mapping[str, Any]
+Ask = Callable[[str, Mapping[str, object]], Awaitable[Any]]
+"""Calls an operation with its arguments."""
+
+RESUME_ALL = "hivemesh fleet release --sessions"
+TITLE_CHARS_MAX = 60
+_ENDED_JOBS = ("ready", "accepted", "discarded", "failed", "cancelled")
+_DONE = {
+    "paused": "is paused, from its next tool call on",
+    "cancelled": "is cancelled",
+    "cancelling": "is being cancelled",
+    "ended": "has ended",
+    "none": "does not run any more",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class Stopped:
+    """What became of one session, terminal, task or job.
+
+    Attributes:
+        label: Names it in a sentence, such as ``terminal api``.
+        back: The command that resumes it.
+        requester: Name of the machine that sent a task, if this machine knows it.
+        person: The owner of that machine, if it is somebody else's.
+    """
+
+    kind: str
+    id: str
+    label: str
+    machine: str
+    did: Literal["paused", "cancelled", "cancelling", "ended", "none"]
+    back: str | None = None
+    title: str | None = None
+    requester: str | None = None
+    person: str | None = None
+
+    def json(self) -> dict[str, object]:
+        """Convert it to the JSON object that scripts rely on."""
+        return {
+            "kind": self.kind,
+            "id": self.id,
+            "name": self.machine,
+            "did": self.did,
+            "back": self.back,
+            "requester_name": self.requester,
+            "person": self.person,
+        }
+
+    def text(self) -> str:
+        """Say what was done, and to whose work."""
+        if (self.kind, self.did) == ("job", "paused"):
+            return f"{self.label} on {self.machine} is paused; running turns end, and no other begins"
+        text = f"{self.label} on {self.machine} {_DONE[self.did]}"
+        if self.requester:
+            text += f"; {self.person or 'you'} sent it from {self.requester}"
+        if self.title:
+            title = one_line(self.title, TITLE_CHARS_MAX + 1)
+            text += f": {title[:TITLE_CHARS_MAX]}…" if len(title) > TITLE_CHARS_MAX else f": {title}"
+        return text
+
+
+@dataclass(slots=True)
+class Outcome:
+    """The result of a stop or resume.
+
+    Attributes:
+        summary: Stands for all of ``stopped`` that are paused; empty if each is to be named.
+        warnings: What goes on, or stays paused, all the same.
+    """
+
+    stopped: list[Stopped] = field(default_factory=list)
+    warnings: list[str] = field(default_factory=list)
+    summary: str = ""
+
+    def lines(self) -> list[str]:
+        """Say what was done."""
+        if not self.summary:
+            return [one.text() for one in self.stopped]
+        return [self.summary, *(one.text() for one in self.stopped if one.did != "paused")]
+
+
+async def pause_session(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
+    """Pause the session of a row of ``fleet`` at its next tool call."""
+    held = await ask("hold.on", {"session": row["session"], "reason": reason})
+    warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
+    back = f"hivemesh session resume {quote(row['session'][:13])}"
+    return Outcome([_paused(row, back)], warnings + await _without_hooks(ask, [row]))
+
+
+async def stop_task(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
+    """Cancel a task, given its JSON or its agent's row of ``fleet``. A job's step would retry, so it is paused."""
+    task = row if "attempt" in row else _last_attempts(await ask("tasks", {})).get(row["task"])
+    if task["ended_at"] if task else row["status"] == "ended":
+        return Outcome([Stopped("task", row["task"], _task_label(row), row["name"], "none")])
+    job, step = (task.get("job"), task.get("step")) if task else (await _steps(ask)).get(row["task"], (None, None))
+    # The proof of a profile and the check of ``job accept`` have no job that could pause.
+    if job and not job.startswith("profile-") and (await ask("job.show", {"job": job}))["state"] not in _ENDED_JOBS:
+        return await pause_job(ask, job, step, row["name"], reason)
+    return Outcome([await _cancel(ask, task) if task else await _cancel_by_mail(ask, row)])
+
+
+async def pause_job(ask: Ask, job: str, step: str | None, machine: str, reason: str | None = None) -> Outcome:
+    """Pause a job, or one of its steps, once the running turns have ended."""
+    order = {"job": job, "verb": "pause", "step": step, "text": reason}
+    await ask("job.order", {key: value for key, value in order.items() if value})
+    noun, suffix = ("step", f"/{step}") if step else ("job", "")
+    name = quote(job[:12] + suffix)
+    return Outcome([Stopped("job", job + suffix, f"{noun} {name}", machine, "paused", f"hivemesh job resume {name}")])
+
+
+async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = True) -> Outcome:
+    """Hold the fleet, pause its sessions and cancel its delegated agents; a failure at one leaves no other running.
+
+    Raises:
+        Refused: The running node cannot pause all sessions.
+    """
+    held = await ask("hold.on", {"sessions": True, "reason": reason})
+    require_sessions(held)
+    listed = await ask("fleet", {"own": True, "without_git": True})
+    running = [row for row in listed if row["session"] and row["status"] != "ended"]
+    delegated = {row["task"]: row for row in running if row["task"] and not row.get("terminal")}
+    outcome = await _cancel_agents(ask, delegated, may_cancel=may_cancel)
+    on_hold = {hold["session"] for hold in held["holds"] if hold["scope"] == "session"}
+    paused = []
+    for row in running:
+        if row["task"] in delegated:
+            continue
+        if row["session"] in on_hold:
+            paused.append(row)
+        else:
+            outcome.warnings.append(f"{_label(row)} on {row['name']} cannot be paused: hivemesh open {_name(row)}")
+    outcome.stopped += [_paused(row, RESUME_ALL) for row in paused]
+    outcome.warnings += _unheard(held["machines"]) + await _without_hooks(ask, paused)
+    outcome.summary = f"{_sessions(len(paused))} paused, and no task starts on any of your machines"
+    return outcome
+
+
+def require_sessions(held: dict[str, Any]) -> None:
+    """Check the result of ``hold.on`` with ``sessions``, and take that field out.
+
+    Raises:
+        Refused: The running node is from before ``sessions``, and has ignored that argument.
+    """
+    if not held.pop("sessions", False):
+        raise Refused(
+            "the fleet is on hold, but the running node is too old to pause all sessions",
+            reason="version",
+            hint="restart the node: hivemesh down, then hivemesh up -d",
+        )
+
+
+async def resume_session(ask: Ask, row: Row) -> Outcome:
+    """End the pauses of a session.
+
+    Raises:
+        Refused: It had none that could be ended.
+    """
+    found = await ask("hold.off", {"session": row["session"]})
+    if not (found["ended"] or found["resumed"]):
+        raise Refused(
+            f"{_label(row)} has no pause that can be ended here",
+            reason="not_paused",
+            hint="if it has reached a spending limit, answer that in the inbox",
+        )
+    warnings = _unheard([one for one in found["machines"] if one["node"] == row["node"]])
+    return Outcome([], warnings, f"{_label(row)} on {row['name']} is resumed; if its turn has ended, send it a message")
+
+
+async def resume_all(ask: Ask) -> Outcome:
+    """End the holds of the fleet, of this machine and of all sessions. Cancelled tasks stay cancelled."""
+    found = await ask("hold.off", {"sessions": True})
+    summary = "tasks start again" if found["ended"] else "neither the fleet nor a session was on hold"
+    if sessions := {one["session"] for one in found["ended"] if one["scope"] == "session"}:
+        summary = f"{_sessions(len(sessions))} resumed; one whose turn has ended waits for your message"
+    projects = sorted({one["project"] for one in found["holds"] if one["scope"] == "project"})
+    warnings = [f"{one} stays on hold: hivemesh fleet release --project {quote(one)}" for one in projects]
+    if others := {one["session"] for one in found["paused"]}:
+        warnings.append(f"still paused by a rule or by mail: {_sessions(len(others))}")
+    return Outcome([], warnings + _unheard(found["machines"]), summary)
+
+
+async def _cancel_agents(ask: Ask, listed: Mapping[str, Row], *, may_cancel: bool) -> Outcome:
+    """Cancel the agents of this machine's tasks, and those that it knows only from their ``listed`` sessions."""
+    tasks, outcome = _last_attempts(await ask("tasks", {})), Outcome()
+    known = [one for one in tasks.values() if one["kind"] == "agent" and one["state"] in ("starting", "running")]
+    unknown = [row for id_, row in listed.items() if id_ not in tasks]
+    jobs = {id_: job for id_, (job, _) in (await _steps(ask)).items()} if unknown else {}
+    for agent in (*known, *unknown):
+        label, cancel = _task_label(agent), _cancel if agent["task"] in tasks else _cancel_by_mail
+        if job := agent.get("job") or jobs.get(agent["task"]):
+            outcome.warnings.append(f"{label} of the job {job[:12]} finishes its turn")
+        elif not may_cancel:
+            outcome.warnings.append(f"{label} on {agent['name']} still runs: this device may not cancel tasks")
+        else:
+            try:
+                outcome.stopped.append(await cancel(ask, agent))
+            except MeshError as error:
+                outcome.warnings.append(f"{label} still runs: {error.message}")
+    if commands := sum(task["kind"] == "run" and task["state"] == "running" for task in tasks.values()):
+        outcome.warnings.append(f"commands of run and of jobs go on, here {commands}; see hivemesh task list")
+    return outcome
+
+
+async def _cancel(ask: Ask, task: Row) -> Stopped:
+    found = await ask("cancel", {"task": task["task"]})
+    requester = person = None
+    with suppress(MeshError):  # The task is cancelled, whether or not its owner can be named.
+        peers = await ask("peers", {"members": True})
+        person = next((one["owner"] for one in peers if one["node"] == task["requester"] and not one["mine"]), None)
+        requester = task["requester_name"]
+    back = f"hivemesh task retry {task['task'][:12]}"
+    if task.get("side") == "worked":
+        back = f"on {task['requester_name']}, type there: {back}"
+    return Stopped(
+        "task",
+        task["task"],
+        _task_label(task),
+        task["name"],
+        "cancelled" if found["ended_at"] else "cancelling",
+        back,
+        task["prompt"],
+        requester,
+        person,
+    )
+
+
+async def _cancel_by_mail(ask: Ask, row: Row) -> Stopped:
+    """Only the two machines of a task can cancel it, but mail reaches its worker from any."""
+    sent = await ask("mail.send", {"to": row["task"], "kind": "stop", "text": "stop"})
+    if sent["state"] == "refused":
+        raise Refused(f"{_task_label(row)} was not stopped: {sent['reason']}", hint=f"cancel it on {row['name']}")
+    back = f"on the machine that requested it, type there: hivemesh task retry {quote(row['task'][:12])}"
+    return Stopped("task", row["task"], _task_label(row), row["name"], "cancelling", back, row.get("title"))
+
+
+async def _steps(ask: Ask) -> dict[str, tuple[str, str]]:
+    """Map tasks to their jobs and steps; empty if the list fails or is invalid, so that the agents still stop."""
+    try:
+        found = await ask("job.list", {})
+        return {step["task"]: (str(job["job"]), str(step["step"])) for job in found["jobs"] for step in job["steps"]}
+    except (MeshError, KeyError, TypeError):
+        return {}
+
+
+async def _without_hooks(ask: Ask, paused: Collection[Row]) -> list[str]:
+    warnings = [
+        f"{_label(row)} runs without hooks, so it goes on; to interrupt it: hivemesh open {_name(row)}"
+        for row in paused
+        if "unguarded" in row["health"]
+    ]
+    names = {row["name"] for row in paused}
+    machines = await ask("inbox.hooks", {}) if names else ()
+    return warnings + [
+        f"{one['name']} has no hooks, so sessions that were started by hand go on; type there: hivemesh init"
+        for one in machines
+        if one["name"] in names and one["hooks"] is False
+    ]
+
+
+def _unheard(machines: Sequence[Row]) -> list[str]:
+    warnings = []
+    for one in machines:
+        if one["too_old"]:
+            warnings.append(f"{one['name']} runs a version that cannot pause; update hivemesh there")
+        elif one["state"] == "unheard":
+            warnings.append(f"{one['name']} is not reached; it follows when it is back")
+    return warnings
+
+
+def _last_attempts(tasks: Sequence[Row]) -> dict[str, Row]:
+    return {task["task"]: task for task in reversed(tasks)}
+
+
+def _paused(row: Row, back: str) -> Stopped:
+    kind = "terminal" if row.get("terminal") else "session"
+    return Stopped(kind, row[kind], _label(row), row["name"], "paused", back)
+
+
+def _name(row: Row) -> str:
+    return quote(row["terminal"][:12] if row.get("terminal") else row["session"][:13])
+
+
+def _label(row: Row) -> str:
+    return f"terminal {row['terminal_name']}" if row.get("terminal") else f"session {_name(row)}"
+
+
+def _task_label(task: Row) -> str:
+    return f"task {quote(task['task'][:12])}"
+
+
+def _sessions(count: int) -> str:
+    return "1 session" if count == 1 else f"{count} sessions"

@@ -1,0 +1,48 @@
+// Stop and Resume, of one agent or of all. The node lists them for each row, and words what it has done.
+
+import { path, post } from "../api.js";
+import { h } from "../dom.js";
+import { may, redraw, state } from "../state.js";
+import { action, button, icon, problem } from "../widgets.js";
+
+const KEYS = { stop: "Z", resume: "C" };
+/** The name of the request whose outcome is shown. */
+let shown = null;
+
+addEventListener("hashchange", () => action(shown).busy || (shown = null));
+
+// A device without the right gets the button too, since the node's refusal says how to give it.
+function control(label, url, question, props) {
+  const acting = action(url);
+  function press() {
+    if (question && !confirm(question)) return;
+    shown = url;
+    acting.run(() => post(url));
+  }
+  return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });
+}
+
+/** The buttons of a session or task. */
+export function stopButtons(row) {
+  const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
+  const question = row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
+  return (row.actions ?? []).filter((one) => one.do in KEYS && !one.refused).map((one) =>
+    control(one.label, path(...subject, one.do), one.needs === "confirm" && may("manage") && question, { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] }));
+}
+
+export function stopAllButton() {
+  const tasks = may("manage") ? "are cancelled, also other people's on your machines" : "go on, because this device may not cancel them";
+  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, and no task starts. Delegated agents ${tasks}.`, { class: "danger", "data-key": "E" });
+}
+
+export const resumeAllButton = () =>
+  state.hold?.holds.some((hold) => hold.scope !== "project") &&
+  control("Resume all", path("resume"), may("manage") && "Resume all sessions, and let tasks start?", { "data-key": "U" });
+
+/** What the last stop or resume has done, and what it could not do. */
+export function stopOutcome() {
+  const { result, error } = action(shown);
+  return (result || error) && h("div.banner.outcome.grey", { role: "status" },
+    h("div", problem(error), result?.lines.map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
+    button(icon("close"), () => ((shown = null), redraw()), { class: "quiet", "aria-label": "Dismiss" }));
+}

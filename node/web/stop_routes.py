@@ -1,0 +1,85 @@
+"""Routes that stop and resume agents.
+
+Whoever may deny a call may also pause, since that loses nothing. Cancelling and resuming need the right ``manage``. No
+route takes a reason, because its words would reach the agent.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable
+from functools import partial
+
+import trio
+
+from mesh.base.errors import Refused, Usage
+from node.limits.hold.stop import Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
+from node.web.route import Request, Route
+
+FINISH_S = 120.0
+"""Seconds for which a stop goes on after its caller has left, as a phone does that is put away."""
+
+
+async def _listed(request: Request, kind: str) -> list[Row]:
+    rows = await request.call("fleet", {"own": True, "without_git": True})
+    return [row for row in rows if row[kind] == request.args[kind] and row["status"] != "ended"]
+
+
+async def _session(request: Request) -> Row:
+    rows = await _listed(request, "session")
+    if not rows:
+        raise Usage("no session of yours with this id runs", hint="see hivemesh fleet")
+    if rows[0]["task"]:
+        raise Usage("this is the agent of a task", hint=f"use /api/tasks/{rows[0]['task']}/stop")
+    return rows[0]
+
+
+async def _stop_session(request: Request) -> Outcome:
+    row = await _session(request)
+    for action in row["actions"]:
+        if action["do"] == "stop" and action["refused"]:
+            raise Refused(action["refused"], reason="agent")
+    return await pause_session(request.call, row)
+
+
+async def _resume_session(request: Request) -> Outcome:
+    return await resume_session(request.call, await _session(request))
+
+
+async def _stop_task(request: Request) -> Outcome:
+    rows = await _listed(request, "task")
+    return await stop_task(request.call, rows[0] if rows else await request.call("task", request.args))
+
+
+async def _stop_all(request: Request) -> Outcome:
+    return await stop_all(request.call, may_cancel="manage" in request.rights)
+
+
+async def _resume_all(request: Request) -> Outcome:
+    return await resume_all(request.call)
+
+
+async def _finished(work: Callable[[Request], Awaitable[Outcome]], request: Request) -> object:
+    with trio.move_on_after(FINISH_S, shield=True):
+        outcome = await work(request)
+        stopped = [one.json() for one in outcome.stopped]
+        return {"stopped": stopped, "lines": outcome.lines(), "warnings": outcome.warnings}
+    raise Refused(
+        f"this was not done within {FINISH_S:.0f} s", reason="limit", hint="see what still runs, and repeat it"
+    )
+
+
+def stop_routes() -> list[Route]:
+    """Return their part of the table."""
+    table = (
+        ("/api/sessions/{session}/stop", "answer", _stop_session, "Pause a session at its next tool call."),
+        ("/api/sessions/{session}/resume", "manage", _resume_session, "End the pause of a session."),
+        ("/api/tasks/{task}/stop", "manage", _stop_task, "Cancel a task of any of your machines, or pause its step."),
+        (
+            "/api/stop",
+            "answer",
+            _stop_all,
+            "Hold the fleet and pause all sessions. With `manage`, also cancel the delegated agents.",
+        ),
+        ("/api/resume", "manage", _resume_all, "End the holds of the fleet and of all sessions."),
+    )
+    return [Route("POST", path, right, partial(_finished, work), summary) for path, right, work, summary in table]
