@@ -13,13 +13,13 @@ from typing import Any
 import trio
 
 from mesh.base.db import Database
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import Kind, Row, one_line
 from node.base.messages.sessions import SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
 from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
-from node.sessions.transcripts import opencode_db, store
+from node.sessions.transcripts import store
 from node.sessions.transcripts.reader import ReadLines, each_row, last_rows
 from node.sessions.transcripts.stored_paths import revealed
 from node.sessions.transcripts.transcript_state import Redact
@@ -147,16 +147,16 @@ class Conversations:
         """Return the files of a conversation; Gemini CLI can begin another one when it resumes, and those of other
         agents are copies.
         """
-        files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if agent == "gemini" else []
+        spans_files = sessions_of(agent).spans_files
+        files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if spans_files else []
         paths = [*(path for path, helper, *_ in files if not helper), self._path(agent, session)]
         return [path for path in dict.fromkeys(paths) if path]
 
 
 def _all_rows(agent: str, paths: list[str], read: ReadLines | None = None) -> Iterator[Row]:
-    is_database = agent == opencode_db.AGENT
-    files = [opencode_db.each_row(path) if is_database else each_row(agent, path, read) for path in paths]
+    files = [each_row(agent, path, read) for path in paths]
     rows = (row for row in heapq.merge(*files, key=lambda row: row.at_ms or 0) if not row.helper)
-    return _last_versions(rows) if agent in FORMATS and FORMATS[agent].rewrites else rows
+    return _last_versions(rows) if sessions_of(agent).rewrites else rows
 
 
 def _last_versions(rows: Iterable[Row]) -> Iterator[Row]:

@@ -33,13 +33,10 @@ def _open_watcher(node: Node, nursery: Supervisor) -> Watcher:
     settings = node.live.current
     return Watcher(
         node.databases["sessions.db"],
-        settings.agent_folders["claude"],
-        settings.agent_folders["codex"],
+        settings.agent_folders,
         settings.sessions_listed_h,
         redact,
         read_clock,
-        settings.agent_folders["gemini"],
-        settings.agent_folders["opencode"],
         node.home.tasks_dir,
         SharedHome(node.home, named_folders(settings)),
     )

@@ -7,7 +7,7 @@ before it is judged.
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -19,13 +19,13 @@ from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
+from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.pricing import PRICES, PriceTable
 from node.hooks.event import HookEvent
 from node.hooks.protocol import EVENTS
-from node.sessions.processes.codex_openers import Openers
-from node.sessions.processes.codex_retries import latest_retries
+from node.sessions.processes.openers import Openers
 from node.sessions.processes.process_map import RunningSessions
-from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, AgentProcesses, ProcessLook
+from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.shared_home import SharedHome
 from node.sessions.show import detail
 from node.sessions.status.health_checks import Finding
@@ -35,7 +35,6 @@ from node.sessions.status.status_rules import Life
 from node.sessions.status.summary import SessionBody, SessionState
 from node.sessions.transcripts import deleted_files, store
 from node.sessions.transcripts.ingest import Transcripts
-from node.sessions.transcripts.scan import roots
 from node.sessions.transcripts.store import Key, PromptDecision
 from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.transcripts.workspace import Workspace, read_identified_place, work_tree_file
@@ -79,13 +78,10 @@ class Watcher:
 
     Args:
         database: ``sessions.db``, opened with :data:`node.sessions.transcripts.store.SCHEMA`.
-        claude_dirs: Claude Code's folders, such as ``~/.claude``; they need not exist.
-        codex_dirs: Codex's folders, such as ``~/.codex``; they need not exist.
+        folders: The agents' folders.
         listed_h: Hours after its last activity during which a session without a process is listed.
         redact: Removes secrets and personal data from a text; also called in a worker thread.
         clock: Reads this machine's clocks.
-        gemini_dirs: Gemini CLI's folders.
-        opencode_dirs: Folders with opencode's database.
         tasks_dir: The node's folder of tasks; an agent that the node asks a question there is no session.
         shared: Knows the sessions of other machines that have the same folders.
 
@@ -98,30 +94,26 @@ class Watcher:
     def __init__(
         self,
         database: Database,
-        claude_dirs: Sequence[Path],
-        codex_dirs: Sequence[Path],
+        folders: AgentFolders,
         listed_h: int,
         redact: Redact,
         clock: Callable[[], Now],
-        gemini_dirs: Sequence[Path] = (),
-        opencode_dirs: Sequence[Path] = (),
         tasks_dir: Path | None = None,
         shared: SharedHome | None = None,
     ) -> None:
         self._database = database
         self._redact = redact
         self._clock = clock
-        self._codex_dirs = codex_dirs
-        self._openers = Openers(codex_dirs)
+        self._folders = folders
+        self._by_folder = {agent for agent in folders if sessions_of(agent).by_folder}
+        self._openers = Openers(folders)
         self._prices = PRICES
         self._hurry_until_s = 0.0
         self._listing = Listing(PRICES, redact, listed_h)
-        self._processes = AgentProcesses(
-            claude_dirs, [root for agent, root in roots((), codex_dirs)], tasks_dir=tasks_dir
-        )
+        self._processes = AgentProcesses(folders, tasks_dir=tasks_dir)
         self._readers: list[trio.MemorySendChannel[None]] = []
         self._pass = trio.Lock()
-        self._transcripts = Transcripts(database, claude_dirs, codex_dirs, redact, gemini_dirs, opencode_dirs)
+        self._transcripts = Transcripts(database, folders, redact)
         self._places: dict[str, Workspace] = {}
         self._places_read_s: dict[str, float] = {}
         self._real_paths: dict[tuple[str, str | None], str | None] = {}
@@ -300,7 +292,8 @@ class Watcher:
     def _files_show_turns(self, key: Key) -> bool:
         """Tell whether an agent's own files will show that its turn has really ended."""
         evidence = self._listing.evidence(key)
-        return evidence.life.state == "alive" and bool(evidence.seen.event if key[0] == "codex" else evidence.life.word)
+        sign = evidence.seen.event if sessions_of(key[0]).writes_end_after_stop else evidence.life.word
+        return evidence.life.state == "alive" and bool(sign)
 
     def prompt_answered(self, agent: str, session: str) -> None:
         """Note that a session's dialogs were answered through the inbox."""
@@ -447,11 +440,12 @@ class Watcher:
     async def _look(self, now: Now) -> ProcessLook:
         """Check the processes and the installed hooks."""
         self._looked_s = now.steady_s
-        hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(BY_FOLDER))
+        hooked, by_folder = self._listing.begin_check(), any(self._listing.candidates(self._by_folder))
         resting = frozenset(self._listing.resting)
-        thinking = [
-            body.session for body in self._in_turn() if body.agent == "codex" and not (body.doing or body.waiting_for)
-        ]
+        thinking: dict[str, list[str]] = {}
+        for body in self._in_turn():
+            if not (body.doing or body.waiting_for):
+                thinking.setdefault(body.agent, []).append(body.session)
 
         heard_ms, self._heard_ms = self._heard_ms, {}
         started_ms = {
@@ -462,7 +456,9 @@ class Watcher:
             if self._shared is not None:
                 self._shared.take(started_ms, heard_ms, self._clock().wall_ms)
             expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
-            retries = latest_retries(self._codex_dirs, thinking, now.wall_ms)
+            retries: dict[str, int] = {}
+            for agent, sessions in thinking.items():
+                retries |= sessions_of(agent).retries(self._folders.get(agent, ()), sessions, now.wall_ms)
             found = self._processes.look(now, hooked, by_folder=by_folder, resting=resting)
             return replace(found, retries=retries, openers=self._openers.read(found, now.wall_ms)), expected
 

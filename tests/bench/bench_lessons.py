@@ -98,7 +98,9 @@ class Replay:
         self.results: dict[str, list[str]] = {name: [] for name in self.errors}
         node = FakeMesh().node("a", "me")
         self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
-        watcher = Watcher(sessions, [folder / "claude"], [folder / "codex"], 24, redact, lambda: self.now)
+        watcher = Watcher(
+            sessions, {"claude": [folder / "claude"], "codex": [folder / "codex"]}, 24, redact, lambda: self.now
+        )
         self.observer = Observer(self.curator, watcher, lambda: self.now)
         self.teacher = Teacher(self.curator, node.directory, lambda: LESSONS_AT_START, tuple)
         self.distiller = SessionDistiller(

@@ -22,7 +22,7 @@ from typing import Any
 import trio
 
 from mesh.base.clock import Now, parse_rfc3339_ms
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import PRICES
 from node.base.agents.transcript import BadLine
 from node.sessions.status import health_checks
@@ -77,7 +77,7 @@ def marks_of(path: Path) -> Iterator[dict[str, Any]]:
     reducer, calls = TranscriptReducer(agent), deque[str](maxlen=health_checks.RECENT_CALLS)
     for line in path.read_bytes().splitlines():
         with suppress(BadLine):
-            for row in FORMATS[agent].parse(line):
+            for row in sessions_of(agent).parse(line):
                 for result in row.results:
                     if call := reducer.pending.get(result.call_id):
                         error = f" -> {(result.output or result.text)[:160]}" if result.failed else ""

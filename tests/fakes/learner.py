@@ -23,7 +23,9 @@ class Machine:
         mesh.wall_ms = self.now.wall_ms
         node = mesh.node("a", "me")
         self.curator = Curator(hive, node.records, node.directory, node.sealer, lambda: self.now)
-        self.watcher = Watcher(sessions, [folder / "Claude"], [folder / "Codex"], 24, redact, lambda: self.now)
+        self.watcher = Watcher(
+            sessions, {"claude": [folder / "Claude"], "codex": [folder / "Codex"]}, 24, redact, lambda: self.now
+        )
         self.observer = Observer(self.curator, self.watcher, lambda: self.now)
 
     async def learn(self, *sessions, report=None):

@@ -46,9 +46,7 @@ class Home:
 
     def open(self) -> None:
         self.database = Database(self.folder / "sessions.db", store.SCHEMA, durable=False)
-        self.transcripts = Transcripts(
-            self.database, [self.claude], [self.codex], redact, [self.gemini], [self.opencode]
-        )
+        self.transcripts = Transcripts(self.database, {agent: [self.folder / agent] for agent in AGENTS}, redact)
 
     def close(self) -> None:
         self.database.close()

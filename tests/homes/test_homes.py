@@ -14,12 +14,12 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.codec import encode
 from node.base.agents.calls import diff_of
-from node.base.agents.formats import FORMATS
+from node.base.agents.opencode import database as opencode_db
 from node.base.agents.transcript import Kind
-from node.sessions.transcripts import ingest, opencode_db, store
+from node.sessions.transcripts import ingest, store
 from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import START_MS, Claude, Codex, compact, stamp, write
-from tests.fuzz.targets.sessions import places, take_message
+from tests.fuzz.targets.sessions import FORMATS, places, take_message
 from tests.homes import CCUSAGE, RECORDED, SAMPLES, Home, ccusage_tokens, recorded
 from tests.process.nodes import open_network, until
 from tests.released.installation import RELEASED

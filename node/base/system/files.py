@@ -113,3 +113,17 @@ def read_plain(path: str | os.PathLike[str], bytes_max: int, *, follow: bool = F
         return None
     finally:
         os.close(handle)
+
+
+def database_stamp(database: str) -> tuple[tuple[int, int, int], ...]:
+    """Return a value that changes when an SQLite database is written; empty if it is not a regular file."""
+    found = []
+    for path in (database, f"{database}-wal"):
+        try:
+            status = os.lstat(path)
+        except OSError:
+            break
+        if not stat.S_ISREG(status.st_mode):
+            return ()
+        found.append((status.st_size, status.st_mtime_ns, status.st_ino))
+    return tuple(found)

@@ -6,7 +6,7 @@ import shutil
 from typing import Any
 
 from node.base.agents.catalog import KNOWN
-from node.base.agents.formats import FORMATS
+from node.base.agents.registry import names_with
 from node.base.config.settings import load_settings
 from node.cli.console import Console
 from node.cli.setup.hook_checks import list_missing, plugins_of
@@ -35,7 +35,7 @@ def show_agents(console: Console) -> int:
     plugins = plugins_of(console, settings)
     missing = {one.agent: one for one in list_missing(console, [plugin for plugin in plugins if plugin.is_installed()])}
     rows = []
-    for name in FORMATS:
+    for name in names_with("sessions"):
         has_hooks, problem = name in EVENTS, missing.get(name) or missing.get(None)
         is_installed = any(plugin.agent == name and plugin.is_installed() for plugin in plugins)
         can = {"sessions": True, "delegate": name in KNOWN, **dict.fromkeys(_WITH_HOOKS, has_hooks)}

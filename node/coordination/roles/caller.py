@@ -15,7 +15,7 @@ from node.coordination.roles.proof import calling_session
 from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
 from node.sessions.feature import CALLERS, WATCHER
-from node.sessions.processes.codex_openers import LOGGED_MS
+from node.sessions.processes.openers import LOGGED_MS
 from node.sessions.watcher import Watcher
 from node.tasks.feature import TASKS
 

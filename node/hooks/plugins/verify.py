@@ -120,7 +120,7 @@ def check_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Pro
         return Problem(f"the hooks in {plugin.folder} are not trusted yet, so Codex skips them", TRUST)
     import trio
 
-    from node.hooks.plugins.codex_server import ask_new_server
+    from node.base.agents.codex.server import ask_new_server
 
     listed = at(
         trio.run(ask_new_server, plugin.folder, environ, "hooks/list", {"cwds": [str(plugin.folder)]}, program),

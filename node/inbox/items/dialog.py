@@ -13,7 +13,8 @@ import shlex
 from collections.abc import Iterable
 from pathlib import Path
 
-from node.base.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
+from node.base.agents.claude.transcript import parse_note_untrusted
+from node.base.agents.parts.sessions import STATUS_BYTES_MAX
 from node.base.agents.transcript import ProcessNote
 from node.base.messages.inbox import FIELD_BYTES_MAX
 from node.base.system.files import read_plain
@@ -51,7 +52,7 @@ def read_status(prompt: HookEvent, claude_dirs: Iterable[Path]) -> ProcessNote |
         return None
     for folder in (*claude_dirs, *Path(prompt.transcript).parents[2:3]):
         note = parse_note_untrusted(
-            read_plain(folder / "sessions" / f"{prompt.process.pid}.json", NOTE_BYTES_MAX + 1) or b""
+            read_plain(folder / "sessions" / f"{prompt.process.pid}.json", STATUS_BYTES_MAX + 1) or b""
         )
         if note is not None and note.session == prompt.session:
             return note

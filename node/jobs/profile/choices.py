@@ -18,8 +18,8 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.agents.catalog import CLAUDE, CODEX, environment_of
+from node.base.agents.codex.server import ask_new_server
 from node.base.agents.roles import check_field
-from node.hooks.plugins.codex_server import ask_new_server
 from node.tasks.agent.setup import find_executable
 
 ANSWER_S = 20.0

@@ -12,7 +12,7 @@ from hive.shell.pattern import tool_name
 from hive.unit import FAILURE
 from mesh.base.db import Connection
 from node.base.agents.calls import diff_of
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import BadLine, Kind, Row, ToolCall
 from node.sessions.transcripts import store
@@ -30,7 +30,7 @@ def read_excerpts(connection: Connection, observations: Iterable[Stored]) -> dic
     found: dict[bytes, Excerpt] = {}
     for (agent, session), wanted in sessions.items():
         files = [store.main_position(connection, agent, session), *store.helper_positions(connection, agent, session)]
-        for file in filter(None, files if agent in FORMATS else ()):
+        for file in filter(None, files if sessions_of(agent).roots else ()):
             period_ms = range(file.state.first_ms or 0, file.last_ms + 1)
             if inside := [one for one in wanted if one.source not in found and one.at_ms in period_ms]:
                 with suppress(OSError, BadLine):

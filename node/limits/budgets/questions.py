@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable, Iterable
 from functools import partial
 
 from mesh.base.names import NodeId
+from node.base.agents.formats import sessions_of
 from node.base.config.shared_rules import short_hash
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.budgets.act_on_sessions import BY_RULE
@@ -21,7 +22,7 @@ OPEN_MAX = 8
 def described(scope: dict[str, str | None]) -> str:
     """Name the sessions that share a count."""
     if session := scope.get("session"):
-        return f"session {session[: 13 if scope['agent'] == 'codex' else 8]}"
+        return f"session {session[: sessions_of(scope['agent'] or '').id_chars]}"
     return f"project {scope['project']}" if "project" in scope else scope.get("agent") or "this machine"
 
 

@@ -15,7 +15,7 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.errors import MeshError, OurFault
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import BadLine, Kind, Row
 from node.base.journal.journal import Journal
 from node.base.supervisor import Supervisor
@@ -212,6 +212,6 @@ def _read_rows(agent: str, path: str) -> list[Row]:
         is_whole = len(head) <= HEAD_BYTES + TAIL_BYTES
         for line in (head if is_whole else head[:HEAD_BYTES]).split(b"\n"):
             with suppress(BadLine):
-                rows += FORMATS[agent].parse(line)
+                rows += sessions_of(agent).parse(line)
         rows += [] if is_whole else last_rows(agent, path, TAIL_BYTES)
     return rows

@@ -16,7 +16,7 @@ from hive.redaction.redact import redact
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from node.base.agents.catalog import KNOWN
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import cost_of
 from node.base.supervisor import contained
 from node.limits.spend.ledger import FleetLedger
@@ -39,8 +39,8 @@ READ_BYTES = 16 << 20
 
 def _transcripts(agent: str, home: Path) -> Iterator[TranscriptFile]:
     """List the transcripts in a sandbox's home; no link is followed."""
-    form = FORMATS[agent]
-    for root in (home.parent.resolve() / home.name / KNOWN[agent].folder / name for name in form.folders):
+    form = sessions_of(agent)
+    for root in (home.parent.resolve() / home.name / KNOWN[agent].folder / name for name in form.roots):
         for folder, _, names in islice(os.walk(root), FILES_MAX) if os.path.realpath(root) == str(root) else ():
             for path in (Path(folder, name) for name in names):
                 with suppress(OSError):
@@ -93,7 +93,11 @@ class SandboxMeter:
         self._lock = trio.Lock()
 
     def _sandboxed(self) -> list[Terminal]:
-        return [one for one in self._terminals.local() if one.sandboxed and one.agent in KNOWN and one.agent in FORMATS]
+        return [
+            one
+            for one in self._terminals.local()
+            if one.sandboxed and one.agent in KNOWN and sessions_of(one.agent).roots
+        ]
 
     def has_transcript(self, agent: str, session: str) -> bool:
         """Return whether the last look found a transcript of a session."""

@@ -1,21 +1,25 @@
 """Delivery of texts to this machine's sessions.
 
-A busy session gets a text from its Stop hook, which continues the turn. An idle Claude Code is woken by the hook that
-waits in its background, and an idle Codex through its app server or its input box. The senders keep
+A busy session gets a text from its Stop hook, which continues the turn. An idle session is woken by the hook that
+waits in its background, or in its agent's own way, such as through a server. The senders keep
 their own queues, because ``say`` speaks as the user and mail is quoted data.
 """
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable
+import os
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
+from pathlib import Path
 from typing import Literal, Protocol
 
 import trio
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, Refused
+from node.base.agents.formats import AgentFolders, sessions_of
+from node.base.agents.parts.sessions import IdleSession
 from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
 from node.base.ranked_callbacks import Ranked
@@ -23,10 +27,9 @@ from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import PAUSES, read_brakes
 from node.hooks.plugins.receipts import installed_agents
-from node.hooks.protocol import CLAUDE, CODEX, IDLE, MAIL_SENTENCE, STOP, USER_PROMPT
+from node.hooks.protocol import IDLE, MAIL_SENTENCE, STOP, USER_PROMPT
 from node.hooks.server import Hooks
-from node.sessions.delivery.wake_claude import DIALOG_MODES, InboxSockets
-from node.sessions.delivery.wake_codex import wake_codex
+from node.sessions.delivery.inbox_sockets import InboxSockets
 from node.sessions.watcher import Watcher
 
 CONTINUED_MAX = 8
@@ -74,17 +77,17 @@ class Delivery:
 
     Attributes:
         is_paused: Tells whether the gate denies a session's calls; senders do not wake such a session.
-        has_hooks: Tells whether Claude Code has hooks here.
-        wake_codex: Gives a text to an idle Codex session by its id; returns whether its turn began, or raises
-            ``MeshError``.
-        post: Writes the fixed sentence of mail to a Claude Code session's inbox socket; returns whether it did.
-        on_idle_hook: Called when a background hook of Claude Code begins to wait.
+        has_hooks: Tells whether an agent has hooks here.
+        wake_directly: Gives a text to an idle session whose agent has its own way for that; returns whether its turn
+            began, or raises ``MeshError``.
+        post: Writes a line to the inbox socket of an agent's session; returns whether it did.
+        on_idle_hook: Called when a background hook begins to wait.
     """
 
     is_paused: Callable[[Key], bool]
-    has_hooks: Callable[[], bool]
-    wake_codex: Callable[[str, str], Awaitable[bool]]
-    post: Callable[[str], Awaitable[bool]]
+    has_hooks: Callable[[str], bool]
+    wake_directly: Callable[[Key, str], Awaitable[bool]]
+    post: Callable[[str, str, bytes], Awaitable[bool]]
     senders: Ranked[Sender] = field(default_factory=Ranked)
     on_idle_hook: list[Callable[[], None]] = field(default_factory=list)
     _turns: dict[Key, _Turn] = field(default_factory=dict)
@@ -134,7 +137,7 @@ class Delivery:
 
     def can_wake(self, key: Key) -> bool:
         """Tell whether :meth:`wake` has a way to a session now."""
-        return key[0] == CODEX or self._idle_hook(key) is not None
+        return sessions_of(key[0]).wakes or self._idle_hook(key) is not None
 
     async def wake(self, key: Key, text: str, on_end: Callable[[Outcome], None] = lambda _: None) -> None:
         """Give a text to an idle session. With Claude Code, ``on_end`` is called later, when the hook has its reply.
@@ -142,8 +145,8 @@ class Delivery:
         Raises:
             MeshError: Codex did not confirm it; ``on_end`` is not called.
         """
-        if key[0] == CODEX:
-            on_end("delivered" if await self.wake_codex(key[1], text) else "handed")
+        if sessions_of(key[0]).wakes:
+            on_end("delivered" if await self.wake_directly(key, text) else "handed")
         elif hook := self._idle_hook(key):
             hook.send_nowait(HookReply(text=text, on_taken=lambda taken: on_end("handed" if taken else "queued")))
         else:
@@ -155,13 +158,17 @@ class Delivery:
         No way confirms that a turn begins, so the caller cancels this when it sees one. ``mode`` is the session's last
         known permission mode.
         """
-        posted, woken = key[0] != CLAUDE, False
-        unknown_until_s = trio.current_time() + (HOOK_START_S if not (posted or mode) and self.has_hooks() else 0)
+        part = sessions_of(key[0])
+        line = part.inbox_line(MAIL_SENTENCE)
+        posted, woken = line is None, False
+        unknown_until_s = trio.current_time() + (HOOK_START_S if not (posted or mode) and self.has_hooks(key[0]) else 0)
         while not (posted and woken):
             came, hook = self._hook_came.next(), self._idle_hook(key)
             mode = (hook and self._idle_hooks[hook].mode) or mode
-            may_post = mode not in DIALOG_MODES if mode else hook is None and trio.current_time() >= unknown_until_s
-            if not posted and may_post and await self.post(key[1]):
+            may_post = (
+                mode not in part.inbox_dialog_modes if mode else hook is None and trio.current_time() >= unknown_until_s
+            )
+            if line and not posted and may_post and await self.post(*key, line):
                 posted = True
             elif not woken and self.can_wake(key):
                 try:
@@ -184,13 +191,26 @@ def _is_paused(gate_dir: str, key: Key) -> bool:
     return " ".join(key) in (read_brakes(gate_dir, PAUSES) or {})
 
 
+async def _wake_directly(folders: AgentFolders, live: LiveSettings, watcher: Watcher, key: Key, text: str) -> bool:
+    agent, session = key
+    process, part = watcher.process_of(agent, session), sessions_of(agent)
+    if process is None:
+        raise Refused("the session's process was not found")
+    folder = _folder_of(Path(process.path or ""), folders[agent], part.roots)
+    return await part.wake(IdleSession(session, folder, live.current.programs[agent], process.served), text)
+
+
+def _folder_of(transcript: Path, folders: Sequence[Path], roots: Sequence[str]) -> Path:
+    holding = (one for one in folders for root in roots if transcript.is_relative_to(os.path.realpath(one / root)))
+    return next(holding, folders[0])
+
+
 def start_delivery(home: Home, live: LiveSettings, watcher: Watcher, hooks: Hooks) -> Delivery:
     """Begin to answer the Stop and Idle hooks."""
-    folders = live.current.agent_folders["codex"]
     delivery = Delivery(
         partial(_is_paused, home.gate_dir),
-        lambda: CLAUDE in installed_agents(home),
-        lambda session, text: wake_codex(folders, watcher.process_of, session, text, live.current.programs["codex"]),
+        lambda agent: agent in installed_agents(home),
+        partial(_wake_directly, live.current.agent_folders, live, watcher),
         InboxSockets(watcher.process_of).post,
     )
     hooks.observe(delivery.observe)

@@ -8,7 +8,8 @@ from collections import Counter
 from collections.abc import Callable
 from dataclasses import replace
 
-from node.sessions.processes.process_scan import BY_FOLDER, AgentProcess, ProcessLook
+from node.base.agents.formats import sessions_of
+from node.sessions.processes.process_scan import AgentProcess, ProcessLook
 from node.sessions.processes.terminals import Assignment, assign
 from node.sessions.status.fold import fold
 from node.sessions.status.hook_state import MAIN
@@ -50,7 +51,7 @@ class RunningSessions:
             if not known and self._listing.knows(key) and not self._has_left(process, look, now_ms):
                 found[key] = process
         for key, process in found.items():
-            if process.agent == "codex":
+            if sessions_of(process.agent).command_variable:
                 commands = {
                     MAIN if thread == key[1] else thread: at_ms for thread, at_ms in process.life.commands.items()
                 }
@@ -71,7 +72,7 @@ class RunningSessions:
         """Add each session's first terminal, and leave out those that wait for it: a wrong guess would end another
         session.
         """
-        folders = Counter(one.cwd for one in look.terminals if one.agent == "codex")
+        folders = Counter(one.cwd for one in look.terminals if sessions_of(one.agent).keeps_open)
         openers = {
             one.key: look.openers.get(one.key[1], 0)
             for one in candidates
@@ -90,7 +91,7 @@ class RunningSessions:
         candidates = [
             replace(one, pid=loaded[one.key].pid) if one.key in loaded and not loaded[one.key].served else one
             for one in self._listing.candidates({terminal.agent for terminal in look.terminals})
-            if one.key in loaded or one.key[0] in BY_FOLDER
+            if one.key in loaded or sessions_of(one.key[0]).by_folder
         ]
         candidates = self._with_openers(candidates, look)
         self._assigned = assign(self._assigned, candidates, look.terminals)

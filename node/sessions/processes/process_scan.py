@@ -10,12 +10,14 @@ from __future__ import annotations
 import os
 import re
 import time
-from collections.abc import Container, Iterable, Mapping
+from collections.abc import Container, Mapping
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 from mesh.base.clock import Now
-from node.base.agents.claude.transcript import NOTE_BYTES_MAX, parse_note_untrusted
+from node.base.agents.formats import AgentFolders, sessions_of
+from node.base.agents.parts.sessions import STATUS_BYTES_MAX
+from node.base.agents.registry import get_agent, names_with
 from node.base.agents.transcript import ProcessNote
 from node.base.operations.caller import ProcessKey
 from node.base.system.files import read_plain
@@ -36,21 +38,9 @@ STAMP_S = 3.0
 SAMPLE_S = 30.0
 QUIET_SHARE = 0.005
 """Share of a processor core below which a process counts as idle between two samples."""
-BY_FOLDER = ("gemini", "opencode")
-"""Agents whose processes show their sessions only by the working folder."""
 ASK_PREFIX = "ask-"
 """Start of the names of the folders in which the node itself asks an agent a question."""
-_CODEX = "codex"
-_CODEX_HELPERS = ("codex-code-mode", "codex-linux-san")
-_THREAD = "CODEX_THREAD_ID"
-"""Variable in which Codex tells a command the id of its session or sub-agent."""
 _RESUME = frozenset({"resume", "--resume", "-r", "--continue", "--session"})
-_SERVER = "app-server"
-_MANAGED = "--managed-daemon"
-"""Argument of the background server that Codex's terminals share; an editor's own server has none and ends with the
-editor.
-"""
-_STANDALONE = "--no-daemon"
 _NOTE = re.compile(r"[0-9]{1,10}\.json\Z")
 
 
@@ -114,24 +104,26 @@ class AgentProcesses:
     """Finds the processes of all sessions on this machine, repeatedly.
 
     Args:
-        claude_dirs: Claude Code's folders, which contain ``sessions``.
-        rollouts: Codex's folders of transcripts, with symbolic links resolved.
+        folders: The agents' folders.
         table: Reads processes.
         tasks_dir: Has the folders with ASK_PREFIX, whose agents are left out.
     """
 
-    def __init__(
-        self,
-        claude_dirs: Iterable[Path],
-        rollouts: Iterable[str],
-        table: ProcessTable | None = None,
-        tasks_dir: Path | None = None,
-    ) -> None:
+    def __init__(self, folders: AgentFolders, table: ProcessTable | None = None, tasks_dir: Path | None = None) -> None:
         self._asked = (f"{os.path.realpath(tasks_dir)}/{ASK_PREFIX}",) if tasks_dir else ()
         self._last_notes: dict[str, tuple[object, ProcessNote]] = {}
         self._last_found: dict[int | None, AgentProcess] = {}
-        self._notes = [f"{folder}/sessions" for folder in claude_dirs]
-        self._rollouts = tuple(folder + os.sep for folder in rollouts)
+        self._parts = {agent: sessions_of(agent) for agent in names_with("sessions")}
+        places = [(agent, part, folder) for agent, part in self._parts.items() for folder in folders.get(agent, ())]
+        self._notes = [
+            (agent, f"{folder}/{part.status_folder}") for agent, part, folder in places if part.status_folder
+        ]
+        self._open_roots = tuple(
+            os.path.realpath(folder / root) + os.sep
+            for _, part, folder in places
+            if part.keeps_open
+            for root in part.roots
+        )
         self._table = table or process_table()
         self._others: dict[int, tuple[float, float]] = {}
         self._samples: dict[tuple[int, str], _Sample] = {}
@@ -150,30 +142,28 @@ class AgentProcesses:
         Args:
             now: This machine's clocks.
             hooked: The processes that hook events have named.
-            by_folder: There are sessions of the agents in BY_FOLDER.
+            by_folder: There are sessions of agents whose processes are found by their folder.
             resting: Sessions whose child processes and processor use do not matter. While nothing else changes, they
                 get the same object as in the last check.
         """
-        look = ProcessLook([running for folder in self._notes for running in self._claude(folder, now, resting)])
+        look = ProcessLook([running for place in self._notes for running in self._by_status(*place, now, resting)])
         self._last_found = {running.pid: running for running in look.found if running.life.state == "alive"}
-        if by_folder or any(map(os.path.isdir, self._rollouts)):
+        if by_folder or any(map(os.path.isdir, self._open_roots)):
             self._search(look, now)
         lives = {running.pid: running.life for running in look.found if running.life.state == "alive"}
         for key, (pid, start_ticks) in (hooked or {}).items():
             if key in resting and pid in self._last_found and self._last_found[pid].session == key[1]:
                 continue
             if (facts := self._table.facts(pid)) is not None and start_time(pid) == start_ticks:
-                arguments = self._table.command(pid)[0]
+                role = sessions_of(key[0]).role_of("", self._table.command(pid)[0])
                 life = replace(lives.get(pid) or self._alive(key[0], pid, facts, now), word=None, background=False)
-                look.hooked.append(
-                    AgentProcess(*key, pid, life, served=_MANAGED in arguments, server=_SERVER in arguments)
-                )
+                look.hooked.append(AgentProcess(*key, pid, life, served=role.shared, server=role.server))
         pids = {running.pid for running in (*look.found, *look.hooked)} | {terminal.pid for terminal in look.terminals}
         self._samples = {key: sample for key, sample in self._samples.items() if key[0] in pids}
         self._last_notes = {path: last for path, last in self._last_notes.items() if last[1].pid in pids}
         return look
 
-    def _claude(self, folder: str, now: Now, resting: Container[Key] = ()) -> list[AgentProcess]:
+    def _by_status(self, agent: str, folder: str, now: Now, resting: Container[Key] = ()) -> list[AgentProcess]:
         try:
             names = [name for name in os.listdir(folder) if _NOTE.match(name)]
         except OSError:
@@ -181,14 +171,14 @@ class AgentProcesses:
         names = sorted(names, key=lambda name: -int(name[:-5]))[:NOTES_MAX]
         found: dict[str, AgentProcess] = {}
         for name in names:
-            note = self._read_note(f"{folder}/{name}")
+            note = self._read_note(agent, f"{folder}/{name}")
             if note is None or (note.cwd or "").startswith(self._asked):
                 continue
             running = self._last_found.get(note.pid)
-            if running is None or ("claude", note.session) not in resting or not self._is_same(running, note):
-                life = self._life(note, now)
+            if running is None or (agent, note.session) not in resting or not self._is_same(running, note):
+                life = self._life(agent, note, now)
                 path = input_of(note.pid) if life.terminal_pid else ""
-                running = AgentProcess("claude", note.session, note.pid, life, note=note, input_path=path)
+                running = AgentProcess(agent, note.session, note.pid, life, note=note, input_path=path)
             known = found.get(note.session)
             if known is None or (known.life.state != "alive" and running.life.state == "alive"):
                 found[note.session] = running
@@ -203,7 +193,7 @@ class AgentProcesses:
             and running.life.typing == (facts.in_terminal and is_typed_into(running.input_path))
         )
 
-    def _read_note(self, path: str) -> ProcessNote | None:
+    def _read_note(self, agent: str, path: str) -> ProcessNote | None:
         try:
             status = os.lstat(path)
         except OSError:
@@ -213,15 +203,15 @@ class AgentProcesses:
         if stamp == last_stamp:
             return last
         is_old = time.time() - status.st_ctime > STAMP_S
-        data = read_plain(Path(path), NOTE_BYTES_MAX + 1)
+        data = read_plain(Path(path), STATUS_BYTES_MAX + 1)
         # It is rewritten in place.
-        note = None if data is None else parse_note_untrusted(data) or last
+        note = None if data is None else sessions_of(agent).parse_status(data) or last
         if note is None or f"{note.pid}.json" != os.path.basename(path):
             return None
         self._last_notes[path] = stamp if is_old else None, note
         return note
 
-    def _life(self, note: ProcessNote, now: Now) -> Life:
+    def _life(self, agent: str, note: ProcessNote, now: Now) -> Life:
         """Verify a status file: process id, start time and process namespace must all match."""
         if note.domain is not None and self._domain and not note.domain.endswith(self._domain):
             return Life("none", "it runs in another process namespace")
@@ -232,7 +222,7 @@ class AgentProcesses:
         if facts is None or facts.start != note.start:
             return Life("gone", f"process {note.pid} has ended", word=word, word_ms=note.word_ms)
         return replace(
-            self._alive("claude", note.pid, facts, now),
+            self._alive(agent, note.pid, facts, now),
             word=word,
             waiting_for=note.waiting_for,
             word_ms=note.word_ms,
@@ -240,10 +230,10 @@ class AgentProcesses:
         )
 
     def _alive(self, agent: str, pid: int, facts: ProcessFacts, now: Now) -> Life:
-        table = self._table
+        table, part = self._table, sessions_of(agent)
         children = sorted((found.started_ms, child) for child in table.children(pid) if (found := table.facts(child)))
-        # Not its helpers.
-        tools = [at_ms for at_ms, child in children if agent != _CODEX or not table.name(child).startswith(_CODEX)]
+        helper = part.helper_prefix
+        tools = [at_ms for at_ms, child in children if not (helper and table.name(child).startswith(helper))]
         return Life(
             "alive",
             f"process {pid}",
@@ -256,7 +246,7 @@ class AgentProcesses:
             commands={
                 thread: at_ms
                 for at_ms, child in children
-                if agent == _CODEX and (thread := table.variable(child, _THREAD))
+                if part.command_variable and (thread := table.variable(child, part.command_variable))
             },
             typing=facts.in_terminal and is_typing(pid),
         )
@@ -293,36 +283,43 @@ class AgentProcesses:
         name = self._table.name(pid).lstrip(".")
         if name.startswith(("node", "MainThread")):
             script = next((word for word in self._table.command(pid)[0][1:] if not word.startswith("-")), "")
-            return "gemini" if os.path.basename(script) in ("gemini", "gemini.js") else None
-        return next((agent for agent in (_CODEX, *BY_FOLDER) if name.startswith(agent)), None)
+            return next(
+                (agent for agent, part in self._parts.items() if os.path.basename(script) in part.scripts), None
+            )
+        prefixes = ((agent, part.process_prefix) for agent, part in self._parts.items())
+        return next((agent for agent, prefix in prefixes if prefix and name.startswith(prefix)), None)
 
     def _examine(self, look: ProcessLook, agent: str, pid: int, facts: ProcessFacts, now: Now) -> None:
         arguments, folder = self._table.command(pid)
+        part = self._parts[agent]
+        role = part.role_of(self._table.name(pid), arguments)
         # Codex also reads the transcripts of earlier sessions as it starts.
-        files = self._table.open_files(pid, only_writable=True) if agent == _CODEX else []
-        paths = sorted({path for path in files if path.startswith(self._rollouts) and path.endswith(".jsonl")})
-        if agent == _CODEX:
-            helper = _SERVER in arguments or self._table.name(pid).startswith(_CODEX_HELPERS)
-            terminal = facts.in_terminal and not helper and (bool(paths) or not self._has_other_home(pid))
+        files = self._table.open_files(pid, only_writable=True) if part.keeps_open else []
+        paths = sorted({path for path in files if path.startswith(self._open_roots) and path.endswith(".jsonl")})
+        if role.helper:
+            terminal = False
+        elif part.keeps_open:
+            terminal = facts.in_terminal and (bool(paths) or not self._has_other_home(agent, pid))
         else:  # Gemini CLI starts itself again as its own child.
             terminal = all(self._agent_of(child) != agent for child in self._table.children(pid))
         if not (paths or terminal):
             return
         life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)
-        look.found.extend(AgentProcess(agent, "", pid, life, path, served=_MANAGED in arguments) for path in paths)
+        look.found.extend(AgentProcess(agent, "", pid, life, path, served=role.shared) for path in paths)
         if terminal and folder:
             # While it starts or ends, it has no transcript open.
-            standalone = bool(paths) or _STANDALONE in arguments
+            standalone = bool(paths) or role.standalone
             resumes = not _RESUME.isdisjoint(arguments)
             look.terminals.append(AgentTerminal(agent, pid, folder, life, resumes, standalone))
 
-    def _has_other_home(self, pid: int) -> bool:
-        """Check whether a Codex keeps its sessions in a folder that is not watched, so that it shows none of ours."""
-        home = self._table.variable(pid, "CODEX_HOME") or f"{self._table.variable(pid, 'HOME')}/.codex"
+    def _has_other_home(self, agent: str, pid: int) -> bool:
+        """Check whether a process keeps its sessions in a folder that is not watched, so that it shows none of ours."""
+        record, variable = get_agent(agent), self._table.variable
+        home = variable(pid, record.folder_variable) or f"{variable(pid, 'HOME')}/{record.folder}"
         return (
             os.path.isabs(home)
             and os.path.isdir(home)
-            and os.path.realpath(f"{home}/sessions") + os.sep not in self._rollouts
+            and os.path.realpath(f"{home}/{self._parts[agent].roots[0]}") + os.sep not in self._open_roots
         )
 
 

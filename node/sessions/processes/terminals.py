@@ -11,6 +11,7 @@ from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import NamedTuple
 
+from node.base.agents.formats import sessions_of
 from node.sessions.status.session_list import Candidate
 from node.sessions.status.status_rules import Life
 from node.sessions.transcripts.store import Key
@@ -61,7 +62,7 @@ def assign(
         ]
         near = [one for one in possible if one.cwd == session.cwd or one.pid == session.pid]
         # As after `codex -C FOLDER`.
-        elsewhere = possible if session.key[0] == "codex" and session.cwd and not old else []
+        elsewhere = possible if not sessions_of(session.key[0]).by_folder and session.cwd and not old else []
         free = [one for one in near or elsewhere if one.pid not in shown]
         older = [one for one in near if one.pid in shown and shown[one.pid].prompt_ms <= session.prompt_ms]
         if old is None and session.opener in {one.pid for one in possible}:

@@ -18,13 +18,15 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
+from node.base.agents.formats import sessions_of
+from node.base.agents.registry import title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
 from node.base.messages.say import TEXT_BYTES_MAX
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
-from node.hooks.protocol import CLAUDE, CODEX, USER_PROMPT
+from node.hooks.protocol import EVENTS, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.delivery.service import HOOK_START_S, RETRY_S, SESSIONS_MAX, Delivery, Key, SenderRank
 from node.sessions.say.queue import Entry, MessageQueue
@@ -39,16 +41,6 @@ _BUSY = {
     "working": "the session is working; it gets the message at the end of its turn",
     "stuck": "the session seems stuck; it gets the message at the end of its turn",
     "needs_you": "the session waits for an answer in `hivemesh inbox`; it gets the message at the end of its turn",
-}
-_HELD_BACK = {
-    CLAUDE: (
-        "no turn has begun yet; after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a "
-        "prompt there"
-    ),
-    CODEX: (
-        "no turn has begun yet; Codex reads its queue every 10 seconds, but after an interruption only when its next "
-        "turn ends"
-    ),
 }
 
 _log = logging.getLogger(__name__)
@@ -140,11 +132,11 @@ class SayDelivery:
         state = self._state((agent, session))
         if state is None or state.body.status == "ended":
             raise Refused("this session has ended", reason="ended")
-        if agent not in (CLAUDE, CODEX):
-            raise Refused("only sessions of Claude Code and Codex take messages", reason="agent")
-        if not (self.delivery.can_wake((agent, session)) or self.delivery.has_hooks() or state.source == "hook"):
+        if agent not in EVENTS:
+            raise Refused(f"sessions of {title_of(agent)} take no messages", reason="agent")
+        if not (self.delivery.can_wake((agent, session)) or self.delivery.has_hooks(agent) or state.source == "hook"):
             raise Refused(
-                "Claude Code takes messages through hooks, and its machine has none; type there: hivemesh init",
+                f"{title_of(agent)} takes messages through hooks, and its machine has none; type there: hivemesh init",
                 reason="no_hooks",
             )
         name = base32(secrets.token_bytes(5))
@@ -166,8 +158,10 @@ class SayDelivery:
     def explain(self, entry: Entry) -> str:
         """Say why a message is in its state."""
         key = entry.message.key
+        if entry.state == "handed":
+            return "; ".join(filter(None, ["no turn has begun yet", sessions_of(key[0]).holds_back]))
         if entry.state != "queued":
-            return _HELD_BACK[key[0]] if entry.state == "handed" else entry.reason
+            return entry.reason
         if entry.taken:
             return "it is being handed to the session"
         if self.delivery.is_paused(key):

@@ -11,7 +11,7 @@ from typing import TypeVar
 
 import trio
 
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import BadLine, Row
 from node.base.messages.search import AskSearch, Hit, SearchEnd
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
@@ -114,7 +114,7 @@ class Scanner:
             last = page[-1]
 
     def _began_after(self, row: store.SessionRow, at_ms: int) -> bool:
-        if row.last_ms <= at_ms or row.agent == "gemini":  # Its conversation may have begun in another file.
+        if row.last_ms <= at_ms or sessions_of(row.agent).spans_files:
             return False
         position = store.main_position(self.conversations.database.reader, row.agent, row.session)
         return position is not None and (position.state.first_ms or 0) > at_ms
@@ -130,13 +130,13 @@ class Scanner:
 
         def lacks_prose(line: bytes) -> bool:
             _check_time(end_s)
-            return FORMATS[row.agent].lacks_prose(line)
+            return sessions_of(row.agent).lacks_prose(line)
 
         def read(path: str) -> Iterator[bytes]:
             for line in self._lines.read(path, lacks_prose):
                 _check_time(end_s)
                 # Without the last version of a message, an earlier one would count.
-                if FORMATS[row.agent].rewrites or is_wanted(line):
+                if sessions_of(row.agent).rewrites or is_wanted(line):
                     yield line
 
         def in_time(events: Iterable[Row]) -> Iterator[Row]:

@@ -18,6 +18,8 @@ from hive.redaction.redact import strip_hidden
 from mesh.base.clock import rfc3339
 from mesh.base.codec import encode
 from node.base.agents.calls import diff_of
+from node.base.agents.formats import sessions_of
+from node.base.agents.registry import NAMES
 from node.base.agents.say_label import Said, messages_in
 from node.base.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
 from node.base.messages.sessions import (
@@ -45,11 +47,6 @@ NOTICES = {
     Kind.RETRY: "the model's API failed",
     Kind.LIMIT: "the quota is used up",
 }
-_CODEX_HEAD = re.compile(
-    r"\A(?:(?:(?:Chunk ID: .*|Wall time:? .*|Original token count: .*|Process exited with code 0|Exit code: "
-    r"0|Script \w+)\n)+Output:\n*)+"
-)
-"""Bookkeeping that Codex puts before the output of a call, and that would fill its folded lines."""
 _STYLE = re.compile(
     r"(?:\x1b|\\u001b)(?:\[[0-?]{0,64}[@-~]|\([B0]|\]8;[!-~]{0,2000}?(?:\x07|\x1b\\|\\u0007|\\u001b\\\\))"
 )
@@ -319,7 +316,7 @@ def _with_call(
             _argument(name, value, redact) for name, value in itertools.islice(call.input.items(), ARGUMENTS_MAX)
         ),
         diff=_clean(diff, DIFF_BYTES_MAX, redact) if diff else None,
-        result=_CODEX_HEAD.sub("", _clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
+        result=_without_bookkeeping(_clean(result.text, RESULT_BYTES_MAX, redact)) if result else None,
         ok=not result.failed if result else None,
         agent=one_line(subagent, NAME_BYTES_MAX) if subagent else None,
     )
@@ -394,3 +391,10 @@ def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
             }
         )
     return turns
+
+
+def _without_bookkeeping(output: str) -> str:
+    """Remove what agents add to the output of a call, which would fill its folded lines."""
+    for agent in NAMES:
+        output = sessions_of(agent).without_bookkeeping(output)
+    return output

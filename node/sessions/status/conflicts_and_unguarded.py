@@ -8,6 +8,7 @@ from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import NamedTuple
 
+from node.base.agents.formats import sessions_of
 from node.sessions.status.fold import Evidence
 from node.sessions.status.hook_state import MAIN
 from node.sessions.transcripts.store import Key
@@ -25,8 +26,6 @@ GRACE_MS = 900
 """Time from noticing a call without a hook event until the mark, because the event may be waiting on the socket."""
 UNGUARDED_MS = 10 * 60_000
 """Least time for which a session stays unguarded although its hooks work again, unless it is started anew."""
-_CODEX_HOOKED = frozenset({"Bash", "exec_command", "shell", "shell_command", "apply_patch"})
-"""Tools of Codex that fire a hook in every version; scripts, plans and searches do not."""
 
 
 class FileEdit(NamedTuple):
@@ -141,7 +140,7 @@ class GuardCheck:
                 if (
                     call.ran
                     and call.call_id not in self._heard
-                    and _has_hook(key[0], call.tool)
+                    and sessions_of(key[0]).is_hooked(call.tool)
                     and call.at_ms > copied_ms
                 ):
                     yield call.at_ms, call.call_id
@@ -156,14 +155,10 @@ class GuardCheck:
         if (
             call is None
             or call.call_id in self._heard
-            or not _has_hook(key[0], call.tool)
+            or not sessions_of(key[0]).is_hooked(call.tool)
             or self._last_ms.get(key, 0) >= call.at_ms
         ):
             return None
         due_ms = max([call.at_ms, *(finished.ended_ms for finished in seen.finished)])
-        process_ms = life.commands.get(actor) if key[0] == "codex" else life.newest_child_ms
+        process_ms = life.commands.get(actor) if sessions_of(key[0]).command_variable else life.newest_child_ms
         return due_ms if ((life.word_ms if life.word == "waiting" else process_ms) or 0) >= due_ms else None
-
-
-def _has_hook(agent: str, tool: str) -> bool:
-    return agent != "codex" or tool in _CODEX_HOOKED

@@ -9,6 +9,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
 
+from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import Kind
 from node.sessions.status.hook_state import CLOSED, MAIN, Actor, HookCall, HookState
 from node.sessions.status.status_rules import (
@@ -136,7 +137,9 @@ def _is_stopping(evidence: Evidence) -> bool:
     """
     if (stop := evidence.hooks.last_stop) is None or evidence.life.state != "alive" or _is_only_resumed(evidence):
         return False
-    return evidence.seen.event not in _TURN_ENDS if stop.agent == "codex" else evidence.life.word == "busy"
+    if sessions_of(stop.agent).writes_end_after_stop:
+        return evidence.seen.event not in _TURN_ENDS
+    return evidence.life.word == "busy"
 
 
 def _after_turn(status: Status, evidence: Evidence, now_ms: int) -> Status:

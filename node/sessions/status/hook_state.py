@@ -18,6 +18,7 @@ from dataclasses import dataclass, field, replace
 from functools import reduce
 
 from node.base.agents.calls import tool_call
+from node.base.agents.formats import sessions_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import fit
 from node.base.operations.caller import ProcessKey
@@ -215,8 +216,8 @@ class HookLog:
 def _signal_of(event: HookEvent, redact: Redact) -> Signal:
     call = tool_call(event.call_id, event.tool, dict(event.tool_input))
     edited = call.edits[:EDITS_MAX] if event.name == "PostToolUse" else ()
-    # Claude Code fires no Stop when the gate ends its turn, and in a sandbox no other evidence is read.
-    is_ended = event.agent == "claude" and event.decision is not None and event.decision.get("ends_turn") is True
+    part = sessions_of(event.agent)
+    is_ended = part.gate_ends_silently and event.decision is not None and event.decision.get("ends_turn") is True
     text = call.subject if event.tool else "" if MAIL_SENTENCE in event.text else without_labels(event.text)
     if is_ended and event.decision:
         text = str(event.decision.get("reason", ""))
@@ -232,7 +233,7 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
         question=call.question and event.interactive is not False,
         denied=event.decision is not None and event.decision.get("verdict") == "deny",
         background=event.background_tasks > 0,
-        prompted=event.process is not None and (event.agent == "codex" or event.interactive is False),
+        prompted=event.process is not None and (part.starts_with_prompt or event.interactive is False),
         edits=tuple(fit(posixpath.normpath(posixpath.join(event.cwd, path)), 1_024) for path in edited),
         wake_ups=tuple(map(redact, event.wake_ups)),
         stop=_stop_of(event, redact) if event.name == "Stop" else None,

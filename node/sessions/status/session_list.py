@@ -12,6 +12,7 @@ from dataclasses import dataclass, field, replace
 from functools import partial
 from itertools import chain
 
+from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import PriceTable
 from node.base.agents.transcript import ProcessNote
 from node.base.operations.caller import ProcessKey
@@ -350,7 +351,7 @@ class Listing:
             if session.active_ms < since_ms:
                 continue
             stored, life, hooks = session.stored, session.life, session.hooks
-            writer = life.terminal_pid or (key[0] == "claude" and life.pid) or key
+            writer = life.terminal_pid or (sessions_of(key[0]).status_folder and life.pid) or key
             for edit in chain(stored.seen.edits, hooks.edits, *(sub.seen.edits for sub in stored.subagents)):
                 if edit.at_ms >= since_ms:
                     yield (

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import functools
 import logging
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from itertools import accumulate
 from pathlib import Path
@@ -19,6 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.printable import escaped
+from node.base.agents.formats import AgentFolders
 from node.base.agents.transcript import fit
 from node.base.supervisor import contained
 from node.sessions.transcripts import deleted_files, store, token_usage
@@ -84,11 +85,8 @@ class Transcripts:
 
     Args:
         database: ``sessions.db``, opened with :data:`node.sessions.transcripts.store.SCHEMA`.
-        claude_dirs: Claude Code's folders, such as ``~/.claude``; they need not exist.
-        codex_dirs: Codex's folders, such as ``~/.codex``; they need not exist.
+        folders: The agents' folders.
         redact: Removes secrets and personal data from a text; called in a worker thread.
-        gemini_dirs: Gemini CLI's folders.
-        opencode_dirs: Folders with opencode's database.
 
     Attributes:
         progress: The number of transcripts that are read, and of all; None if the last pass left nothing to read.
@@ -96,20 +94,10 @@ class Transcripts:
         own_parts: Takes the part of other machines out of readings, given the time; called in a worker thread.
     """
 
-    def __init__(
-        self,
-        database: Database,
-        claude_dirs: Sequence[Path],
-        codex_dirs: Sequence[Path],
-        redact: Redact,
-        gemini_dirs: Sequence[Path] = (),
-        opencode_dirs: Sequence[Path] = (),
-    ) -> None:
+    def __init__(self, database: Database, folders: AgentFolders, redact: Redact) -> None:
         self._database = database
         self._redact = redact
-        self._scan = TranscriptScan(
-            roots(claude_dirs, codex_dirs, gemini_dirs, opencode_dirs), store.known_files(database.reader)
-        )
+        self._scan = TranscriptScan(roots(folders), store.known_files(database.reader))
         self._next_prune_s = float("-inf")
         self._left_out: dict[str, str] = {}
         self._reported: dict[str, str] = {}

@@ -24,12 +24,11 @@ import msgspec
 from hive.observation.tracker import Sighting
 from hive.unit import Outcome
 from mesh.base.clock import parse_rfc3339_ms
-from node.base.agents.claude.transcript import Skimmer
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
+from node.base.agents.parts.sessions import Skimming
 from node.base.agents.pricing import PRICES, ModelTotal, cost_of, priced_name
 from node.base.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
 from node.base.system.files import open_plain, read_plain
-from node.sessions.transcripts import opencode_db
 from node.sessions.transcripts.store import ReadPosition
 from node.sessions.transcripts.transcript_state import (
     EMPTY,
@@ -126,7 +125,7 @@ class _Progress:
 
     reducer: TranscriptReducer
     latest_ms: int
-    skimmer: Skimmer | None = None
+    skimmer: Skimming | None = None
     usages: dict[str, TokenUsage] = field(default_factory=dict)
     times: dict[str, int] = field(default_factory=dict)
     answers: list[PromptOutcome] = field(default_factory=list)
@@ -140,7 +139,7 @@ class _Progress:
 
     def take(self, lines: list[bytes]) -> None:
         """Process complete lines; an invalid one is counted, and a complete record after an incomplete one is used."""
-        parse = self.skimmer.parse if self.skimmer else FORMATS[self.reducer.agent].parse
+        parse = self.skimmer.parse if self.skimmer else sessions_of(self.reducer.agent).parse
         for line in lines:
             if len(line) > LINE_BYTES_MAX:
                 self.skip(line[:4096] + line[-4096:])
@@ -232,9 +231,10 @@ def _salvaged(parse: Callable[[bytes], Sequence[Row]], line: bytes) -> Sequence[
 
 def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
-    if agent == opencode_db.AGENT:
-        return opencode_db.last_rows(path, bytes_max)
-    form, data = FORMATS[agent], read_end(path, bytes_max)
+    form = sessions_of(agent)
+    if form.database_name:
+        return form.database().last_rows(path, bytes_max)
+    data = read_end(path, bytes_max)
     rows: list[Row] = []
     for line in data.splitlines()[len(data) == bytes_max :]:
         try:
@@ -270,7 +270,11 @@ def each_row(agent: str, path: str, read: ReadLines | None = None) -> Iterator[R
 
     It raises like :func:`each_line`.
     """
-    parse = FORMATS[agent].parse
+    form = sessions_of(agent)
+    if form.database_name:
+        yield from form.database().each_row(path)
+        return
+    parse = form.parse
     for line in read(path) if read else (line for _, line in each_line(path)):
         for one in line.splitlines():
             try:
@@ -312,7 +316,7 @@ def read_new(
             reducer.tracker.activity.discard()
         return reducer.freeze(redact, brief=brief)
 
-    if found.agent == opencode_db.AGENT:
+    if sessions_of(found.agent).database_name:
         return _read_messages(found, position, budget_bytes, freeze)
     with open_transcript(found.path) as file:
         try:
@@ -383,7 +387,8 @@ def _read_messages(
     fresh = position is None or position.state.version != VERSION
     start = _START if fresh or position is None else position
     progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), TIME.high)
-    read = opencode_db.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
+    database = sessions_of(found.agent).database()
+    read = database.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
     if read is None:
         return None
     position = ReadPosition(
@@ -425,7 +430,7 @@ def _read(
     latest_ms = max(status.st_mtime_ns, status.st_ctime_ns) // 1_000_000 + AHEAD_MS_MAX
     reducer = TranscriptReducer(found.agent, start.state, helper=found.helper)
     progress = _Progress(reducer, latest_ms)
-    skimmer = Skimmer(reducer.tracker.skimmed, progress.count) if brief and found.agent == "claude" else None
+    skimmer = sessions_of(found.agent).skimmer(reducer.tracker.skimmed, progress.count) if brief else None
     progress.skimmer = skimmer
     sidecar = _sidecar(found)
     if sidecar:  # Before the lines for its working folder, and after them because it is newer.
@@ -465,7 +470,7 @@ def _read(
 
 
 def _sidecar(found: TranscriptFile) -> Row | None:
-    form = FORMATS[found.agent]
+    form = sessions_of(found.agent)
     path = form.sidecar_of(found.path)
     return form.parse_sidecar(read_end(path, SIDECAR_BYTES_MAX), found.session) if path else None
 
@@ -538,18 +543,18 @@ def _session_of(found: TranscriptFile, reducer: TranscriptReducer) -> tuple[str,
     lines.
     """
     session = reducer.parent or found.session or reducer.session
-    if not session and found.agent == "gemini":
-        session = reducer.session = _resumed_session(found.path)
+    if not session:
+        session = reducer.session = _resumed_session(found)
     return (session or "unknown")[:64], found.helper or reducer.parent is not None
 
 
-def _resumed_session(path: str) -> str | None:
-    """Find the session of a log that Gemini CLI began without a first line while it resumed; the names of its logs end
-    alike.
-    """
-    for other in glob.iglob(f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"):
+def _resumed_session(found: TranscriptFile) -> str | None:
+    """Find the session of a file that names none, in the files that it continues."""
+    form = sessions_of(found.agent)
+    pattern = form.earlier_files(found.path)
+    for other in glob.iglob(pattern) if pattern else ():
         with suppress(BadLine):
-            rows = FORMATS["gemini"].parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])
+            rows = form.parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])
             if rows and rows[0].session:
                 return rows[0].session
     return None

@@ -15,16 +15,14 @@ import time
 from collections import deque
 from collections.abc import Container, Iterable
 from dataclasses import dataclass, field
-from pathlib import Path
 
 from mesh.base.clock import Now
 from mesh.base.printable import escaped
-from node.base.agents.claude.transcript import SIDECAR_SUFFIX
-from node.base.agents.formats import FORMATS
-from node.base.agents.opencode.transcript import DATABASE
+from node.base.agents.formats import AgentFolders, sessions_of
+from node.base.agents.registry import title_of
 from node.base.agents.transcript import BadLine, Owner
+from node.base.system.files import database_stamp
 from node.base.system.inotify import FolderWatches
-from node.sessions.transcripts import opencode_db
 from node.sessions.transcripts.reader import TranscriptFile
 
 DEPTH_MAX = 5
@@ -58,18 +56,15 @@ Root = tuple[str, str]
 log = logging.getLogger(__name__)
 
 
-def roots(
-    claude_dirs: Iterable[Path],
-    codex_dirs: Iterable[Path],
-    gemini_dirs: Iterable[Path] = (),
-    opencode_dirs: Iterable[Path] = (),
-) -> tuple[Root, ...]:
+def roots(folders: AgentFolders) -> tuple[Root, ...]:
     """Return the transcript folders with their agents, with symbolic links resolved and each folder once."""
-    homes = {"claude": claude_dirs, "codex": codex_dirs, "gemini": gemini_dirs}
     found = [
-        (agent, home / name) for agent, folders in homes.items() for home in folders for name in FORMATS[agent].folders
+        (agent, home / name)
+        for agent, homes in folders.items()
+        for home in homes
+        for name in (*sessions_of(agent).roots, sessions_of(agent).database_name)
+        if name
     ]
-    found += [(opencode_db.AGENT, home / DATABASE) for home in opencode_dirs]
     return tuple(dict.fromkeys((agent, os.path.realpath(folder)) for agent, folder in found))
 
 
@@ -101,6 +96,7 @@ class TranscriptScan:
         self.live: list[str] = []
         self.watches = FolderWatches()
         self._roots = {root: agent for agent, root in places}
+        self._databases = {root for root, agent in self._roots.items() if sessions_of(agent).database_name}
         self._folders: dict[str, _Folder] = {}
         for path, *signature in known:
             folder, _, name = path.rpartition("/")
@@ -178,10 +174,10 @@ class TranscriptScan:
             if is_folder:
                 self._walk(path, again=True)
                 self._hot_folders.append(path)
-            elif name.endswith(SIDECAR_SUFFIX):
-                self.read_again(path.removesuffix(SIDECAR_SUFFIX) + ".jsonl")
             elif name.endswith(_SUFFIXES):
                 self._check(path)
+            elif (suffix := sessions_of(self._parts(folder)[0]).sidecar_suffix) and name.endswith(suffix):
+                self.read_again(path.removesuffix(suffix) + ".jsonl")
         return {folder for folder, _, _ in changes}
 
     def _poll(self, notified: set[str], skipped: Container[str]) -> None:
@@ -190,7 +186,7 @@ class TranscriptScan:
             *notified.intersection(self._folders),
             *(path for path in self._hot_folders if path not in skipped),
         }:
-            if self._roots.get(path) == opencode_db.AGENT:
+            if path in self._databases:
                 self._list_database(path, HOT_SESSIONS_MAX)
                 continue
             folder, status = self._folders.get(path), _status(path)
@@ -208,8 +204,8 @@ class TranscriptScan:
     def _scan_all(self) -> None:
         self._troubles, self._stamps, self._hot = {}, {}, []
         seen = set()
-        for root, agent in self._roots.items():
-            if agent == opencode_db.AGENT:
+        for root in self._roots:
+            if root in self._databases:
                 self._list_database(root, FILES_MAX)
                 seen.add(root)
             else:
@@ -284,28 +280,21 @@ class TranscriptScan:
         """Check opencode's newest sessions if its database has changed, and once more: a write is visible only after
         its commit.
         """
-        stamp = opencode_db.stamp(path)
+        agent, stamp = self._roots[path], database_stamp(path)
         if self._stamps.get(path) == (stamp, True):
             return
         self._stamps[path] = (stamp, self._stamps.get(path) == (stamp, False))
         self.watches.add(os.path.dirname(path))
         try:
-            sessions = opencode_db.list_sessions(path, limit) if stamp else []
+            sessions = sessions_of(agent).database().list_sessions(path, limit) if stamp else []
         except BadLine as error:
-            self._troubles[path] = f"opencode's sessions are left out: {escaped(error.message)}"
+            self._troubles[path] = f"{title_of(agent)}'s sessions are left out: {escaped(error.message)}"
             return
         self._troubles.pop(path, None)
         files = self._folder(path).files
         for one in sessions:
             found = TranscriptFile(
-                f"{path}/{one.session}",
-                opencode_db.AGENT,
-                one.session,
-                one.helper,
-                0,
-                0,
-                one.checksum,
-                one.updated_ms * 10**6,
+                f"{path}/{one.session}", agent, one.session, one.helper, 0, 0, one.checksum, one.updated_ms * 10**6
             )
             self._consider(path, one.session, (found.size, found.mtime_ns, 0))
             if one.session in files:
@@ -326,7 +315,7 @@ class TranscriptScan:
         """Queue a file if it is a transcript and its size, modification time or inode has changed."""
         files = self._folders[folder].files
         if name not in files:
-            if self._roots.get(folder) != opencode_db.AGENT and self._owner(f"{folder}/{name}")[1] is None:
+            if folder not in self._databases and self._owner(f"{folder}/{name}")[1] is None:
                 return
             if self._count >= FILES_MAX * (2 if signature[1] >= self._recent_ns else 1):
                 self._troubles["files"] = f"the agents have more than {FILES_MAX} transcripts; older ones are left out"
@@ -368,13 +357,13 @@ class TranscriptScan:
     def _parts(self, path: str) -> tuple[str, list[str]]:
         """Return the agent of a path, empty if it is in no transcript folder, and the names below that folder."""
         for root, agent in self._roots.items():
-            if agent in FORMATS and (path == root or path.startswith(root + "/")):
+            if root not in self._databases and (path == root or path.startswith(root + "/")):
                 return agent, path[len(root) :].encode(errors="backslashreplace").decode().split("/")[1:]
         return "", []
 
     def _owner(self, path: str) -> tuple[str, Owner | None]:
         agent, parts = self._parts(path)
-        return agent, FORMATS[agent].owner_of(parts) if parts else None
+        return agent, sessions_of(agent).owner_of(parts) if parts else None
 
     def _examine(self, path: str) -> TranscriptFile | None:
         """Describe a transcript as it is now; None if it is none, or in a folder that is no longer watched."""

@@ -20,6 +20,7 @@ from typing import Any
 from hive.unit import Outcome
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.db import Connection
+from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import PRICES, ModelTotal, cost_of
 from node.base.agents.transcript import Kind, TokenUsage, fit
 from node.sessions.transcripts import failures_and_corrections, schema
@@ -642,7 +643,7 @@ def put_decision(connection: Connection, one: PromptDecision) -> int:
         f"INSERT OR IGNORE INTO decisions({_DECISION_COLUMNS}) VALUES({','.join('?' * 14)})", (*head, *context)
     )
     new = connection.changes()
-    if new and one.verdict and one.call_id and one.agent == "codex":
+    if new and one.verdict and one.call_id and sessions_of(one.agent).infers_answers:
         connection.execute("DELETE FROM decisions WHERE source=? AND at_ms<=?", (unidentified(one), one.at_ms))
         if connection.changes():
             take_decisions(connection, [one.source_id], one.at_ms)

@@ -14,6 +14,7 @@ from typing import Annotated
 from hive.observation.command_kinds import checksum
 from hive.observation.tracker import NEW, Checksum, TrackerState
 from mesh.base.codec import LATER, Count, Range, Size
+from node.base.agents.formats import sessions_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import (
     MODELS_MAX,
@@ -281,7 +282,7 @@ class TranscriptReducer:
 
     def __init__(self, agent: str, state: TranscriptState | None = None, *, helper: bool = False) -> None:
         state = state or EMPTY
-        self.agent = agent
+        self.agent, self._part = agent, sessions_of(agent)
         self.session, self.parent, self.cwd, self.branch = state.session, state.parent, state.cwd, state.branch
         self.model, self.title, self.first_ms, self.last_ms = state.model, state.title, state.first_ms, state.last_ms
         self.event, self.event_ms, self.final, self.turns = state.event, state.event_ms, state.final, state.turns
@@ -393,7 +394,7 @@ class TranscriptReducer:
                 if stated and row.limit.window is None and row.limit.resets_at_ms is None
                 else _quota(row.limit)
             )
-        elif self.quota and row.kind is Kind.REPLY and self.agent != "codex":
+        elif self.quota and row.kind is Kind.REPLY and not self._part.quota_outlasts_replies:
             self.quota = None
 
     def counts(self, row: Row) -> bool:
@@ -433,7 +434,7 @@ class TranscriptReducer:
                     if asked.asks and result.verdict is None:
                         self.pending[call_id] = replace(asked, detached=True)
                 elif not asked.question:
-                    verdict = result.verdict if self._states_answers else self._codex_verdict(asked, result.verdict)
+                    verdict = result.verdict if self._states_answers else self._inferred_verdict(asked, result.verdict)
                     answer = self._outcome(asked, verdict, row, result) if verdict else answer
         return answer
 
@@ -458,7 +459,7 @@ class TranscriptReducer:
 
     def _track(self, tool: str, subject: str, result: ToolResult, at_ms: int, mark: int = 0) -> None:
         self.tracker.followed(tool, subject, mark, result, at_ms, self.cwd)
-        if self.asks_person if self.agent == "codex" else self.person and not result.attributed:
+        if self.asks_person if self._part.infers_answers else self.person and not result.attributed:
             self.tracker.unattributed.add(result.call_id)
 
     def _note_edit(self, path: str, at_ms: int) -> None:
@@ -534,7 +535,7 @@ class TranscriptReducer:
         if not _in_script(call):
             return None
         del self.pending[call.call_id]
-        return self._outcome(call, self._codex_verdict(call, result.verdict) if waited else None, row, result)
+        return self._outcome(call, self._inferred_verdict(call, result.verdict) if waited else None, row, result)
 
     def _script_command(self, command: str) -> PendingCall | None:
         """Find the open command of a script that a line is about: its id is not in the script, so the text
@@ -547,14 +548,14 @@ class TranscriptReducer:
     @property
     def _states_answers(self) -> bool:
         """True if a verdict in a line proves a person's answer."""
-        return self.agent == "claude" or (self.agent == "opencode" and self.person is not False and not self.helper)
+        return self._part.states_answers(attended=self.person is not False and not self.helper)
 
     @property
     def asks_person(self) -> bool:
         """True if permission requests in this session are answered by a person (Codex)."""
         return self.person is True and self.reviewed is not False and self.asked not in (None, "never")
 
-    def _codex_verdict(self, call: PendingCall, stated: str | None) -> str | None:
+    def _inferred_verdict(self, call: PendingCall, stated: str | None) -> str | None:
         """Return the user's answer to one call; None if a rule or an interruption could be the cause."""
         if not self.asks_person or not (call.asks or self.asked == "untrusted"):
             return None

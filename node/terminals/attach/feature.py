@@ -10,7 +10,7 @@ from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
-from node.hooks.protocol import CODEX
+from node.sessions.delivery.service import Key
 from node.sessions.feature import DELIVERY, WATCHER
 from node.terminals.attach.handlers import AttachHandlers, find_tty
 from node.terminals.attach.prompts import PromptWatch
@@ -27,22 +27,23 @@ def _open(node: Node, nursery: Supervisor) -> AttachHandlers:
     hooks.observe(prompts.observe)
     hooks.observe_unanswered(prompts.unanswered)
     delivery = node.get(DELIVERY)
-    delivery.wake_codex = partial(_wake_codex, node, delivery.wake_codex)
+    delivery.wake_directly = partial(_wake, node, delivery.wake_directly)
     return AttachHandlers(node, server, Connector(node.get(TERMINALS), node.channels, server.serve))
 
 
-async def _wake_codex(node: Node, outside: Callable[[str, str], Awaitable[bool]], session: str, text: str) -> bool:
-    """Wake Codex through its terminal where its queue is of no use.
+async def _wake(node: Node, outside: Callable[[Key, str], Awaitable[bool]], key: Key, text: str) -> bool:
+    """Wake an agent through its terminal where its own way is of no use.
 
     A server started on a sandbox's home would obey what the sandbox wrote. After an interruption, such as a denied
     prompt, Codex does not read its queue.
     """
+    agent, session = key
     was_interrupted = any(one.body.session == session and one.turn_unfinished for one in node.get(WATCHER).listed())
     for one in node.get(TERMINALS).local():
-        if one.alive and one.session == session and (one.sandboxed or (one.agent == CODEX and was_interrupted)):
+        if one.alive and one.session == session and (one.sandboxed or (one.agent == agent and was_interrupted)):
             await send_message(node.get(KEY_GUARD), await node.get(HOST).server.pane(one.id), text)
             return True
-    return await outside(session, text)
+    return await outside(key, text)
 
 
 ATTACH: Feature[AttachHandlers] = Feature(

@@ -5,9 +5,9 @@ machines.
 from __future__ import annotations
 
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.base.agents.codex.server import parse_reply_untrusted
 from node.base.messages.say import SAY_MESSAGES, MessageState, MessageStates, Say
 from node.hooks.plugins.codex_config import digest_of, with_plugin, without_plugin
-from node.hooks.plugins.codex_server import parse_reply_untrusted
 from node.hooks.plugins.receipts import Receipt, encode_receipts, parse_receipts_untrusted
 from tests.fuzz.target import Target
 
@@ -22,7 +22,7 @@ PLUGINS = {
         add_and_remove,
         (b'# mine\nmodel = "x"\nnote = """\n[a]\n"""\n\n[hooks.state]\n\n[plugins."a@b"]\r\nenabled = true',),
     ),
-    "node.hooks.plugins.codex_server.parse_reply_untrusted": Target(
+    "node.base.agents.codex.server.parse_reply_untrusted": Target(
         lambda data: parse_reply_untrusted(data, 1), (b'{"id":1,"result":{}}',)
     ),
     "node.hooks.plugins.receipts.parse_receipts_untrusted": Target(

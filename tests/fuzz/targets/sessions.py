@@ -13,8 +13,9 @@ from mesh.base.names import NodeId, OwnerId
 from mesh.base.ports import Entry
 from node.base.agents.claude import transcript as claude
 from node.base.agents.claude.records import load_record_untrusted
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.opencode import transcript as opencode
+from node.base.agents.registry import NAMES
 from node.base.agents.transcript import BadLine, load_object_untrusted, salvage
 from node.base.operations.call import parse_request_untrusted, post_signal_untrusted
 from node.sessions.publishing.session_records import remote_bodies_untrusted
@@ -24,6 +25,7 @@ from tests.fakes.transcripts import Claude, Codex, process_note
 from tests.fuzz.target import Target
 from tests.homes import RECORDED
 
+FORMATS = {name: sessions_of(name) for name in NAMES if sessions_of(name).roots}
 PARSERS = {agent: form.parse for agent, form in FORMATS.items()}
 
 

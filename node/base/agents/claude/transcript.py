@@ -15,6 +15,7 @@ from msgspec.structs import replace
 
 from node.base.agents.calls import tool_call
 from node.base.agents.claude.records import Block, Counts, Record, Reference, load_record_untrusted
+from node.base.agents.parts.sessions import STATUS_BYTES_MAX
 from node.base.agents.pricing import WEB_SEARCH, priced_name
 from node.base.agents.say_label import labelled_part
 from node.base.agents.transcript import (
@@ -41,8 +42,6 @@ from node.base.agents.transcript import (
     word,
 )
 
-NOTE_BYTES_MAX = 64 << 10
-"""Bytes of a status file ``sessions/PID.json``; a larger one is ignored."""
 SIDECAR_SUFFIX = ".meta.json"
 
 _RECORD = b'{"parentUuid"'
@@ -462,7 +461,7 @@ def parse_note_untrusted(data: bytes) -> ProcessNote | None:
     Returns:
         The note, or None if it is invalid; the file is rewritten in place, so it may be incomplete while it is read.
     """
-    if len(data) > NOTE_BYTES_MAX:
+    if len(data) > STATUS_BYTES_MAX:
         return None
     try:
         note = load_object_untrusted(data)

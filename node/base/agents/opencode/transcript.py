@@ -31,8 +31,6 @@ from node.base.agents.transcript import (
     word,
 )
 
-DATABASE = "opencode.db"
-
 _NO_TITLE = re.compile(r"(?:New|Child) session - \d{4}-")
 _ROLE = re.compile(r"(.*) \(@([\w-]{1,64}) subagent\)\Z")
 _NO_QUESTIONS = '{"permission":"question","pattern":"*","action":"deny"}'

@@ -1,5 +1,250 @@
-"""Interface of an agent's part ``sessions``."""
+"""Interface of an agent's part ``sessions``: its transcripts, its processes, and what its hooks leave unsaid.
+
+Every member has a default. The defaults describe an agent of which only hook events are known. An agent that writes one
+JSON record a line needs ``roots``, ``owner_of`` and ``parse``; the rest is for agents that differ in some way.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Collection, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import NamedTuple, Protocol
+
+from node.base.agents.transcript import Owner, ProcessNote, Row, TokenUsage, ToolCall, ToolResult
+
+STATUS_BYTES_MAX = 64 << 10
+"""Bytes of a process's status file; a larger one is ignored."""
+
+Cursor = tuple[int, bytes]
+"""Place and id of a message in a database."""
+LeftOut = Callable[[ToolCall, ToolResult, int, str | None], None]
+"""Takes a call that a skimmer leaves out, with its result, the time and the working folder."""
+
+
+class Listed(NamedTuple):
+    """A session in a database.
+
+    Attributes:
+        helper: It is a sub-agent's.
+        checksum: Changes with its latest messages, which ``updated_ms`` need not.
+    """
+
+    session: str
+    helper: bool
+    updated_ms: int
+    checksum: int
+
+
+@dataclass(slots=True)
+class MessagesRead:
+    """Result of reading on in a session of a database.
+
+    Attributes:
+        cursor: The last message that will not change any more; the next reading starts after it.
+        bad: Number of invalid records up to it.
+    """
+
+    cursor: Cursor
+    messages: int = 0
+    bytes_read: int = 0
+    bad: int = 0
+    more: bool = False
+
+
+class SessionDatabase(Protocol):
+    """Reader of an agent's SQLite database, in which a session has the path ``DATABASE/ID``.
+
+    Its functions block, and raise BadLine if the database is locked, damaged or has other tables.
+    """
+
+    def list_sessions(self, database: str, limit: int) -> list[Listed]:
+        """List the most recently updated sessions."""
+
+    def read_after(
+        self, path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row], None]
+    ) -> MessagesRead | None:
+        """Pass on the events of a session after a cursor; None if the session does not exist."""
+
+    def last_rows(self, path: str, bytes_max: int) -> list[Row]:
+        """Read the events of a session's last messages, oldest first; empty if they cannot be read."""
+
+    def each_row(self, path: str) -> Iterator[Row]:
+        """Yield the events of a whole session, oldest first."""
+
+
+class Skimming(Protocol):
+    """Faster parser of one old transcript, which leaves out the calls that no person has answered."""
+
+    def parse(self, line: bytes) -> Sequence[Row]:
+        """Return the events of the next line."""
+
+    def last_ms(self) -> int:
+        """Return the time of the last line that was left out."""
+
+
+class ProcessRole(NamedTuple):
+    """What a process of an agent is for.
+
+    Attributes:
+        helper: It shows no session to a person or a script.
+        server: It has sessions on behalf of other programs.
+        shared: It is the server that all terminals share, which keeps a session after its terminal was closed.
+        standalone: It works without that server.
+    """
+
+    helper: bool = False
+    server: bool = False
+    shared: bool = False
+    standalone: bool = False
+
+
+class IdleSession(NamedTuple):
+    """A session that is to be woken.
+
+    Attributes:
+        folder: The agent's folder that has the session.
+        program: Name or path of the agent's program.
+        served: The session is in the server that all terminals share.
+    """
+
+    session: str
+    folder: Path
+    program: str
+    served: bool
 
 
 class SessionsPart:
-    """Finds and reads the agent's sessions."""
+    """Finds and reads the agent's sessions. Methods that take bytes must cope with any bytes."""
+
+    # Transcripts
+
+    roots: tuple[str, ...] = ()
+    """Folders with transcripts, relative to the agent's folder. Only files named ``*.jsonl`` are looked at."""
+    database_name = ""
+    """Name of the database in the agent's folder, for an agent that keeps one instead; see :meth:`database`."""
+    rewrites = False
+    """A line replaces earlier ones with the same message id."""
+    spans_files = False
+    """A conversation can go on in another file. Otherwise further files of a session are copies."""
+    sidecar_suffix = ""
+    """Ending of a sidecar that is named after its transcript, and may be written later."""
+    id_chars = 8
+    """Characters at the start of a session's id that tell it from others."""
+    quota_outlasts_replies = False
+    """The transcript states the quota regularly. Otherwise it states only a refusal, which the next reply ends."""
+    infers_answers = False
+    """The transcript does not say who allowed a call, but has the approval policy and the time that a call waited."""
+
+    def owner_of(self, parts: Sequence[str]) -> Owner | None:
+        """Return the session of a file, given the parts of its path below a root; None if it is no transcript."""
+        return None
+
+    def parse(self, line: bytes) -> Sequence[Row]:
+        """Convert one line to its events; raises BadLine if it is not a record."""
+        return ()
+
+    def sidecar_of(self, path: str) -> str | None:
+        """Return the file with further facts about a transcript, such as its title."""
+        return None
+
+    def parse_sidecar(self, data: bytes, session: str) -> Row | None:
+        """Convert the end of that file to an event, given the session in the transcript's path."""
+        return None
+
+    def earlier_files(self, path: str) -> str | None:
+        """Return a glob pattern of the files whose first line names the session of a file that names none."""
+        return None
+
+    def lacks_prose(self, line: bytes) -> bool:
+        """Tell cheaply that a line has no prompt, reply or title, to speed up a search; False if that is not sure."""
+        return False
+
+    def skimmer(self, left_out: LeftOut, count: Callable[[TokenUsage], None]) -> Skimming | None:
+        """Return a faster parser for the first scan of old transcripts; ``count`` takes the replies left out."""
+        return None
+
+    def database(self) -> SessionDatabase:
+        """Return the reader of the database that ``database_name`` names."""
+        raise NotImplementedError
+
+    def states_answers(self, *, attended: bool) -> bool:
+        """Tell whether a result's verdict proves a person's answer; scripts and sub-agents are not attended."""
+        return False
+
+    def without_bookkeeping(self, output: str) -> str:
+        """Remove what the agent adds to the output of a call, and a reader does not need."""
+        return output
+
+    # Hook events
+
+    starts_with_prompt = False
+    """``SessionStart`` is fired only as part of the first turn."""
+    writes_end_after_stop = False
+    """The transcript gets the end of a turn only after all hooks of ``Stop`` have let it end."""
+    gate_ends_silently = False
+    """The gate can end a turn, and then no ``Stop`` is fired."""
+    polls_during_hooks = False
+    """While a hook keeps a call waiting, the agent goes on asking its model."""
+
+    def is_hooked(self, tool: str) -> bool:
+        """Tell whether every call of a tool, by its name in the transcript, fires ``PreToolUse``."""
+        return True
+
+    # Processes
+
+    status_folder = ""
+    """Folder, relative to the agent's, with a file ``PID.json`` for each process; see :meth:`parse_status`."""
+    keeps_open = False
+    """A process keeps the transcripts of its sessions open for writing."""
+    by_folder = False
+    """Only its working folder shows which session a process has."""
+    process_prefix = ""
+    """Start of the name of its processes, for ``keeps_open`` and ``by_folder``."""
+    scripts: tuple[str, ...] = ()
+    """File names of its script, if the agent itself runs in Node.js."""
+    command_variable = ""
+    """Variable in which the agent tells a command the id of its session or sub-agent."""
+    helper_prefix = ""
+    """Start of the names of child processes that are part of the agent, and not commands."""
+
+    def parse_status(self, data: bytes) -> ProcessNote | None:
+        """Parse a file of ``status_folder``; None if it is not valid."""
+        return None
+
+    def role_of(self, name: str, arguments: Sequence[str]) -> ProcessRole:
+        """Tell what a process of the agent is for."""
+        return ProcessRole()
+
+    def retries(self, folders: Sequence[Path], sessions: Collection[str], now_ms: int) -> dict[str, int]:
+        """Read when each session last repeated a failed request, if the transcript does not say. May block."""
+        return {}
+
+    def creation_of(self, name: str) -> tuple[str, int] | None:
+        """Return the id and creation time of a session, given its id or its transcript's path, for :meth:`opener`."""
+        return None
+
+    def opener(self, folders: Sequence[Path], created_ms: int) -> int | None:
+        """Read which terminal's process opened a session in the shared server. May block.
+
+        Returns:
+            Its id, 0 if that cannot be told, or None if it is not logged yet.
+        """
+        return 0
+
+    # Messages. An agent whose hook has the event ``Idle`` is woken by that hook, and needs none of these.
+
+    wakes = False
+    """:meth:`wake` starts a turn in an idle session."""
+    holds_back = ""
+    """Says why a message that the agent has taken may not begin a turn."""
+    inbox_dialog_modes: tuple[str, ...] = ()
+    """Permission modes in which a line of :meth:`inbox_line` can put a dialog before the user."""
+
+    async def wake(self, idle: IdleSession, text: str) -> bool:
+        """Give a session a text as its next prompt; returns whether the turn has begun, or raises Refused."""
+        raise NotImplementedError
+
+    def inbox_line(self, text: str) -> bytes | None:
+        """Encode a message for the socket that a process names in its status file; None without such sockets."""
+        return None

@@ -12,7 +12,11 @@ async def test_the_sample_sessions_are_active_and_contain_decisions(tmp_path):
     assert len(paths) == 4
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
     watcher = Watcher(
-        database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text, lambda: Now(NOW_MS, 1.0)
+        database,
+        {"claude": [tmp_path / "claude"], "codex": [tmp_path / "codex"]},
+        24,
+        lambda text: text,
+        lambda: Now(NOW_MS, 1.0),
     )
     await watcher.scan_once()
     bodies = [state.body for state in watcher.listed()]

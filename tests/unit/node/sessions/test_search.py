@@ -17,7 +17,7 @@ from hypothesis import strategies as st
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
 from mesh.base.db import Database
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import Kind, Row
 from node.base.messages.search import AskSearch, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
@@ -107,7 +107,7 @@ def test_skipping_lines_loses_no_words(tmp_path: Path):
     odd = made.write(tmp_path / "claude")
     for agent in ("claude", "codex"):
         for path in (tmp_path / agent).rglob("*.jsonl"):
-            read = partial(ProseLines().read, lacks_prose=FORMATS[agent].lacks_prose)
+            read = partial(ProseLines().read, lacks_prose=sessions_of(agent).lacks_prose)
             every, kept, again = (list(each_row(agent, str(path), one)) for one in (None, read, read))
             assert again == kept
             assert [text for row in kept for text in prose_in(row)] == [text for row in every for text in prose_in(row)]
@@ -117,8 +117,8 @@ def test_skipping_lines_loses_no_words(tmp_path: Path):
 @pytest.fixture
 def scanner(tmp_path: Path) -> Iterator[Scanner]:
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
-    claude, codex, gemini, opencode = ([tmp_path / agent] for agent in AGENTS)
-    watcher = Watcher(database, claude, codex, 24, redact, read_clock, gemini, opencode)
+    folders = {agent: [tmp_path / agent] for agent in AGENTS}
+    watcher = Watcher(database, folders, 24, redact, read_clock)
     yield Scanner(Conversations(database, watcher, redact))
     database.close()
 

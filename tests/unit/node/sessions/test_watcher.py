@@ -30,7 +30,9 @@ class World:
     def open(self):
         self.database = Database(self.path, store.SCHEMA)
         redact = lambda text: text.replace(CANARY, "[secret]")  # noqa: E731
-        self.watcher = Watcher(self.database, [self.claude], [self.codex], 24, redact, lambda: self.now)
+        self.watcher = Watcher(
+            self.database, {"claude": [self.claude], "codex": [self.codex]}, 24, redact, lambda: self.now
+        )
         self.changed = self.watcher.changes()
 
     def reopen(self):
@@ -565,6 +567,6 @@ async def test_sessions_in_several_folders_are_listed(world, tmp_path):
     session("private").write(world.claude)
     session("work").write(tmp_path / "claude-work")
     folders = [world.claude, tmp_path / "claude-work", world.claude]
-    watcher = Watcher(world.database, folders, [world.codex], 24, str, lambda: world.now)
+    watcher = Watcher(world.database, {"claude": folders, "codex": [world.codex]}, 24, str, lambda: world.now)
     await watcher.scan_once()
     assert {state.body.session for state in watcher.listed()} == {"private", "work"}

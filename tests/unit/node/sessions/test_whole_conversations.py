@@ -9,9 +9,9 @@ from pathlib import Path
 
 import pytest
 
+from node.base.agents.opencode import database as opencode_db
 from node.base.agents.transcript import Kind
 from node.sessions import conversations
-from node.sessions.transcripts import opencode_db
 from tests.homes import recorded
 
 SESSION = "ses_d54ce68cfffeqcmwc4embbY8WV"

@@ -38,7 +38,7 @@ def note(folder, pid, session="s", start=None, **more):
 
 
 def look(folder, now=None):
-    return AgentProcesses([folder], [str(folder / "rollouts")]).look(now or read_clock()).found
+    return AgentProcesses({"claude": [folder]}).look(now or read_clock()).found
 
 
 @pytest.mark.parametrize(
@@ -52,7 +52,7 @@ def test_agents_without_files_of_their_process_are_found_by_their_program(tmp_pa
         [tmp_path / program, script], cwd=tmp_path, stdin=subprocess.PIPE, stdout=subprocess.PIPE
     ) as process:
         process.stdout.readline()
-        found = AgentProcesses([], []).look(read_clock(), by_folder=True).terminals
+        found = AgentProcesses({}).look(read_clock(), by_folder=True).terminals
     assert [(one.agent, one.pid) for one in found if one.cwd == str(tmp_path)] == (
         [(agent, process.pid)] if agent else []
     )
@@ -60,7 +60,7 @@ def test_agents_without_files_of_their_process_are_found_by_their_program(tmp_pa
 
 def test_a_status_file_that_is_being_rewritten_does_not_end_its_session(tmp_path, sleeper):
     note(tmp_path, sleeper.pid)
-    processes = AgentProcesses([tmp_path], [])
+    processes = AgentProcesses({"claude": [tmp_path]})
     processes.look(read_clock())
     (tmp_path / "sessions" / f"{sleeper.pid}.json").write_text("")
     assert [running.life.state for running in processes.look(read_clock()).found] == ["alive"]
@@ -144,7 +144,7 @@ def test_the_start_of_the_newest_child_is_read(tmp_path):
 
 def test_idleness_needs_two_samples(tmp_path, sleeper):
     note(tmp_path, sleeper.pid)
-    processes = AgentProcesses([tmp_path], [str(tmp_path / "rollouts")])
+    processes = AgentProcesses({"claude": [tmp_path]})
     begun = read_clock()
     assert processes.look(begun).found[0].life.quiet_since_ms is None
     assert processes.look(Now(begun.wall_ms, begun.steady_s + 1)).found[0].life.quiet_since_ms is None
@@ -162,7 +162,7 @@ def test_a_process_that_uses_the_processor_is_not_idle(tmp_path):
     try:
         busy.stdout.readline()
         note(tmp_path, busy.pid)
-        processes = AgentProcesses([tmp_path], [str(tmp_path / "rollouts")])
+        processes = AgentProcesses({"claude": [tmp_path]})
         now = read_clock()
         processes.look(now)
         before, deadline = used_ticks(busy.pid), time.monotonic() + 20
@@ -184,7 +184,7 @@ def test_a_codex_process_is_recognised_by_its_open_transcript(tmp_path):
     with path.open("a") as held, (tmp_path / "other").open("w") as other, earlier.open() as read:
         process = subprocess.Popen([str(program), "60"], stdin=read, stdout=held, stderr=other)
     try:
-        processes = AgentProcesses([tmp_path], [os.path.realpath(tmp_path / "sessions")])
+        processes = AgentProcesses({"codex": [tmp_path]})
         deadline = time.monotonic() + 10
         found = []
         while not found and time.monotonic() < deadline:
@@ -212,7 +212,7 @@ def test_a_standalone_codex_is_known_as_such_while_it_has_no_transcript_open(tmp
     with subprocess.Popen(words, stdin=inner, stdout=subprocess.PIPE, env={"CODEX_HOME": str(tmp_path)}) as process:
         try:
             process.stdout.readline()
-            terminals = AgentProcesses([], [os.path.realpath(tmp_path / "sessions")]).look(read_clock()).terminals
+            terminals = AgentProcesses({"codex": [tmp_path]}).look(read_clock()).terminals
         finally:
             os.close(outer)
             os.close(inner)
@@ -231,7 +231,7 @@ def test_a_resting_session_is_described_again_only_after_a_change(tmp_path, slee
     monkeypatch.setattr(processes_module, "is_typed_into", lambda _: bool(typists))
     monkeypatch.setattr(processes_module, "STAMP_S", float("-inf"))
     note(tmp_path, sleeper.pid, status="idle")
-    processes = AgentProcesses([tmp_path], [])
+    processes = AgentProcesses({"claude": [tmp_path]})
 
     def life():
         return processes.look(read_clock(), resting={("claude", "s")}).found[0].life
@@ -254,4 +254,4 @@ def test_a_resting_session_is_described_again_only_after_a_change(tmp_path, slee
 @pytest.mark.parametrize(("cwd", "count"), [("tasks/ask-a/tmpb", 0), ("tasks/a/tree", 1), ("ask-a/tmpb", 1)])
 def test_an_agent_that_the_node_asks_is_no_session(tmp_path, sleeper, cwd, count):
     note(tmp_path, sleeper.pid, cwd=str(tmp_path / cwd))
-    assert len(AgentProcesses([tmp_path], [], tasks_dir=tmp_path / "tasks").look(read_clock()).found) == count
+    assert len(AgentProcesses({"claude": [tmp_path]}, tasks_dir=tmp_path / "tasks").look(read_clock()).found) == count

@@ -15,7 +15,7 @@ from markdown_it import MarkdownIt
 
 from hive.redaction.redact import redact
 from mesh.base.errors import Usage
-from node.base.agents.formats import FORMATS
+from node.base.agents.formats import sessions_of
 from node.base.messages.sessions import TurnPart
 from node.cli.record import cast, document, output, svg
 from node.cli.record.frames import Animation, Frame, Span
@@ -32,7 +32,7 @@ FACTS = {"session": HOSTILE, "agent": "claude", "title": HOSTILE, "project": "sh
 
 
 def parts_of(made, period=ALWAYS, read=all_parts):
-    rows = (row for line in made.lines for row in FORMATS["claude"].parse(line.encode()))
+    rows = (row for line in made.lines for row in sessions_of("claude").parse(line.encode()))
     return [
         {"role": part.role, **turns_json([part])[0]["parts"][0]}
         for part in read(rows, redact, period)

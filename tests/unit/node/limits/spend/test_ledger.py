@@ -43,7 +43,9 @@ class Machine:
 
     def open(self, zone="UTC"):
         self.sessions = Database(self.folder / "sessions.db", sessions_store.SCHEMA, durable=False)
-        self.watcher = Watcher(self.sessions, [self.claude], [self.folder / "codex"], 24, str, lambda: self.now)
+        self.watcher = Watcher(
+            self.sessions, {"claude": [self.claude], "codex": [self.folder / "codex"]}, 24, str, lambda: self.now
+        )
         database = Database(self.folder / "spend.db", store.SCHEMA, durable=False)
         self.ledger = FleetLedger(
             database, self.watcher, PriceFile(self.prices), lambda: self.now, Calendar(ZoneInfo(zone))

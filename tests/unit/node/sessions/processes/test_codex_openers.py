@@ -3,7 +3,7 @@
 import sqlite3
 from contextlib import closing
 
-from node.sessions.processes.codex_openers import LOGGED_MS, Openers
+from node.sessions.processes.openers import LOGGED_MS, Openers
 from node.sessions.processes.process_scan import AgentProcess, ProcessLook
 from node.sessions.processes.terminals import AgentTerminal, assign
 from node.sessions.status.session_list import Candidate
@@ -31,15 +31,15 @@ def log(folder, pid, late_ms):
 
 
 def test_the_terminal_is_waited_for_then_read_and_never_chosen_among_two(tmp_path):
-    openers = Openers([tmp_path])
+    openers = Openers({"codex": [tmp_path]})
     log(tmp_path, 12, -50)
     assert openers.read(LOOK, CREATED_MS + 100) == {SESSION: None}
-    assert Openers([tmp_path]).read(LOOK, CREATED_MS + LOGGED_MS) == {SESSION: 0}
+    assert Openers({"codex": [tmp_path]}).read(LOOK, CREATED_MS + LOGGED_MS) == {SESSION: 0}
     log(tmp_path, 11, 40)
     log(tmp_path, 12, 2_000)
     assert openers.read(LOOK, CREATED_MS + 2_500) == {SESSION: 11}
     log(tmp_path, 12, 90)
-    assert Openers([tmp_path]).read(LOOK, CREATED_MS + 2_500) == {SESSION: 0}
+    assert Openers({"codex": [tmp_path]}).read(LOOK, CREATED_MS + 2_500) == {SESSION: 0}
     assert openers.read(ProcessLook(LOOK.found, terminals=TERMINALS[:1]), CREATED_MS) == {}
 
 

@@ -5,7 +5,7 @@ from contextlib import closing
 
 import pytest
 
-from node.sessions.processes.codex_retries import latest_retries
+from node.base.agents.codex.log_database import latest_retries
 
 TABLE = "CREATE TABLE logs (ts, ts_nanos, target, thread_id); INSERT INTO logs VALUES "
 RETRY = "'codex_core::responses_retry'"

@@ -29,7 +29,7 @@ async def test_a_new_status_is_published_without_delay_and_a_flood_is_combined(t
         publish=publish, entries=lambda kind: [], may=lambda role: True, wake=len, members_now=members
     )
     with closing(Database(tmp_path / "sessions.db", store.SCHEMA)) as database:
-        watcher = Watcher(database, [], [], 24, str, clock)
+        watcher = Watcher(database, {}, 24, str, clock)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(SessionPublisher(replica, watcher, SimpleNamespace(seal=bytes), clock, list).run)
             for name in ["UserPromptSubmit", "Stop"] * 100 + ["PermissionRequest"]:

@@ -18,11 +18,12 @@ from mesh.base.clock import read_clock
 from mesh.base.db import Database
 from mesh.base.errors import Refused, Usage
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.base.agents.formats import sessions_of
+from node.base.agents.parts.sessions import IdleSession
 from node.base.messages import say as wire
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks, is_marked
 from node.sessions.delivery.service import CONTINUED_MAX, Delivery, SenderRank
-from node.sessions.delivery.wake_codex import wake_codex
 from node.sessions.say import store
 from node.sessions.say.delivery import KEPT_MS, SayDelivery, open_say_delivery
 from node.sessions.say.queue import SESSION_QUEUED_MAX, MessageQueue
@@ -39,20 +40,18 @@ class Machine:
         self.restart()
 
     def restart(self) -> None:
-        self.delivery = Delivery(lambda _: self.paused, lambda: True, self.wake, AsyncMock(return_value=False))
+        self.delivery = Delivery(lambda _: self.paused, lambda _: True, self.wake, AsyncMock(return_value=False))
         queue = MessageQueue(self.database, self)
         self.say = SayDelivery(queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir))
         self.delivery.senders.add(self.say, SenderRank.SAY)
 
-    async def wake(self, session: str, text: str) -> bool:
-        return await wake_codex(
-            [Path("/nonexistent")], lambda *_: SimpleNamespace(path=None, served=True), session, text
-        )
+    async def wake(self, key: tuple[str, str], text: str) -> bool:
+        return await sessions_of(key[0]).wake(IdleSession(key[1], Path("/nonexistent"), key[0], True), text)
 
     def listed(self) -> list[Any]:
         bodies = (
             SimpleNamespace(agent=agent, session="s", project="shop", status=self.status, turn_status=self.status)
-            for agent in ("claude", "codex", "gemini")
+            for agent in ("claude", "codex", "other")
         )
         return [SimpleNamespace(body=body, source="transcript") for body in bodies]
 
@@ -135,7 +134,7 @@ async def test_a_turn_is_continued_only_as_often_as_claude_obeys(machine: Machin
 
 
 async def test_a_paused_session_is_neither_continued_nor_woken(machine: Machine, nursery: trio.Nursery):
-    machine.status, machine.paused, machine.delivery.wake_codex = "your_turn", True, AsyncMock(return_value=True)
+    machine.status, machine.paused, machine.delivery.wake_directly = "your_turn", True, AsyncMock(return_value=True)
     nursery.start_soon(machine.say.run)
     entry = await machine.say.queue("codex", "s", "one")
     await wait_all_tasks_blocked()
@@ -183,11 +182,11 @@ async def test_messages_that_cannot_be_delivered_are_refused(machine: Machine):
             await machine.say.queue("codex", "s", text)
     for _ in range(SESSION_QUEUED_MAX):
         await machine.say.queue("codex", "s", "x")
-    machine.delivery.has_hooks = lambda: False
+    machine.delivery.has_hooks = lambda _: False
     for agent, session, reason in (
         ("codex", "s", "limit"),
         ("codex", "t", "ended"),
-        ("gemini", "s", "agent"),
+        ("other", "s", "agent"),
         ("claude", "s", "no_hooks"),
     ):
         with pytest.raises(Refused) as refused:

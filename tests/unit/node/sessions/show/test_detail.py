@@ -31,7 +31,11 @@ def clock():
 def watcher(tmp_path, clock):
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
     yield Watcher(
-        database, [tmp_path / "claude"], [tmp_path / "codex"], 24, lambda text: text.replace(CANARY, "[secret]"), clock
+        database,
+        {"claude": [tmp_path / "claude"], "codex": [tmp_path / "codex"]},
+        24,
+        lambda text: text.replace(CANARY, "[secret]"),
+        clock,
     )
     database.close()
 

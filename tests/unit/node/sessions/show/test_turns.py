@@ -35,8 +35,8 @@ EDIT = {"file_path": "a.py", "old_string": "x = 1", "new_string": "x = 2"}
 @pytest.fixture
 def conversations(tmp_path: Path) -> Iterator[Conversations]:
     database = Database(tmp_path / "sessions.db", store.SCHEMA)
-    claude, codex, gemini, opencode = ([tmp_path / agent] for agent in AGENTS)
-    yield Conversations(database, Watcher(database, claude, codex, 24, redact, read_clock, gemini, opencode), redact)
+    folders = {agent: [tmp_path / agent] for agent in AGENTS}
+    yield Conversations(database, Watcher(database, folders, 24, redact, read_clock), redact)
     database.close()
 
 

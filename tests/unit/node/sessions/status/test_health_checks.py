@@ -67,7 +67,9 @@ class Machine:
 
     def start(self):
         self.database = Database(self.folder / "sessions.db", store.SCHEMA)
-        self.watcher = Watcher(self.database, [self.folder / "claude"], [self.folder / "codex"], 24, redact, self.now)
+        self.watcher = Watcher(
+            self.database, {"claude": [self.folder / "claude"], "codex": [self.folder / "codex"]}, 24, redact, self.now
+        )
         self.history = HealthHistory(self.journal, self.wall_ms)
         self.watcher.recall_findings(self.history.recalled())
 

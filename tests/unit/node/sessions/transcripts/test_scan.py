@@ -21,7 +21,7 @@ def polling(monkeypatch):
 
 
 def scan_of(tmp_path):
-    return TranscriptScan(roots([tmp_path / "claude"], [tmp_path / "codex"]), [])
+    return TranscriptScan(roots({"claude": [tmp_path / "claude"], "codex": [tmp_path / "codex"]}), [])
 
 
 def listed(tmp_path):

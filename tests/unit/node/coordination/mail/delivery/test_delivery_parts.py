@@ -15,6 +15,7 @@ import pytest
 import trio
 
 from node.base.agents.codex.transcript import parse_line_untrusted
+from node.base.agents.formats import sessions_of
 from node.base.operations.caller import ProcessKey
 from node.coordination.mail.delivery import history
 from node.coordination.mail.delivery.history import History
@@ -25,8 +26,8 @@ from node.coordination.roles.proven_caller import Party
 from node.hooks.marks import Marks, is_marked
 from node.hooks.protocol import MAIL_SENTENCE
 from node.limits.checkpoints.checkpoint import persons_words
+from node.sessions.delivery.inbox_sockets import post_to_inbox
 from node.sessions.delivery.transcript_search import find_ids
-from node.sessions.delivery.wake_claude import post_to_inbox
 from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import Codex
 
@@ -132,10 +133,13 @@ def test_a_mark_stays_while_any_part_wants_it_and_not_over_a_restart(tmp_path: P
 def test_the_inbox_socket_gets_the_sentence_no_token_and_only_from_its_own_process():
     with tempfile.TemporaryDirectory() as folder, socket.socket(socket.AF_UNIX) as listener:
         path = f"{folder}/s"
-        assert not trio.run(post_to_inbox, path, os.getpid())
+        assert not trio.run(post_to_inbox, path, os.getpid(), b"")
         listener.bind(path)
         listener.listen()
-        assert [trio.run(post_to_inbox, path, pid) for pid in (os.getppid(), os.getpid())] == [False, True]
+        assert [
+            trio.run(post_to_inbox, path, pid, sessions_of("claude").inbox_line(MAIL_SENTENCE))
+            for pid in (os.getppid(), os.getpid())
+        ] == [False, True]
         lines = []
         for _ in range(2):
             with listener.accept()[0] as connection, connection.makefile() as file:

@@ -9,10 +9,8 @@ from __future__ import annotations
 
 import os
 import re
-import stat
 from collections.abc import Callable, Iterator
 from contextlib import closing
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
@@ -20,9 +18,10 @@ from mesh.base.db import Connection
 from mesh.base.errors import MeshError
 from mesh.base.readonly_db import WholeFile
 from node.base.agents.opencode import transcript as opencode
+from node.base.agents.parts.sessions import Cursor, Listed, MessagesRead
 from node.base.agents.transcript import LINE_BYTES_MAX, BadLine, Row, instant_ms
+from node.base.system.files import database_stamp
 
-AGENT = "opencode"
 READ_MS_MAX = 20_000
 """Milliseconds that one reading of opencode's database may take; then it is left out until it changes."""
 PARTS_MAX = 256
@@ -35,8 +34,6 @@ LINEAGE_MAX = 64
 """Parents of one of opencode's sessions that are followed; the last one counts as the session."""
 
 T = TypeVar("T")
-Cursor = tuple[int, bytes]
-"""Creation time and id of a message."""
 
 _ID = re.compile(rb"[\w-]{1,64}\Z")
 _DATA = f"iif(octet_length(data) <= {LINE_BYTES_MAX}, CAST(data AS BLOB), x'')"
@@ -54,52 +51,8 @@ _SESSIONS = """
 """  # noqa: E501
 
 
-@dataclass(frozen=True, slots=True)
-class Listed:
-    """A session in the database.
-
-    Attributes:
-        checksum: Changes with its latest messages and their parts, which ``updated_ms`` does not.
-    """
-
-    session: str
-    helper: bool
-    updated_ms: int
-    checksum: int
-
-
-@dataclass(slots=True)
-class MessagesRead:
-    """Result of reading on in a session.
-
-    Attributes:
-        cursor: The last message that will not change any more; the next reading starts after it.
-        bad: Number of invalid records up to it.
-    """
-
-    cursor: Cursor
-    messages: int = 0
-    bytes_read: int = 0
-    bad: int = 0
-    more: bool = False
-
-
-def stamp(database: str) -> tuple[tuple[int, int, int], ...]:
-    """Return a value that changes when the database is written; empty if it is not a regular file."""
-    found = []
-    for path in (database, f"{database}-wal"):
-        try:
-            status = os.lstat(path)
-        except OSError:
-            break
-        if not stat.S_ISREG(status.st_mode):
-            return ()
-        found.append((status.st_size, status.st_mtime_ns, status.st_ino))
-    return tuple(found)
-
-
 def _query(database: str, work: Callable[[Connection], T]) -> T:
-    if not stamp(database):
+    if not database_stamp(database):
         raise BadLine("it is not a regular file")
     try:
         with closing(WholeFile(Path(database), changing=True)) as file:

@@ -1,0 +1,30 @@
+"""Gemini CLI's sessions: chat logs, of which a resumed session can have several."""
+
+from __future__ import annotations
+
+import glob
+import os
+
+from node.base.agents.gemini import transcript
+from node.base.agents.parts.sessions import SessionsPart
+
+
+class _Sessions(SessionsPart):
+    roots = ("tmp",)
+    rewrites = True
+    spans_files = True
+    by_folder = True
+    process_prefix = "gemini"
+    scripts = ("gemini", "gemini.js")
+
+    owner_of = staticmethod(transcript.owner_of)
+    parse = staticmethod(transcript.parse_line_untrusted)
+    sidecar_of = staticmethod(transcript.sidecar_of)
+    parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
+
+    def earlier_files(self, path: str) -> str:
+        """A log that is begun while a session resumes has no first line, but the names of its logs end alike."""
+        return f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"
+
+
+PART = _Sessions()
