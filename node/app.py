@@ -75,7 +75,7 @@ from node.machines.upkeep.feature import UPKEEP
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
 from node.sessions.record.feature import RECORD
 from node.sessions.search.feature import SEARCH
-from node.tasks.feature import CLUSTERS, NOTIFIER, TASK_COMMANDS, TASKS
+from node.tasks.feature import CLUSTERS, NOTIFIER, SEVERAL_RUNS, TASK_COMMANDS, TASKS
 from node.terminals.attach.feature import ATTACH
 from node.terminals.checkouts.feature import WORKTREES
 from node.terminals.dialogs.feature import DIALOGS
@@ -89,7 +89,7 @@ from node.web.phone_access.feature import PHONES
 
 FEATURES: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
-    INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, CLUSTERS,
+    INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, CLAUDE_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,

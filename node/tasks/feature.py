@@ -146,6 +146,18 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
 )
 
 
+SEVERAL_RUNS: Feature[object] = Feature(
+    "tasks",
+    "node.tasks.several.handlers:SeveralHandlers",
+    operations=(
+        Operation("run.names", "names", agents="unchecked"),
+        Operation("run.several", "run", agents="allowed", person_only=RUNNING, shows_presence=True, command="run"),
+        Operation("run.follow", "follow", agents="allowed", command="run"),
+        Operation("run.watch", "watch", agents="refused", shows_presence=True, command="run --watch"),
+    ),
+)
+
+
 def _announce_clusters(node: Node, nursery: Supervisor) -> None:
     if named := node.get(TASKS).context.clusters.named:
         node.overlay.announce_clusters(tuple(named))

@@ -119,7 +119,7 @@ async def sweep_output(context: TaskContext) -> None:
         for task in found:
             if (
                 excess > 0
-                and not _has_only_copy(task)
+                and not has_only_copy(task)
                 and task.spec.terminal is None
                 and context.is_mine(task.key.requester)
                 and not _is_in_use(context, task)
@@ -136,7 +136,13 @@ async def sweep_output(context: TaskContext) -> None:
         kept += len(found) - len(old)
 
 
-def _has_only_copy(task: Task) -> bool:
+async def delete_early(context: TaskContext, task: Task) -> None:
+    """Delete a task that has ended, with the same care as an old one."""
+    if not _is_in_use(context, task) and await _release(context, task):
+        await _delete(context, [task])
+
+
+def has_only_copy(task: Task) -> bool:
     """Return whether a requested task has artifacts, or changes that are not in the user's repository."""
     if task.key.side == WORKED or not task.result_bytes:
         return False
@@ -153,7 +159,7 @@ async def _release(context: TaskContext, task: Task) -> bool:
     if task.key.side == WORKED:
         is_untaken = bool(task.result_bytes) and not task.fetched_ms and context.is_mine(task.key.requester)
     else:
-        is_untaken = _has_only_copy(task)
+        is_untaken = has_only_copy(task)
     is_at_risk = (is_untaken or _was_not_collected(task)) and has_work(folder, task.inode)
     if is_at_risk or has_restored_files(folder, task.inode):
         return await clear_work(context, folder, task.inode)

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 
 import trio
@@ -32,9 +32,9 @@ from node.sessions.transcripts.workspace import read_place
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions
 from node.tasks.requester.notifier import Notifier
-from node.tasks.requester.placement import REQUIREMENTS_MAX, Requirement, read_requirements
+from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement, read_requirements
 from node.tasks.requester.resume import FollowUp
-from node.tasks.requester.submit import RunRequest
+from node.tasks.requester.submit import RunRequest, SubmittedTask
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
@@ -170,7 +170,7 @@ class TaskHandlers:
         for note in notes:
             await call.event({"kind": "note", "text": note})
         await self._tell_task(call, task)
-        return self.tasks.json(task) if call.flag("detach") else await self._follow(call, task.key, 0)
+        return self.tasks.json(task) if call.flag("detach") else await self.follow(call, task.key, 0)
 
     async def _begin(
         self,
@@ -181,45 +181,23 @@ class TaskHandlers:
         takes_input: bool = False,
         tty: TtySpec | None = None,
     ) -> object:
-        timeout = call.optional_text("timeout", bytes_max=16)
-        cwd = call.optional_text("cwd", bytes_max=8192)
-        name = call.text("node", bytes_max=256)
-        gateway = None if call.args.get("where") else self.tasks.context.clusters.gateway_of(name, self.replica)
-        member = gateway or await self._machine(
-            call, cwd if call.flag("tree") else None, timeout, agent, takes_input=takes_input
-        )
-        may_send = call.flag("yes") or call.flag("may_send")
-        sends_files = call.flag("tree") or (agent is not None and bool(call.args.get("with")))
-        if sends_files and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
-            _refuse_strangers_tree(member, Path(cwd), names_files=bool(call.args.get("with")))
-        wanted = RunRequest(
-            member.node,
-            argv,
-            cwd=None if cwd is None else Path(cwd),
-            tree=call.flag("tree"),
-            ref=call.optional_text("ref", bytes_max=1024) or "",
-            setup=not call.flag("no_setup"),
-            setup_yes=call.flag("yes") or call.flag("may_set_up"),
-            timeout_s=None if timeout is None else parse_duration_s(timeout),
-            yes=may_send,
-            detach=call.flag("detach"),
-            env=_lent(call),
-            takes_input=takes_input,
-            agent=agent,
-            artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
-            calling_agent=call.agent,
-            tty=tty,
-            cluster=name if gateway else "",
-            auto_setup=auto_setup_choice(call),
-            workspace=_workspace(call),
-            history=checked_history(call.optional_text("history")),
-            access=_access(call),
-            with_paths=tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
-            keep_dirty=call.flag("keep_dirty"),
-        )
-        begun = await self.tasks.start(wanted)
+        member, cluster = await self.find_worker(call, call.text("node", bytes_max=256), agent, takes_input=takes_input)
+        wanted = request_of(call, argv, member, cluster, agent)
+        begun = await self.tasks.start(replace(wanted, takes_input=takes_input, tty=tty))
+        await self.tell_sent(call, begun)
+        await self._tell_task(call, begun.task)
+        if call.flag("detach"):
+            if wanted.timeout_s is not None and member.linked and call.agent is None:
+                await self._tell_approval(call, begun.task.key, LIMIT_REPLY_S)
+            elif call.flag("live"):
+                await self._tell_approval(call, begun.task.key, REPLY_S)
+            return self.tasks.json(begun.task)
+        return await self.follow(call, begun.task.key, 0)
+
+    async def tell_sent(self, call: Call, begun: SubmittedTask) -> None:
+        """Send events about the untracked files of a new task, and its notes."""
         if begun.untracked:
-            new = self.named.report_new(member.node, begun.task.spec.repository, begun.untracked)
+            new = self.named.report_new(begun.task.worker, begun.task.spec.repository, begun.untracked)
             await call.event(
                 {
                     "kind": "untracked",
@@ -231,47 +209,48 @@ class TaskHandlers:
             )
         for note in (*begun.notes, *begun.left_out):
             await call.event({"kind": "note", "text": note})
-        await self._tell_task(call, begun.task)
-        if call.flag("detach"):
-            if timeout is not None and member.linked and call.agent is None:
-                await self._tell_approval(call, begun.task.key, LIMIT_REPLY_S)
-            elif call.flag("live"):
-                await self._tell_approval(call, begun.task.key, REPLY_S)
-            return self.tasks.json(begun.task)
-        return await self._follow(call, begun.task.key, 0)
 
     async def _tell_task(self, call: Call, task: Task) -> None:
         await call.event({"kind": "task", "task": self.tasks.json(task), "top": os.fsdecode(task.origin)})
 
-    async def _machine(
-        self, call: Call, cwd: str | None, timeout: str | None, agent: AgentSpec | None, *, takes_input: bool
-    ) -> Member:
-        """Find the machine by its name; for ``any`` choose one, and send a note with the reasons."""
-        self._check_member()
-        text = call.text("node", bytes_max=256)
-        where = call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256)
-        if text.strip().lower() != ANY:
-            if where:
+    async def find_worker(
+        self, call: Call, name: str, agent: AgentSpec | None = None, *, takes_input: bool = False
+    ) -> tuple[Member, str]:
+        """Find a machine by its name, or a cluster's gateway and that name; for ``any`` choose a machine, and send a
+        note with the reasons.
+        """
+        has_where = bool(call.args.get("where"))
+        if not has_where and (gateway := self.tasks.context.clusters.gateway_of(name, self.replica)):
+            return gateway, name
+        if name.strip().lower() != ANY:
+            self._check_member()
+            if has_where:
                 raise Usage("--where needs `any` as the machine", hint="hivemesh run any --where ... -- CMD")
-            return find_other(text, self.replica.me, self.replica.members(), prefer_live=True)
-        place, seconds = None if cwd is None else Path(cwd), None if timeout is None else parse_duration_s(timeout)
-        name, login = (agent.agent, agent.login) if agent else ("", "")
-        choice = await self.tasks.pick(
-            place,
-            seconds,
-            where,
-            name,
-            takes_input=takes_input,
-            by_agent=call.agent is not None,
-            login=login,
-            new_option="--with" if call.args.get("with") else "",
-            access=_access(call),
-        )
+            return find_other(name, self.replica.me, self.replica.members(), prefer_live=True), ""
+        choice = await self.pick(call, agent, takes_input=takes_input)
         others = f"; not {', '.join(choice.others)}" if choice.others else ""
         await call.event({"kind": "note", "text": f"chose {choice.why}{others}"})
         member = self.replica.member(choice.node)
         assert member is not None, "only members are chosen"
-        return member
+        return member, ""
+
+    async def pick(
+        self, call: Call, agent: AgentSpec | None = None, *, takes_input: bool = False, asks_all: bool = False
+    ) -> Choice:
+        """Ask the owner's machines whether they would run the task of a call; raises Refused if none would."""
+        self._check_member()
+        return await self.tasks.pick(
+            _cwd(call) if call.flag("tree") else None,
+            _timeout_s(call),
+            call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256),
+            agent.agent if agent else "",
+            takes_input=takes_input,
+            by_agent=call.agent is not None,
+            login=agent.login if agent else "",
+            new_option="--with" if call.args.get("with") else "",
+            access=_access(call),
+            asks_all=asks_all,
+        )
 
     def _check_member(self) -> None:
         """Refuse new tasks on an expelled machine, because no other machine would ever accept them."""
@@ -292,7 +271,7 @@ class TaskHandlers:
             if task.spec.agent is not None and task.spec.step is None and task.key.side == REQUESTED:
                 yield task.created_ms, task.spec.project, task.spec.agent.agent
 
-    async def _follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> object:
+    async def follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> object:
         """Send events about a task until it is finished; the caller can cancel the task with a signal."""
         with self.notices.watching(key):
             return await self._follow_watched(call, key, offset, output=output)
@@ -434,7 +413,7 @@ class TaskHandlers:
         since = call.optional_integer("since", low=0, high=1 << 62) or 0
         await self._tell_task(call, task)
         if call.flag("follow"):
-            return await self._follow(call, task.key, since)
+            return await self.follow(call, task.key, since)
         await self._tell_output(call, task.key, since, wait=False)
         return self.tasks.json(task)
 
@@ -442,10 +421,14 @@ class TaskHandlers:
         """Wait until a task is finished."""
         task = self._task(call)
         await self._tell_task(call, task)
-        return await self._follow(call, task.key, 0, output=False)
+        return await self.follow(call, task.key, 0, output=False)
 
     def _task(self, call: Call) -> Task:
-        task = self.tasks.task(call.text("task", bytes_max=128))
+        return self.readable_task(call, call.text("task", bytes_max=128))
+
+    def readable_task(self, call: Call, text: str) -> Task:
+        """Find a task that the caller may read by the start of its id; raises Usage or Refused."""
+        task = self.tasks.task(text)
         if not may_read_task(call, self.tasks, task):
             call.check_read(None, "this task")
         return task
@@ -522,6 +505,49 @@ class _Answers:
         return sorted(
             {end, *(record.offset for record in self._tasks.answers(self._key) if piece.offset < record.offset < end)}
         )
+
+
+def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent: AgentSpec | None = None) -> RunRequest:
+    """Read the arguments of a call that starts a task on a machine; raises Usage or Refused."""
+    cwd = _cwd(call)
+    may_send = call.flag("yes") or call.flag("may_send")
+    sends_files = call.flag("tree") or (agent is not None and bool(call.args.get("with")))
+    if sends_files and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
+        _refuse_strangers_tree(member, cwd, names_files=bool(call.args.get("with")))
+    return RunRequest(
+        member.node,
+        argv,
+        cwd=cwd,
+        tree=call.flag("tree"),
+        ref=call.optional_text("ref", bytes_max=1024) or "",
+        setup=not call.flag("no_setup"),
+        setup_yes=call.flag("yes") or call.flag("may_set_up"),
+        timeout_s=_timeout_s(call),
+        yes=may_send,
+        detach=call.flag("detach"),
+        env=_lent(call),
+        agent=agent,
+        artifacts=tuple(call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+        calling_agent=call.agent,
+        cluster=cluster,
+        auto_setup=auto_setup_choice(call),
+        workspace=_workspace(call),
+        history=checked_history(call.optional_text("history")),
+        access=_access(call),
+        with_paths=tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+        keep_dirty=call.flag("keep_dirty"),
+        shard=(1, 1) if call.flag("split") else None,
+    )
+
+
+def _cwd(call: Call) -> Path | None:
+    cwd = call.optional_text("cwd", bytes_max=8192)
+    return None if cwd is None else Path(cwd)
+
+
+def _timeout_s(call: Call) -> int | None:
+    timeout = call.optional_text("timeout", bytes_max=16)
+    return None if timeout is None else parse_duration_s(timeout)
 
 
 def tty_of(call: Call) -> TtySpec:

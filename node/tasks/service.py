@@ -11,7 +11,7 @@ import sys
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Iterator, Mapping, Sequence
 from contextlib import asynccontextmanager, closing, contextmanager
 from dataclasses import replace
-from functools import reduce
+from functools import partial, reduce
 from pathlib import Path
 
 import trio
@@ -56,7 +56,7 @@ from node.tasks.agent.session_row import session_of
 from node.tasks.agent.setup import installed
 from node.tasks.apply.apply import Results
 from node.tasks.environment.user_shell import UserShell
-from node.tasks.gc import follow_cache_limit, remove_orphans, run_sweeps
+from node.tasks.gc import delete_early, follow_cache_limit, remove_orphans, run_sweeps
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.launcher.probe import SandboxProbe, probe_sandbox
 from node.tasks.requester.agent_limits import caller_id
@@ -147,6 +147,11 @@ class Tasks:
         """Tracker of the tasks that this machine requested, for jobs, which record their tasks themselves."""
         return self._tracker
 
+    @property
+    def submitter(self) -> TaskSubmitter:
+        """Creates tasks from users' requests."""
+        return self._submitter
+
     async def pick(
         self,
         cwd: Path | None,
@@ -159,6 +164,7 @@ class Tasks:
         login: str = "",
         access: Access = DEFAULT_ACCESS,
         new_option: str = "",
+        asks_all: bool = False,
     ) -> Choice:
         """Choose one of the user's machines for a command or an agent; see
         :meth:`node.tasks.requester.placement.Placement.pick`.
@@ -182,6 +188,7 @@ class Tasks:
             login=login,
             access=access,
             new_option=new_option,
+            asks_all=asks_all,
         )
 
     async def retry(
@@ -608,7 +615,7 @@ async def _run_services(
     queue = TaskQueue(context, inbox, prompts)
     input_sender, server, capacity = (
         InputSender(context, tracker),
-        TaskServer(context, queue),
+        TaskServer(context, queue, partial(delete_early, context)),
         CapacityServer(context),
     )
     handlers = dict.fromkeys((PURPOSE_OFFER, PURPOSE_FOLLOW, PURPOSE_CANCEL), server.serve) | {

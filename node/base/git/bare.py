@@ -41,6 +41,20 @@ def make_bare(folder: Path, *, sha256: bool, alternates: Iterable[Path] = ()) ->
     (folder / "HEAD").write_bytes(b"ref: refs/heads/main\n")
 
 
+def copy_bare(source: Path, folder: Path) -> None:
+    """Copy a repository; its objects, which never change, are hard links where possible. Raises OSError."""
+
+    def copy(old: str, new: str) -> None:
+        parts = Path(old).relative_to(source).parts
+        if parts[0] == "objects" and parts[1] != "info":
+            with suppress(OSError):
+                os.link(old, new)
+                return
+        shutil.copy2(old, new)
+
+    shutil.copytree(source, folder, copy_function=copy)
+
+
 def object_id(kind: str, content: bytes, *, sha256: bool) -> str:
     """Compute git's id of an object."""
     data = b"%s %d\0%s" % (kind.encode(), len(content), content)

@@ -245,10 +245,15 @@ class Follow:
 
 @dataclass(frozen=True, slots=True)
 class Cancel:
-    """Request to end a task, or not to start it."""
+    """Request to end a task, or not to start it.
+
+    Attributes:
+        forget: The task has ended and its requester deletes it; a worker of the same owner may do that too.
+    """
 
     task: Id
     attempt: Attempt
+    forget: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -272,6 +272,13 @@ class Call:
         """
         await self.event({"kind": "output", "stream": stream, "offset": offset, "data": data})
 
+    async def pass_on(self, event: Mapping[str, Any]) -> None:
+        """Send an event that another call has produced, which may be output."""
+        if event.get("kind") == "output":
+            await self.output(event["stream"], event["offset"], event["data"])
+        else:
+            await self.event(event)
+
 
 class SocketCall(Call):
     """A call over the control socket, whose caller can also send data or signals.

@@ -126,7 +126,7 @@ def follow(
         OutputLost: The output cannot be written; the task continues.
     """
     known: dict[str, str] = {"task": task}
-    output = _Output(console, since, wanted=show_output, answers=cancels)
+    output = TaskOutput(console, since, wanted=show_output, answers=cancels)
     line = LiveLine(console)
     given = _Input(console, wanted=sends_input)
     with ExitStack() as stack:
@@ -136,7 +136,7 @@ def follow(
             line.show("preparing the tree")
         while True:
             try:
-                with _interrupts(conversation, console, known, line, given, cancels=cancels):
+                with handling_interrupts(conversation, console, known, line, given, cancels=cancels):
                     _read(conversation, console, known, line, output, given)
             except NodeGone as gone:
                 if not known["task"]:
@@ -181,7 +181,7 @@ class _Input:
         return self._wanted and (self._sender is None or not self._sender.over)
 
 
-class _Output:
+class TaskOutput:
     """Prints the output of a task, and counts its bytes: unchanged for a command, as readable text for an agent.
 
     Args:
@@ -189,9 +189,13 @@ class _Output:
         at: Byte at which the output begins.
         wanted: Print the output.
         answers: Print only the last message of an agent to stdout.
+        fields: Added to each line of JSON.
     """
 
-    def __init__(self, console: Console, at: int, *, wanted: bool, answers: bool) -> None:
+    def __init__(
+        self, console: Console, at: int, *, wanted: bool, answers: bool, fields: Mapping[str, object] = {}
+    ) -> None:
+        self._fields = fields
         self.at = at
         self.wanted = wanted
         self._console = console
@@ -237,14 +241,14 @@ class _Output:
         self._held = stream, offset + whole, data[whole:]
         if whole:
             for line in output_lines(stream, offset, data[:whole]):
-                self._console.json(line)
+                self._console.json({**self._fields, **line})
 
     def flush(self) -> None:
         """Print what was held back."""
         stream, offset, held = self._held
         self._held = "", 0, b""
         if held:
-            self._console.json(output_lines(stream, offset, held)[0])
+            self._console.json({**self._fields, **output_lines(stream, offset, held)[0]})
 
     def finish(self) -> None:
         """Print what was held back, and the last message of an agent."""
@@ -255,7 +259,12 @@ class _Output:
 
 
 def _read(
-    conversation: Conversation, console: Console, known: dict[str, str], line: LiveLine, output: _Output, given: _Input
+    conversation: Conversation,
+    console: Console,
+    known: dict[str, str],
+    line: LiveLine,
+    output: TaskOutput,
+    given: _Input,
 ) -> None:
     """Print the events until the result arrives."""
     prompts: PromptsInPlace | None = None
@@ -300,7 +309,7 @@ def _prompts_in_place(conversation: Conversation, console: Console, stack: ExitS
     return prompts
 
 
-def _take_prompt(prompts: PromptsInPlace, event: Mapping[str, object], line: LiveLine, output: _Output) -> bool:
+def _take_prompt(prompts: PromptsInPlace, event: Mapping[str, object], line: LiveLine, output: TaskOutput) -> bool:
     """Pass on an event that opens or closes a prompt; returns False for one that is printed as usual."""
     if event.get("kind") == "question_closed":
         prompts.remove(event.get("id"))
@@ -324,19 +333,28 @@ def resume(
     operation, args = (
         ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
     )
+    if conversation := reconnect(console, operation, args | ({"live": True} if live else {}), quiet=quiet):
+        return conversation
+    named = shown(task)
+    hint = f"hivemesh up -d, then hivemesh logs {named} -f"
+    raise NodeGone(f"this machine's node stopped; task {named} continues on its machine", hint=hint) from gone
+
+
+def reconnect(
+    console: Console, operation: str, args: Mapping[str, object], *, quiet: bool = False
+) -> Conversation | None:
+    """Call an operation as soon as this machine's node has restarted; None after RESTART_S or Ctrl-C."""
     began_s = time.monotonic()
     noted = quiet
     with suppress(KeyboardInterrupt):
         while time.monotonic() < began_s + RESTART_S:
             time.sleep(RESTART_LOOK_S)
             with suppress(NotRunning, NodeGone):
-                return stream(console.home, operation, args | ({"live": True} if live else {}))
+                return stream(console.home, operation, args)
             if not noted and time.monotonic() > began_s + RESTART_NOTED_S:
                 noted = True
                 console.note("this machine's node stopped; waiting for its restart. The task continues.")
-    named = shown(task)
-    hint = f"hivemesh up -d, then hivemesh logs {named} -f"
-    raise NodeGone(f"this machine's node stopped; task {named} continues on its machine", hint=hint) from gone
+    return None
 
 
 def _offset(event: Mapping[str, object]) -> int:
@@ -390,7 +408,7 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
     if state in ("queued", "offered", "accepted", "starting") and event.get("detail"):
         console.note(f"waiting for {shown(name) or 'that machine'}: {shown(event['detail'])}")
     elif state == "queued" and event.get("linked") is False:
-        console.note("queued: that machine is not connected now")
+        console.note(f"queued: {shown(name) or 'that machine'} is not connected now")
     elif state == "accepted" and isinstance(ahead := event.get("ahead"), int) and ahead:
         waiting = event.get("waiting")
         which = ", which" if waiting == ahead else f"; {shown(waiting)} of them"
@@ -429,14 +447,15 @@ def _print_untracked(console: Console, event: Mapping[str, object]) -> None:
 
 
 @contextmanager
-def _interrupts(
+def handling_interrupts(
     conversation: Conversation,
     console: Console,
     known: Mapping[str, str],
     line: LiveLine,
-    given: _Input,
+    given: _Input | None = None,
     *,
     cancels: bool,
+    several: bool = False,
 ) -> Iterator[None]:
     """Handle Ctrl-C while a task is followed.
 
@@ -445,9 +464,12 @@ def _interrupts(
     cancelled by the first one.
     """
     pressed: list[float] = []
+    given = given or _Input(console, wanted=False)
 
     def leave(number: int, frame: FrameType | None) -> None:
         task = shown(known["task"])
+        if several and task:
+            raise Detached("stopped following; the tasks continue", hint="list them: hivemesh task list")
         hint = f"follow it again: hivemesh logs {task} -f" if task else "list the tasks: hivemesh task list"
         raise Detached(
             "stopped following; the task continues" if task or not cancels else "stopped before the task was created",
@@ -461,11 +483,12 @@ def _interrupts(
         if not cancels or len(pressed) > 2:
             leave(number, frame)
         elif len(pressed) == 1 and not given.is_missing:
-            console.warn("the task continues; to cancel it, press Ctrl-C again within 3 s")
+            continues = "the tasks continue; to cancel them" if several else "the task continues; to cancel it"
+            console.warn(f"{continues}, press Ctrl-C again within 3 s")
             signal.setitimer(signal.ITIMER_REAL, SECOND_CHANCE_S)
         else:
             signal.setitimer(signal.ITIMER_REAL, 0)
-            console.warn("cancelling the task")
+            console.warn("cancelling the tasks" if several else "cancelling the task")
             conversation.signal("cancel")
 
     before = [

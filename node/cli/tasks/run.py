@@ -26,13 +26,25 @@ to it.
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``run``."""
-    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine, or `any`")
+    parser.add_argument(
+        "node", metavar="MACHINE", help="name or fingerprint of a machine, several with commas, or `any`"
+    )
     parser.add_argument("bare", nargs="*", default=[], help=argparse.SUPPRESS)
     parser.add_argument("-i", "--stdin", action="store_true", help="send standard input to the command")
     parser.add_argument("-t", "--tty", action="store_true", help="give the command a terminal, and send it your keys")
     parser.add_argument("-it", "-ti", action="store_true", dest="tty", help=argparse.SUPPRESS)
     parser.add_argument(
         "--as-me", action="store_true", help="run as ssh would: with your home, variables and services, and no sandbox"
+    )
+    parser.add_argument("--all", action="store_true", help="with `any`, run on every machine of yours that fits")
+    parser.add_argument(
+        "--split",
+        action="store_true",
+        help="tell each machine its part in HIVEMESH_SHARD, as 1/2, for your test runner",
+    )
+    parser.add_argument("--watch", action="store_true", help="run again after each saved change; includes --warm")
+    parser.add_argument(
+        "--port", metavar="N", type=_port, help="with --watch, keep the command's server on this port at localhost here"
     )
     add_options(parser)
     parser.add_argument(
@@ -41,6 +53,12 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="if the command succeeds, put its changes and artifacts into your work tree",
     )
     parser.set_defaults(act=_run)
+
+
+def _port(text: str) -> int:
+    from node.cli.terminals.open_session import port_number
+
+    return port_number(text)
 
 
 def add_options(parser: argparse.ArgumentParser) -> None:
@@ -139,6 +157,59 @@ def _run(arguments: argparse.Namespace, console: Console) -> int:
         checked_command(words)
     if arguments.apply and (arguments.detach or arguments.no_tree):
         raise Usage("--apply goes with neither --detach nor --no-tree", hint="leave out one of them")
+    is_several = _names_several(arguments, console)
+    _check_combination(arguments, is_several=is_several)
+    if is_several or arguments.watch:
+        return _run_several(words, arguments, console, is_several=is_several)
+    return _run_one(words, arguments, console)
+
+
+def _names_several(arguments: argparse.Namespace, console: Console) -> bool:
+    if arguments.all:
+        if arguments.node.strip().lower() != "any":
+            raise Usage("--all needs `any` as the machine", hint="hivemesh run any --all -- CMD")
+        return True
+    if "," not in arguments.node:
+        return False
+    names: Any = call(console.home, "run.names", {"node": arguments.node})
+    if len(names) == 1:
+        arguments.node = names[0]
+    return len(names) > 1
+
+
+def _check_combination(arguments: argparse.Namespace, *, is_several: bool) -> None:
+    if arguments.port and not arguments.watch:
+        raise Usage("--port needs --watch", hint=f"for a single run: hivemesh open TASK --port {arguments.port}")
+    if arguments.split and not arguments.all and arguments.node.strip().lower() == "any":
+        raise Usage("`any` is one machine, so --split has nothing to split", hint="add --all")
+    single = {"-i": arguments.stdin, "-t": arguments.tty, "--apply": arguments.apply}
+    for option, is_given in (single | {"--port": arguments.port}).items():
+        if is_given and is_several:
+            raise Usage(f"{option} does not go with several machines", hint="name one machine")
+    once = {
+        "--detach": arguments.detach,
+        "--no-tree": arguments.no_tree,
+        "--artifact": arguments.artifact,
+        "--committed-only" if arguments.ref == "HEAD" else "--ref": arguments.ref,
+    }
+    for option, is_given in (single | once).items():
+        if is_given and arguments.watch:
+            raise Usage(f"{option} does not go with --watch", hint="leave out one of them")
+
+
+def _run_several(words: list[str], arguments: argparse.Namespace, console: Console, *, is_several: bool) -> int:
+    from node.cli.tasks.several import run_several, watch
+
+    args = _task_arguments({"argv": words, "all": arguments.all}, arguments, console)
+    if arguments.split and not any("HIVEMESH_SHARD" in word for word in words):
+        console.note("each machine runs the whole command, which must choose its part by $HIVEMESH_SHARD")
+    if not arguments.watch:
+        return with_questions(lambda: run_several(console, args), args, arguments, console)
+    args |= {"warm": True, "port": arguments.port}
+    return with_questions(lambda: watch(console, args, is_several=is_several), args, arguments, console)
+
+
+def _run_one(words: list[str], arguments: argparse.Namespace, console: Console) -> int:
     if arguments.tty:
         from node.cli.tasks.remote_tty import check_terminal
 
@@ -174,6 +245,14 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
     Returns:
         The exit code.
     """
+    args = _task_arguments(work, arguments, console)
+    if getattr(arguments, "apply", False):
+        task = with_questions(lambda: _submit(console, operation, args), args, arguments, console)
+        return _end_and_apply(task, console, arguments.artifact)
+    return with_questions(lambda: begin(console, operation, args), args, arguments, console)
+
+
+def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, console: Console) -> dict[str, object]:
     args: dict[str, object] = {
         **work,
         "node": arguments.node,
@@ -204,10 +283,7 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
 
         parse_duration_s(arguments.timeout)
         args["timeout"] = arguments.timeout
-    if getattr(arguments, "apply", False):
-        task = with_questions(lambda: _submit(console, operation, args), args, arguments, console)
-        return _end_and_apply(task, console, arguments.artifact)
-    return with_questions(lambda: begin(console, operation, args), args, arguments, console)
+    return args
 
 
 def _end_and_apply(task: Any, console: Console, patterns: list[str]) -> int:
@@ -226,7 +302,7 @@ def _end_and_apply(task: Any, console: Console, patterns: list[str]) -> int:
 
 def _access_arguments(arguments: argparse.Namespace, console: Console) -> dict[str, object]:
     """Return the given options that say what a task gets of both machines."""
-    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty", "auto")
+    names = ("as_me", "isolated", "reach", "gpu", "with", "keep_dirty", "auto", "split")
     given = {name: value for name in names if (value := getattr(arguments, name, None))}
     if "as_me" in given and "isolated" in given:
         raise Usage("--as-me and --isolated are opposites", hint="leave out one of them")

@@ -24,18 +24,22 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of this command."""
     parser.add_argument("terminal", metavar="NAME", help=NAME_HELP)
     parser.add_argument(
-        "--port", metavar="N", type=_port, help="bring the server on this port there to localhost here, until Ctrl-C"
+        "--port",
+        metavar="N",
+        type=port_number,
+        help="bring the server on this port there to localhost here, until Ctrl-C",
     )
     parser.add_argument(
         "--local-port",
         metavar="N",
-        type=_port,
+        type=port_number,
         help="port to use here; default: the same, or a free one if it is taken",
     )
     parser.set_defaults(act=_open)
 
 
-def _port(text: str) -> int:
+def port_number(text: str) -> int:
+    """Read the value of an option that names a port."""
     if not (text.isascii() and text.isdecimal() and len(text) <= 5 and 0 < int(text) < 65536):
         raise argparse.ArgumentTypeError("a port is a number from 1 to 65535")
     return int(text)

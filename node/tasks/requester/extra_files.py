@@ -72,6 +72,11 @@ def checked_names(context: TaskContext, top: Path, cwd: Path, typed: Sequence[st
     return names
 
 
+def beyond_tree(context: TaskContext, repository: Repository, names: Sequence[str]) -> list[str]:
+    """Leave out the name of a folder without git, which is sent as the tree."""
+    return [name for name in names if not (name == "." and _is_plain_folder(context, repository))]
+
+
 def split_attached(
     context: TaskContext, top: Path | None, cwd: Path, typed: Sequence[str]
 ) -> tuple[tuple[str, ...], list[ConfigFile]]:
@@ -132,7 +137,7 @@ async def prepare_extra_files(
     """
     is_plain, git = _is_plain_folder(context, repository), context.isolated_git
     extra = ExtraFiles(tuple(map(os.fsencode, names)), _source(context, repository.top), is_plain_folder=is_plain)
-    names = [name for name in names if not (is_plain and name == ".")]
+    names = beyond_tree(context, repository, names)
     with _explained():
         tops = {name.partition("/")[0] for name in names} - {".."}
         listing = Listing(repository.top, await list_tree(git, folder / "sent", tree, tops))

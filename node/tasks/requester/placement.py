@@ -59,13 +59,22 @@ class Candidate:
     Attributes:
         name: Display name.
         capacity: Reported capacity, or None if the machine was not asked or did not answer.
-        why_not: Reason why there is no capacity; empty if there is one.
+        why_not: Reason why there is no capacity.
+        is_silent: It is a worker that could not be reached or did not answer.
     """
 
     node: NodeId
     name: str
     capacity: Capacity | None
     why_not: str = ""
+    is_silent: bool = False
+
+    @property
+    def why_waits(self) -> str:
+        """The reason why a task there would wait for more than a slot; empty if it would not."""
+        if self.capacity is None:
+            return ""
+        return "asks a person first" if self.capacity.verdict == "ask" else self.capacity.braked
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,11 +84,13 @@ class Choice:
     Attributes:
         why: One line with the reason.
         others: The other machines, each with its state or the reason why it does not fit.
+        candidates: All machines; ``why_not`` is empty for those that fit.
     """
 
     node: NodeId
     why: str
     others: tuple[str, ...]
+    candidates: tuple[Candidate, ...]
 
 
 def read_requirements(texts: Sequence[str]) -> tuple[Requirement, ...]:
@@ -134,7 +145,8 @@ def choose(candidates: Sequence[Candidate], requirements: Sequence[Requirement])
     picked, *rest = sorted(fitting, key=partial(_rank, usual=_usual(fitting)))
     others = [f"{one.name} ({_state(one)})" for one in rest]
     others += [f"{one.name} ({unfit[one.node]})" for one in candidates if unfit[one.node]]
-    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)))
+    judged = tuple(replace(one, why_not=unfit[one.node]) for one in candidates)
+    return Choice(picked.node, f"{picked.name}: {_state(picked)}", tuple(_listed(others)), judged)
 
 
 def needs_link(member: Member) -> bool:
@@ -256,6 +268,7 @@ class Placement:
         login: str = "",
         access: Access = DEFAULT_ACCESS,
         new_option: str = "",
+        asks_all: bool = False,
     ) -> Choice:
         """Ask the user's linked machines at the same time, then others until one can start the task at once, and pick
         one.
@@ -271,6 +284,7 @@ class Placement:
             login: Name of a login that the machine must have, or empty.
             access: The access that it must give.
             new_option: A further option of the task that machines before ACCESS_REVISION lack, or empty.
+            asks_all: Go on asking when one machine can start the task.
 
         Returns:
             The choice.
@@ -292,13 +306,17 @@ class Placement:
             async with trio.open_nursery() as nursery:
                 for member in members:
                     nursery.start_soon(self._ask, member, request, found, new_option)
-            if any(_starts_at_once(one, requirements) for one in found):
+            if not asks_all and any(_starts_at_once(one, requirements) for one in found):
                 break
+        if asks_all:
+            asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
+            found += [Candidate(one.node, one.name, None, why, is_silent=True) for one in mine if one.node not in asked]
         return choose(sorted(found, key=lambda one: one.name), requirements)
 
     async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate], new_option: str) -> None:
         """Ask one machine and add it to the candidates."""
         why_not = self._why_not_asked(member)
+        is_silent = bool(why_not) and "worker" in member.roles
         if not why_not and request.login and (member.revision or 0) < LOGIN_REVISION:
             why_not = "too old for --login"
         if request.access != DEFAULT_ACCESS:
@@ -313,9 +331,10 @@ class Placement:
                     capacity = await request_capacity(self._context, member.node, request)
                 except (Unreachable, PeerFault) as fault:
                     why_not = fault.message
+            is_silent = capacity is None
         if capacity is not None and not capacity.braked:
             capacity = replace(capacity, braked=self._why_not_offered(member, request))
-        found.append(Candidate(member.node, member.name, capacity, why_not))
+        found.append(Candidate(member.node, member.name, capacity, why_not, is_silent))
 
     def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
         """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to

@@ -7,7 +7,7 @@ from __future__ import annotations
 import dataclasses
 import os
 import re
-from collections.abc import Awaitable, Callable, Mapping, Sequence
+from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -16,6 +16,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
+from node.base.git.bare import copy_bare
 from node.base.git.history import History
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
@@ -53,6 +54,7 @@ from node.tasks.requester.clone_answer import (
     stored_options,
 )
 from node.tasks.requester.extra_files import (
+    beyond_tree,
     checked_names,
     git_for,
     open_plain_folder,
@@ -69,6 +71,7 @@ from node.tasks.requester.validate import (
     checked_patterns,
     checked_seconds,
     with_assignments,
+    with_shard,
 )
 from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
@@ -116,6 +119,7 @@ class RunRequest:
         access: The task's access to the worker.
         with_paths: Further files and folders to send, absolute or from ``cwd``.
         keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
+        shard: With ``--split``, the number of this part, from 1, and the count of parts.
     """
 
     node: NodeId
@@ -142,6 +146,7 @@ class RunRequest:
     access: Access = DEFAULT_ACCESS
     with_paths: tuple[str, ...] = ()
     keep_dirty: bool = False
+    shard: tuple[int, int] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,6 +163,18 @@ class SubmittedTask:
     untracked: tuple[UntrackedFile, ...]
     notes: tuple[str, ...]
     left_out: tuple[str, ...] = ()
+
+
+@dataclass(slots=True)
+class _Draft:
+    """A request on its way to a task, with the clone's stored options."""
+
+    request: RunRequest
+    key: Key
+    command: tuple[bytes, ...]
+    timeout_s: int
+    attached: list[ConfigFile]
+    notes: tuple[str, ...]
 
 
 class TaskSubmitter:
@@ -194,68 +211,119 @@ class TaskSubmitter:
 
         If cancelled: nothing is recorded, or the task is and continues.
         """
+        return (await self.start_together([run_request]))[0]
+
+    async def start_together(self, requests: Sequence[RunRequest]) -> list[SubmittedTask]:
+        """Submit requests that differ only in their machine and shard, with one snapshot; see :meth:`start`.
+
+        All are checked before the first is recorded. After an error, those that were recorded are cancelled.
+        """
         context = self._context
-        command = () if run_request.agent else checked_command(run_request.argv)
-        artifacts = checked_patterns(run_request.artifacts)
-        timeout_s = checked_seconds(run_request.timeout_s, context.settings.timeout_s)
-        self.check_can_submit(run_request.node, run_request.cluster)
-        repository = await self._find_repository(run_request)
-        run_request, attached = await self._split_attached(run_request, repository)
-        run_request, answer_notes = await self._with_answer(run_request, repository)
-        as_me = run_request.access.as_me
-        check_variables(run_request.env, as_me=as_me)
-        command = with_assignments(command, as_me=as_me)
-        key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
-        folder = context.folder_of(key)
-        make_folder(folder)
+        for request in requests:
+            self.check_can_submit(request.node, request.cluster)
+        repository = await self._find_repository(requests[0])
+        drafts = [await self._draft(request, repository) for request in requests]
+        if len({draft.request.keep_dirty for draft in drafts}) > 1:
+            for draft in drafts:
+                draft.request = dataclasses.replace(draft.request, keep_dirty=False)
+                draft.notes += ("all parts get the same tree, so none gets --keep-dirty",)
+        folders = [context.folder_of(draft.key) for draft in drafts]
+        submitted: list[SubmittedTask] = []
         try:
-            snapshot = await self._snapshot(run_request, repository, folder)
-            auto_setup, setup_notes = await self._agree_on_setup(run_request, snapshot, folder)
-            extra_files, extra_notes = await self._extra_files(run_request, snapshot, folder)
-            if snapshot and run_request.detach and not self._is_linked(run_request.node):
-                await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
-            spec = dataclasses.replace(
-                self._spec(run_request, command, snapshot, timeout_s),
-                artifacts=artifacts,
-                cluster=run_request.cluster,
-                auto_setup=auto_setup,
-                access=run_request.access,
-                extra_files=extra_files,
-            )
-            if run_request.takes_input:
-                spec = dataclasses.replace(spec, kind=KIND_TTY if run_request.tty else KIND_INPUT, tty=run_request.tty)
-            if run_request.terminal is not None:
-                spec = await self._for_terminal(spec, run_request)
-            spec = await with_identity(spec, run_request.cwd, context, run_request.node)
-            spec = context.with_fleet_use(_for_agent(spec, run_request.agent), run_request.node)
-            if (too_old := too_old_for_options(context, run_request.node, spec)) is not None:
-                raise Refused(too_old.detail, reason=too_old.reason)
-            if self.lessons is not None and context.needs_briefing(run_request.node):
-                spec = dataclasses.replace(
-                    spec, lessons=await self.lessons(spec, snapshot.repository.top if snapshot else folder)
-                )
-            new_task, workspace_notes = with_workspace(
-                context,
-                self._new_task(key, run_request, spec, snapshot),
-                run_request.workspace,
-                is_agreed=bool(snapshot and (as_me or stored_answer(context.store, snapshot.repository))),
-                is_apart=self._lacks_stored_access(run_request, repository),
-            )
-            async with limited_task(context, new_task, run_request.calling_agent) as limited:
-                commit = snapshot.commit if snapshot and run_request.ref else ""
-                task, left_out = await with_agent_config(context, limited, repository, commit, attached)
-                task = self._offered_at_once(task)
-                await context.store.put(task)
+            for folder in folders:
+                make_folder(folder)
+            snapshot = await self._snapshot([draft.request for draft in drafts], repository, folders[0])
+            for folder in folders[1:] if snapshot else ():
+                await _copy_snapshot(folders[0], folder)
+            tasks = [await self._prepare(draft, snapshot) for draft in drafts]
+            for draft, task in zip(drafts, tasks, strict=True):
+                submitted.append(await self._record(draft, task, snapshot))
         except BaseException:
             with trio.CancelScope(shield=True):
-                await remove_folder(folder)
+                for folder in folders[len(submitted) :]:
+                    await remove_folder(folder)
+                for one in submitted:
+                    await self._tracker.cancel(one.task.key)
+                    await self._tracker.track(one.task.key)
             raise
-        context.env_values.put(key, run_request.env)
-        await self._tracker.track(key)
-        notes = (*snapshot.notes, *extra_notes, *setup_notes, *answer_notes, *workspace_notes) if snapshot else ()
-        if run_request.agent is not None and not (snapshot or artifacts or attached):
+        with trio.CancelScope(shield=True):
+            for draft in drafts:
+                context.env_values.put(draft.key, draft.request.env)
+                await self._tracker.track(draft.key)
+        return submitted
+
+    async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:
+        """Find the work tree that such requests send, and the further paths from its top."""
+        repository, cwd = await self._find_repository(requests[0]), requests[0].cwd
+        if repository is None or cwd is None:
+            return None, []
+        paths: list[str] = []
+        for request in requests:
+            paths += (await self._with_answer(request, repository))[0].with_paths
+        names = checked_names(self._context, repository.top, cwd, paths)
+        return repository, beyond_tree(self._context, repository, names)
+
+    async def _draft(self, request: RunRequest, repository: Repository | None) -> _Draft:
+        context = self._context
+        command = () if request.agent else checked_command(request.argv)
+        request = dataclasses.replace(request, artifacts=checked_patterns(request.artifacts))
+        timeout_s = checked_seconds(request.timeout_s, context.settings.timeout_s)
+        request, attached = await self._split_attached(request, repository)
+        request, notes = await self._with_answer(request, repository)
+        check_variables(request.env, as_me=request.access.as_me)
+        command = with_assignments(command, as_me=request.access.as_me)
+        if request.shard is not None:
+            command = with_shard(command, *request.shard)
+        key = Key(REQUESTED, context.me, TaskId(context.entropy(16)), 1)
+        return _Draft(request, key, command, timeout_s, attached, notes)
+
+    async def _prepare(self, draft: _Draft, snapshot: Snapshot | None) -> Task:
+        """Make the task of a draft, and add to the draft's notes."""
+        context, request = self._context, draft.request
+        folder, repository = context.folder_of(draft.key), snapshot.repository if snapshot else None
+        auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder)
+        extra_files, extra_notes = await self._extra_files(request, snapshot, folder)
+        if snapshot and request.detach and not self._is_linked(request.node):
+            await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
+        spec = dataclasses.replace(
+            self._spec(request, draft.command, snapshot, draft.timeout_s),
+            artifacts=request.artifacts,
+            cluster=request.cluster,
+            auto_setup=auto_setup,
+            access=request.access,
+            extra_files=extra_files,
+        )
+        if request.takes_input:
+            spec = dataclasses.replace(spec, kind=KIND_TTY if request.tty else KIND_INPUT, tty=request.tty)
+        if request.terminal is not None:
+            spec = await self._for_terminal(spec, request)
+        spec = await with_identity(spec, request.cwd, context, request.node)
+        spec = context.with_fleet_use(_for_agent(spec, request.agent), request.node)
+        if (too_old := too_old_for_options(context, request.node, spec)) is not None:
+            raise Refused(too_old.detail, reason=too_old.reason)
+        if self.lessons is not None and context.needs_briefing(request.node):
+            spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
+        task, workspace_notes = with_workspace(
+            context,
+            self._new_task(draft.key, request, spec, snapshot),
+            request.workspace,
+            is_agreed=bool(repository and (request.access.as_me or stored_answer(context.store, repository))),
+            is_apart=self._lacks_stored_access(request, repository),
+        )
+        draft.notes = (*snapshot.notes, *extra_notes, *setup_notes, *draft.notes, *workspace_notes) if snapshot else ()
+        return task
+
+    async def _record(self, draft: _Draft, task: Task, snapshot: Snapshot | None) -> SubmittedTask:
+        context, request, notes = self._context, draft.request, draft.notes
+        async with limited_task(context, task, request.calling_agent) as limited:
+            commit = snapshot.commit if snapshot and request.ref else ""
+            repository = snapshot.repository if snapshot else None
+            task, left_out = await with_agent_config(context, limited, repository, commit, draft.attached)
+            task = self._offered_at_once(task)
+            await context.store.put(task)
+        if request.agent is not None and not (snapshot or request.artifacts or draft.attached):
             notes = ("no files are sent to the agent, and files that it writes do not come back",)
-        if snapshot and _misleads_about_changes(run_request, snapshot):
+        if snapshot and _misleads_about_changes(request, snapshot):
             notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
         if task.agent_depth:
             notes = (*notes, limits_note(task))
@@ -267,7 +335,7 @@ class TaskSubmitter:
         Raises:
             Refused, Usage: They cannot be sent, or need a yes.
         """
-        snapshot = await self._snapshot(request, await self._find_repository(request), folder)
+        snapshot = await self._snapshot([request], await self._find_repository(request), folder)
         if snapshot is None or snapshot.repository.repository_id != spec.repository:
             raise Refused(f"the repository of that task is no longer at {request.cwd}", reason="no_repository")
         setup = snapshot.setup if spec.setup else b""
@@ -440,7 +508,10 @@ class TaskSubmitter:
             )
         await store.agree_setup(setup)
 
-    async def _snapshot(self, run_request: RunRequest, repository: Repository | None, folder: Path) -> Snapshot | None:
+    async def _snapshot(
+        self, requests: Sequence[RunRequest], repository: Repository | None, folder: Path
+    ) -> Snapshot | None:
+        run_request = requests[0]
         if not run_request.tree or run_request.cwd is None:
             return None
         if repository is None:
@@ -458,6 +529,13 @@ class TaskSubmitter:
         # A task that waits for its machine keeps a copy of all its objects, which must fit as a whole.
         is_copied = run_request.detach and not self._is_linked(run_request.node)
         find_known = partial(last_sent_history, self._context, run_request.node, repository.top)
+
+        async def find_received(paths: Collection[str]) -> set[str]:
+            received = set(paths)
+            for one in requests:
+                received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
+            return received
+
         snapshot = await take_snapshot(
             git_for(self._context, repository),
             repository,
@@ -466,8 +544,8 @@ class TaskSubmitter:
             ref=run_request.ref,
             earlier=earlier,
             history=run_request.history,
-            find_known=None if is_copied else find_known,
-            find_received=SentFiles(self._context, run_request.node, run_request.cluster, repository.top).in_trees,
+            find_known=None if is_copied or len(requests) > 1 else find_known,
+            find_received=find_received,
             keep_dirty=run_request.keep_dirty,
         )
         self._sent[repository.top] = sent
@@ -527,6 +605,13 @@ class TaskSubmitter:
     def _is_linked(self, node: NodeId) -> bool:
         member = self._context.directory.member(node)
         return member is not None and member.linked
+
+
+async def _copy_snapshot(source: Path, folder: Path) -> None:
+    try:
+        await trio.to_thread.run_sync(copy_bare, source / "sent", folder / "sent")
+    except OSError as error:
+        raise OurFault("the snapshot of the work tree cannot be copied", hint="check the disk") from error
 
 
 def _misleads_about_changes(request: RunRequest, snapshot: Snapshot) -> bool:

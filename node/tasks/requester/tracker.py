@@ -429,13 +429,13 @@ class TaskTracker:
             self._context.channels.look_for(task.worker)
             raise Unreachable("there is no connection to that machine")
 
-    async def send_cancel(self, task: Task) -> None:
-        """Ask a worker once to end a task; raises Unreachable or PeerFault."""
+    async def send_cancel(self, task: Task, *, forget: bool = False) -> None:
+        """Ask a worker once to end a task, or to forget one that has ended; raises Unreachable or PeerFault."""
         async with open_channel(
             self._context.channels,
             task.worker,
             PURPOSE_CANCEL,
-            TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt)),
+            TASK_MESSAGES.encode(Cancel(task.key.task, task.key.attempt, forget)),
         ) as channel:
             await self._apply_report(task.key, await receive_message(channel))
 

@@ -65,6 +65,20 @@ def with_assignments(command: tuple[bytes, ...], *, as_me: bool) -> tuple[bytes,
     return checked_command(["env", *map(os.fsdecode, command)])
 
 
+def with_shard(command: tuple[bytes, ...], index: int, count: int) -> tuple[bytes, ...]:
+    """Set the variables of ``--split`` by ``env``, which works on workers of every version and in clusters.
+
+    Raises:
+        Usage: ``env`` would take the program for a variable, run nothing and succeed.
+    """
+    if b"=" in command[0]:
+        raise Usage("with --split, the name of the program cannot contain =", hint="for a command line: sh -c 'TEXT'")
+    if command[0] == b"env" and leading_assignments(command[1:]):
+        command = command[1:]
+    variables = f"HIVEMESH_SHARD={index}/{count}", f"HIVEMESH_SHARD_INDEX={index}", f"HIVEMESH_SHARD_COUNT={count}"
+    return checked_command(["env", *variables, *map(os.fsdecode, command)])
+
+
 def checked_ports(texts: Sequence[str]) -> tuple[int, ...]:
     """Read the values of ``--reach``, each a port or several with commas; raises Usage."""
     parts = [part.strip() for text in texts for part in text.split(",")]

@@ -41,6 +41,8 @@ def too_old_for_options(context: TaskContext, worker: NodeId, spec: TaskSpec) ->
     revision = revision_of(context, worker)
     for option, needed in needed_revisions(spec).items():
         if revision is not None and revision < needed:
-            detail = f"that machine runs a version that would ignore {option}; update hivemesh there"
+            member = context.directory.member(worker)
+            name = member.name if member else "that machine"
+            detail = f"{name} runs a version that would ignore {option}; update hivemesh there"
             return OfferRefused("version", detail)
     return None

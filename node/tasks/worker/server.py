@@ -6,6 +6,7 @@ before it is checked out. The policy in this machine's own settings decides whic
 
 from __future__ import annotations
 
+from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
 
 import trio
@@ -21,6 +22,7 @@ from node.base.git.tree_check import is_commit_id
 from node.base.messages.steps import WantStepFiles
 from node.base.messages.tasks import (
     ARGV_BYTES_MAX,
+    KIND_RUN,
     OFFER_LIFE_MS_MAX,
     STATES,
     TASK_MESSAGES,
@@ -167,10 +169,12 @@ class TaskServer:
     Args:
         context: Shared dependencies of the task code.
         queue: Queue of this worker.
+        delete: Deletes a task that has ended.
     """
 
-    def __init__(self, context: TaskContext, queue: TaskQueue) -> None:
+    def __init__(self, context: TaskContext, queue: TaskQueue, delete: Callable[[Task], Awaitable[None]]) -> None:
         self._context = context
+        self._delete = delete
         self._queue = queue
         self._receiving: set[str] = set()
         self.partial_packs = PartialPacks()
@@ -383,6 +387,13 @@ class TaskServer:
                 "terminals.allow is off there",
             )
             await channel.send(TASK_MESSAGES.encode(closed))
+            return
+        if cancel.forget and known is not None and known.final and known.spec.kind == KIND_RUN:
+            report = self._queue.report(known)
+            # What another person ran here stays on record.
+            if context.is_mine(key.requester):
+                await self._delete(known)
+            await channel.send(TASK_MESSAGES.encode(report))
             return
         if known is None:
             never = _cancelled_early(key, context.me, context.now_ms())

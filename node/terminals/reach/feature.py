@@ -14,6 +14,7 @@ from node.terminals.reach.forward import Forwarder
 from node.terminals.reach.handlers import ReachHandlers, find_place
 from node.terminals.reach.remote import Requests
 from node.terminals.reach.server import ReachServer
+from node.terminals.reach.watched_port import with_port
 
 
 def _open(node: Node, nursery: Supervisor) -> ReachHandlers:
@@ -22,6 +23,7 @@ def _open(node: Node, nursery: Supervisor) -> ReachHandlers:
     nursery.keep_running("terminals", server.run_sweeps)
     handlers = ReachHandlers(node, server, requests, Forwarder(requests))
     node.wrap("terminal.attach", handlers.with_window)
+    node.wrap("run.watch", partial(with_port, handlers))
     return handlers
 
 

@@ -71,6 +71,18 @@ def _linger(stream: trio.SocketStream, *, reset: bool) -> None:
         stream.setsockopt(socket.SOL_SOCKET, socket.SO_LINGER, struct.pack("ii", reset, 0))
 
 
+async def _is_accepted(channel: Channel, deadline_s: float) -> bool:
+    """Read the reply to a connection; before the deadline, a missing server gives a pause and False, not an error."""
+    try:
+        await receive(channel, Accepted)
+    except MeshError as error:
+        if error.reason != "no_server" or trio.current_time() >= deadline_s:
+            raise
+        await trio.sleep(PAUSE_S)
+        return False
+    return True
+
+
 class Forwarder:
     """Forwards the connections of local ports."""
 
@@ -91,6 +103,7 @@ class Forwarder:
         id_: str,
         port: int,
         report: Callable[[MeshError | None], None],
+        patience_s: float = 0,
     ) -> None:
         """Forward connections until cancelled.
 
@@ -100,6 +113,7 @@ class Forwarder:
             id_: Terminal or task on whose loopback the server listens.
             port: Port of the server.
             report: Called for each connection with the reason why it could not be made, or None.
+            patience_s: Time for which a connection waits for the server to listen.
         """
 
         async def accept(listener: trio.SocketListener) -> None:
@@ -110,7 +124,12 @@ class Forwarder:
                 try:
                     with suppress(OSError), trio.move_on_after(PAUSE_S):
                         nursery.start_soon(
-                            self._forward, await listener.accept(), Connect(id_, port, check_only=False), node, report
+                            self._forward,
+                            await listener.accept(),
+                            Connect(id_, port, check_only=False),
+                            node,
+                            report,
+                            patience_s,
                         )
                         started = True
                 finally:
@@ -123,16 +142,23 @@ class Forwarder:
                 nursery.start_soon(accept, listener)
 
     async def _forward(
-        self, stream: trio.SocketStream, request: Connect, node: NodeId, report: Callable[[MeshError | None], None]
+        self,
+        stream: trio.SocketStream,
+        request: Connect,
+        node: NodeId,
+        report: Callable[[MeshError | None], None],
+        patience_s: float,
     ) -> None:
         bulk, accepted = self._bulk < BULK_MAX, False
         self._bulk += bulk
+        deadline_s = trio.current_time() + patience_s
         try:
-            async with reset_unless_spliced(stream), self._requests.open(node, request, bulk=bulk) as channel:
-                await receive(channel, Accepted)
-                accepted = True
-                report(None)
-                await splice(stream, channel)
+            async with reset_unless_spliced(stream):
+                while not accepted:
+                    async with self._requests.open(node, request, bulk=bulk) as channel:
+                        if accepted := await _is_accepted(channel, deadline_s):
+                            report(None)
+                            await splice(stream, channel)
         except MeshError as error:
             if not accepted:
                 report(error)

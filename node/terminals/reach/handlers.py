@@ -3,14 +3,16 @@
 from __future__ import annotations
 
 import os
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, field
+from typing import NoReturn
 
 import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
-from mesh.base.names import base32, name_key
+from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Member
 from node.base.agents.transcript import encodable
 from node.base.features import Node
@@ -49,6 +51,12 @@ from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
 
 FINAL_REFUSALS = ("ended", "not_named", "policy", "role", "version")
 """Refusals of a connection that end ``open --port``; after the others the next connection may succeed."""
+
+
+def _address(found: Terminal | Task) -> tuple[NodeId, str]:
+    if isinstance(found, Task):
+        return found.worker, TASK_PREFIX + found.text_id
+    return found.node, found.id
 
 
 async def find_place(node: Node, agent: str, session: str) -> SessionPlace:
@@ -160,44 +168,52 @@ class ReachHandlers:
         """
         found, port = self._with_ports(call), call.integer("port", low=1, high=65535)
         local_port, context = call.optional_integer("local_port", low=0, high=65535), self.node.get(TASKS).context
+        node, id_ = _address(found)
         if isinstance(found, Task):
-            node, id_, is_direct = (
-                found.worker,
-                TASK_PREFIX + found.text_id,
-                not context.for_task(found.spec).has_mounts,
-            )
-            facts = await self._wait_until_running(call, found) | {"port": port}
+            is_direct = not context.for_task(found.spec).has_mounts
+            facts = await self.wait_until_running(call, found) | {"port": port}
         else:
-            node, id_, is_direct = found.node, found.id, not found.sandboxed
+            is_direct = not found.sandboxed
             facts = self._names(found) | {"port": port}
         await self.forwarder.check(node, id_, port)
         if node == context.me and is_direct and local_port in (None, port):
             return facts | {"local_port": port}
         listeners = loopback.listen(port if local_port is None else local_port, or_any=local_port is None)
+        with ExitStack() as stack:
+            for listener in listeners:
+                stack.enter_context(listener.socket)
+            await call.event({"kind": "port", **facts, "local_port": listeners[0].socket.getsockname()[1]})
+            await self.forward(listeners, found, port, call.event)
+
+    async def forward(
+        self,
+        listeners: Sequence[trio.SocketListener],
+        found: Terminal | Task,
+        port: int,
+        tell: Callable[[Mapping[str, object]], Awaitable[None]],
+        *,
+        patience_s: float = 0,
+    ) -> NoReturn:
+        """Forward connections and tell of those that fail; raises when no further one can succeed."""
+        node, id_ = _address(found)
         post, outcomes = trio.open_memory_channel[MeshError | None](16)
 
         def report(outcome: MeshError | None) -> None:
             with suppress(trio.WouldBlock):
                 post.send_nowait(outcome)
 
-        with ExitStack() as stack:
-            for listener in listeners:
-                stack.enter_context(listener.socket)
-            async with open_plain_nursery() as nursery:
-                nursery.start_soon(self.forwarder.run, listeners, node, id_, port, report)
-                if isinstance(found, Task):
-                    nursery.start_soon(wait_for_task, context, found)
-                await call.event({"kind": "port", **facts, "local_port": listeners[0].socket.getsockname()[1]})
-                told = ""
-                while True:
-                    error = await outcomes.receive()
-                    if isinstance(error, NoSuchTerminal) or (
-                        isinstance(error, Refused) and error.reason in FINAL_REFUSALS
-                    ):
-                        raise error
-                    if error and error.message != told:
-                        await call.event({"kind": "note", "text": error.message})
-                    told = error.message if error else ""
+        async with open_plain_nursery() as nursery:
+            nursery.start_soon(self.forwarder.run, listeners, node, id_, port, report, patience_s)
+            if isinstance(found, Task):
+                nursery.start_soon(wait_for_task, self.node.get(TASKS).context, found)
+            told = ""
+            while True:
+                error = await outcomes.receive()
+                if isinstance(error, NoSuchTerminal) or (isinstance(error, Refused) and error.reason in FINAL_REFUSALS):
+                    raise error
+                if error and error.message != told:
+                    await tell({"kind": "note", "text": error.message})
+                told = error.message if error else ""
 
     def _with_ports(self, call: Call) -> Terminal | Task:
         tasks = self.node.get(TASKS)
@@ -214,7 +230,7 @@ class ReachHandlers:
             return tasks.task(found["task"])
         return self._running(call)
 
-    async def _wait_until_running(self, call: Call, task: Task) -> dict[str, object]:
+    async def wait_until_running(self, call: Call, task: Task) -> dict[str, object]:
         """Wait for the start of a task whose ports can be reached, and return its names."""
         context, name = self.node.get(TASKS).context, self.node.get(TERMINALS).machine_name(task.worker)
         worker = context.directory.member(task.worker)

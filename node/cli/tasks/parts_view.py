@@ -1,0 +1,158 @@
+"""Prints a run that has one part for each machine: the output as it arrives, and a table at the end."""
+
+from __future__ import annotations
+
+import sys
+from collections import deque
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from itertools import zip_longest
+from typing import Any
+
+from mesh.base.errors import EXIT_OF_RUN_FAULT
+from node.cli.console import Console, columns_of, shown
+from node.cli.table import Column, table_lines
+from node.cli.tasks import task_report
+from node.cli.tasks.follow import FINAL, TaskOutput, end, exit_of_task, print_event
+from node.cli.tasks.prefixed_lines import PrefixedLines
+from node.cli.text_width import width_of
+
+_HEADS = (Column("MACHINE", 0, 12), "STATE", "EXIT", Column("TOOK", 1), Column("RESULT", 2), "TASK")
+
+
+class PartsView:
+    """The output of ``run`` on several machines, or of one run after another.
+
+    Args:
+        console: The console.
+        is_plain: There is one machine, whose output looks as that of an ordinary run.
+
+    Attributes:
+        parts: Those of the current run, as the node describes them.
+    """
+
+    def __init__(self, console: Console, *, is_plain: bool = False) -> None:
+        self.parts: list[dict[str, Any]] = []
+        self._console = console
+        self._is_plain = is_plain
+        self._current: int | None = None
+        self._outputs: list[TaskOutput] = []
+        self._lines: list[dict[str, PrefixedLines]] = []
+        self._said: deque[Mapping[str, Any]] = deque(maxlen=64)
+
+    @property
+    def offsets(self) -> dict[str, int]:
+        """The bytes of output that were printed, by the id of each task."""
+        return {
+            part["task"]["task"]: output.at
+            for part, output in zip(self.parts, self._outputs, strict=True)
+            if part["task"]
+        }
+
+    def take(self, event: Mapping[str, Any], data: bytes) -> None:
+        """Print an event of the node."""
+        kind = event.get("kind")
+        if kind == "parts":
+            self._begin(event)
+        elif kind == "part":
+            self._current = event["part"]
+        elif kind in ("note", "untracked") or self._current is None:
+            if event not in self._said:  # Each part and each run would repeat it.
+                self._said.append(event)
+                print_event(self._console, event, {})
+        elif kind == "output":
+            self._print_output(self._current, event, data)
+        else:
+            print_event(self._console, event, {"name": self.parts[self._current]["name"]})
+
+    def _begin(self, event: Mapping[str, Any]) -> None:
+        self.parts, self._outputs, self._lines = event["parts"], [], []
+        width = max(width_of(_label(part)) for part in self.parts)
+        for part in self.parts:
+            fields = {} if self._is_plain else {"name": part["name"], "shard": part["shard"]}
+            self._outputs.append(TaskOutput(self._console, 0, wanted=True, answers=False, fields=fields))
+            prefix = f"{_label(part)}{' ' * (width - width_of(_label(part)))} | ".encode()
+            self._lines.append({stream: PrefixedLines(prefix) for stream in ("stdout", "stderr")})
+        if event["top"]:
+            self._console.use_local_paths(str(self.parts[0]["task"]["project"]), event["top"])
+
+    def _print_output(self, number: int, event: Mapping[str, Any], data: bytes) -> None:
+        if self._is_plain or self._console.as_json:
+            self._outputs[number].show(event, data)
+            return
+        self._outputs[number].at = event["offset"] + len(data)
+        self._console.output(event["stream"], self._lines[number][event["stream"]].take(data))
+
+    def flush(self) -> None:
+        """Print what was held back."""
+        for output, streams in zip(self._outputs, self._lines, strict=True):
+            for stream, lines in streams.items():
+                self._console.output(stream, lines.finish())
+            output.finish()
+
+    def end(self, tasks: Sequence[Any], *, tree: object) -> int:
+        """Print how the parts ended, and return the highest of their exit codes."""
+        console = self._console
+        self.flush()
+        if self._is_plain:
+            return end(tasks[0], console, tree=tree)
+        for part, task in zip_longest(self.parts, tasks):
+            has_ended = task is not None and task["state"] in FINAL
+            part |= {"task": task, "exit_code": exit_of_task(task) if has_ended else EXIT_OF_RUN_FAULT}
+        code: int = max(part["exit_code"] for part in self.parts)
+        if console.as_json:
+            console.json({"parts": self.parts, "exit_code": code})
+            return code
+        for part in self.parts:
+            self._print_end(part, tree)
+        # On stderr, since stdout belongs to the command.
+        for line in ("", *table_lines(_HEADS, list(map(_row, self.parts)), columns=columns_of(sys.stderr))):
+            console.note(line, quotes=True)
+        if missing := [_label(part) for part in self.parts if _is_missing(part)]:
+            console.warn(f"hivemesh: the run is incomplete; missing: {', '.join(missing)}")
+        return code
+
+    def end_detached(self) -> int:
+        """Print the ids of the tasks, and return the exit code."""
+        code = 0 if all(part["task"] for part in self.parts) else EXIT_OF_RUN_FAULT
+        if self._console.as_json:
+            self._console.json({"parts": [part | {"exit_code": None} for part in self.parts], "exit_code": code})
+            return code
+        for part in self.parts:
+            if part["task"]:
+                self._console.line(shown(part["task"]["task"]))
+            else:
+                self._print_end(part, None)
+        return code
+
+    def _print_end(self, part: Mapping[str, Any], tree: object) -> None:
+        task = part["task"]
+        if task is None:
+            self._console.warn(f"hivemesh: not started on {_label(part)}: {shown(part['detail'])}")
+        elif task["state"] in FINAL:
+            end({**task, "name": part["name"]}, self._console, tree=tree)
+        else:
+            self._console.warn(
+                f"hivemesh: {shown(part['name'])} is not reachable, and its task may still run; "
+                f"to wait for it: hivemesh logs {shown(task['task'][:12])} -f"
+            )
+
+
+def _label(part: Mapping[str, Any]) -> str:
+    return shown(f"{part['name']} {part['shard']}" if part["shard"] else part["name"])
+
+
+def _is_missing(part: Mapping[str, Any]) -> bool:
+    task = part["task"]
+    return task is None or task["state"] not in ("done", "failed") or task["exit_code"] is None
+
+
+def _row(part: Mapping[str, Any]) -> tuple[object, ...]:
+    task = part["task"]
+    if task is None:
+        return _label(part), "not started", part["exit_code"], None, None, None
+    state = {"refused": "not started", "timed_out": "timed out"}.get(task["state"], task["state"])
+    took = task_report.took(task, datetime.now(UTC))
+    if task["state"] not in FINAL:
+        state, took = "unreachable", None
+    return _label(part), state, part["exit_code"], took, task_report.result(task["result"]), task["task"][:12]

@@ -1,0 +1,99 @@
+"""``run`` on several machines, and ``run --watch``."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from contextlib import ExitStack
+from typing import Any, NoReturn
+
+from node.cli.client import NodeGone, stream
+from node.cli.console import Console, shown
+from node.cli.tasks.follow import handling_interrupts, reconnect
+from node.cli.tasks.parts_view import PartsView
+from node.cli.tasks.status_line import LiveLine
+
+_FOR_ONE_RUN = ("may_send", "may_set_up", "may_install", "must_not_install", "ask_setup", "fresh")
+"""Arguments that must not count again when a watch is resumed after a question."""
+
+
+def run_several(console: Console, args: dict[str, object]) -> int:
+    """Run a command on several machines, even across a restart of this one's node; returns the highest exit code."""
+    view, known = PartsView(console), {"task": ""}
+    with ExitStack() as stack:
+        conversation = stack.enter_context(stream(console.home, "run.several", args))
+        while True:
+            try:
+                with handling_interrupts(conversation, console, known, LiveLine(console), cancels=True, several=True):
+                    for event, data in conversation.events():
+                        view.take(event, data)
+                        if view.parts:
+                            known["task"] = view.parts[0]["task"]["task"]
+                break
+            except NodeGone as gone:
+                if not view.parts or args["detach"]:
+                    raise
+                again = {"tasks": list(view.offsets), "since": list(map(str, view.offsets.values()))}
+                if (resumed := reconnect(console, "run.follow", again)) is None:
+                    message = "this machine's node stopped; the tasks continue on their machines"
+                    raise NodeGone(message, hint="hivemesh up -d, then hivemesh task list") from gone
+                conversation = stack.enter_context(resumed)
+    tasks: Any = conversation.result
+    return view.end_detached() if args["detach"] else view.end(tasks, tree=args["tree"])
+
+
+def watch(console: Console, args: dict[str, object], *, is_several: bool) -> NoReturn:
+    """Print one run after another. The node cancels the last one when this command ends."""
+    view, is_superseded = PartsView(console, is_plain=not is_several), False
+    event: Mapping[str, Any]
+    with stream(console.home, "run.watch", args) as conversation:
+        for event, data in conversation.events():
+            kind = event.get("kind")
+            if kind == "parts":
+                is_superseded = False
+                for name in _FOR_ONE_RUN:
+                    args.pop(name, None)
+            if kind == "changed":
+                is_superseded = True
+                _print_change(console, event)
+            elif kind == "ended":
+                _print_end(console, view, event, is_superseded=is_superseded)
+            elif kind == "not_started":
+                console.warn(
+                    f"hivemesh: {'; '.join(shown(event[name]) for name in ('message', 'hint') if event[name])}"
+                )
+            elif kind == "port":
+                _print_port(console, event, args)
+            else:
+                view.take(event, data)
+    raise NodeGone("the node has ended the watch", hint="see hivemesh task list")
+
+
+def _print_end(console: Console, view: PartsView, event: Mapping[str, Any], *, is_superseded: bool) -> None:
+    if is_superseded and not console.as_json:
+        view.flush()
+        return
+    code = view.end(event["tasks"], tree=True)
+    if not console.as_json:
+        console.note(f"--- {'failed' if code else 'done'}; waiting for a change (Ctrl-C ends)")
+
+
+def _print_change(console: Console, event: Mapping[str, Any]) -> None:
+    if console.as_json:
+        console.json({"changed": event["paths"], "changed_count": event["count"]})
+        return
+    more = event["count"] - len(event["paths"])
+    paths = ", ".join(map(shown, event["paths"])) + (f" and {more} more" if more else "")
+    console.note(f"\n--- changed: {paths}; running again", quotes=True)
+
+
+def _print_port(console: Console, event: Mapping[str, Any], args: dict[str, object]) -> None:
+    if args.get("local_port") == event["local_port"]:
+        return
+    args["local_port"] = event["local_port"]
+    url = f"http://localhost:{event['local_port']}"
+    if console.as_json:
+        console.json({"port": event["port"], "local_port": event["local_port"], "url": url})
+    elif event["local_port"] == event["port"]:
+        console.note(f"--- the server will be at {url}")
+    else:
+        console.warn(f"--- port {event['port']} is taken here; the server will be at {url}")

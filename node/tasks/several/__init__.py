@@ -1,0 +1,1 @@
+"""Several runs from one command: on several machines at once, and again after each change."""

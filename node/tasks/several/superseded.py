@@ -1,0 +1,71 @@
+"""Deletes the runs of ``run --watch`` that later ones have replaced, here and on the owner's workers."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from contextlib import suppress
+from pathlib import Path
+
+import trio
+
+from mesh.base.errors import MeshError
+from node.base.operations.call import Call
+from node.tasks.gc import delete_early, has_only_copy
+from node.tasks.requester.tracker import CANCEL_WAIT_S
+from node.tasks.service import Tasks
+from node.tasks.state.result import REFS
+from node.tasks.state.task import Key, Task
+
+SUPERSEDED_REF = f"{REFS}superseded"
+"""Its reflog has the changes of deleted runs, until git lets them expire."""
+
+
+class SupersededRuns:
+    """The earlier runs of one command. For each part, the last task that started stays.
+
+    That task shows which files its worker has, so that nobody is asked about them again.
+    """
+
+    def __init__(self, tasks: Tasks, call: Call) -> None:
+        self._tasks = tasks
+        self._call = call
+        self._kept: dict[int, Key] = {}
+        self._due: list[Key] = []
+
+    def add(self, keys: Sequence[Key]) -> None:
+        """Take the tasks of a run that is over."""
+        for number, key in enumerate(keys):
+            task = self._tasks.context.store.get(key)
+            if task is None or task.started_ms is None:
+                self._due.append(key)
+                continue
+            if number in self._kept:
+                self._due.append(self._kept[number])
+            self._kept[number] = key
+
+    async def discard(self) -> None:
+        """Delete the others. One that cannot be deleted now stays, like any task, for ``tasks.keep_d`` days."""
+        while self._due:
+            task = self._tasks.context.store.get(self._due.pop(0))
+            # An applied result is needed for `apply --undo`.
+            if task is None or not task.final or has_only_copy(task) or self._tasks.results.applied_in(task):
+                continue
+            try:
+                await self._discard(task)
+            except (MeshError, OSError) as error:
+                await self._call.event({"kind": "note", "text": f"an earlier run was not deleted: {error}"})
+
+    async def _discard(self, task: Task) -> None:
+        context, result = self._tasks.context, task.result
+        if result is not None and result.ref:
+            git, top = context.own_git_of(task), Path(os.fsdecode(task.origin))
+            save = ["update-ref", "--no-deref", "--create-reflog", "-m", task.text_id, SUPERSEDED_REF, result.tip]
+            await git.run(save, cwd=top)
+            await git.run(["update-ref", "--no-deref", "-d", result.ref, result.tip], cwd=top)
+            note = f"the files that earlier runs changed are in: git reflog {SUPERSEDED_REF}"
+            await self._call.event({"kind": "note", "text": note})
+        if task.state != "refused":
+            with trio.move_on_after(CANCEL_WAIT_S), suppress(MeshError):
+                await self._tasks.tracker.send_cancel(task, forget=True)
+        await delete_early(context, task)

@@ -1,0 +1,172 @@
+"""``run`` on several machines, and ``run --watch``."""
+
+from __future__ import annotations
+
+import json
+import os
+import queue
+import socket
+import threading
+import urllib.request
+from collections.abc import Iterator
+from contextlib import contextmanager
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from tests.process.nodes import Node, git, open_network, repository, until
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[list[Node]]:
+    with open_network(tmp_path_factory.mktemp("several")) as network:
+        yield network.mesh("laptop", "mini", "tower")
+
+
+def tasks_of(node: Node, top: Path) -> list[dict[str, Any]]:
+    return [task for task in node.ask("task", "list", "--all") if task["project"] == top.name]
+
+
+def test_lines_have_their_machine_and_the_worst_code_counts(fleet: list[Node]) -> None:
+    top = repository(fleet[0], "lines")
+    (top / "a.txt").write_text("two\n")
+    script = 'cat a.txt; printf "$HIVEMESH_SHARD of $HIVEMESH_SHARD_COUNT$X"; exit $((HIVEMESH_SHARD_INDEX % 2 * 3))'
+    ran = fleet[0].run("run", "mini, tower", "--split", "--", "X=!", "sh", "-c", script, cwd=top, code=3)
+    assert sorted(ran.out.splitlines()) == [
+        "mini 1/2  | 1/2 of 2!",
+        "mini 1/2  | two",
+        "tower 2/2 | 2/2 of 2!",
+        "tower 2/2 | two",
+    ]
+    table = [line.split()[:4] for line in ran.err.splitlines()[-2:]]
+    assert table == [["mini", "1/2", "failed", "3"], ["tower", "2/2", "done", "0"]]
+    assert fleet[0].run("run", "mini,", "--split", "--", "printenv", "HIVEMESH_SHARD", cwd=top).out == "1/1\n"
+
+
+def test_all_parts_get_one_snapshot_of_a_tree_that_keeps_changing(fleet: list[Node]) -> None:
+    top, done = repository(fleet[0], "moving"), threading.Event()
+
+    def edit() -> None:
+        while not done.wait(0.005):
+            (top.parent / "next").write_text(os.urandom(8).hex())
+            (top.parent / "next").replace(top / "a.txt")
+
+    (top / "a.txt").write_text("0" * 16)
+    (editor := threading.Thread(target=edit)).start()
+    try:
+        *output, end = fleet[0].lines("run", "any", "--all", "--", "sh", "-c", "cat a.txt; echo > b.txt", cwd=top)
+    finally:
+        done.set()
+        editor.join()
+    assert sorted(line["name"] for line in output) == [part["name"] for part in end["parts"]] == ["mini", "tower"]
+    assert len({line["data"] for line in output}) == 1
+    assert [part["task"]["result"]["files_changed"] for part in end["parts"]] == [1, 1]
+
+
+def test_nothing_starts_if_one_part_is_refused_here(fleet: list[Node]) -> None:
+    laptop, top = fleet[0], repository(fleet[0], "refused")
+    (top / ".env").write_text("A=1\n")
+    laptop.run("run", "mini", "--yes", "--", "true", cwd=top)
+    for words, cause in (
+        (["mini,tower", "--", "true"], ".env"),
+        (["mini,towr", "--", "true"], "no machine is called towr"),
+        (["mini,mini", "--", "true"], "named twice"),
+        (["mini,any", "--", "true"], "cannot stand in a list"),
+        (["mini,tower", "--split", "--", "A=1 false"], "cannot contain ="),
+        (["mini,tower", "--apply", "--", "true"], "--apply does not go"),
+        (["mini", "--watch", "-d", "--", "true"], "--detach does not go"),
+    ):
+        assert cause in laptop.fault("run", *words, cwd=top, code=125)["message"]
+    assert len(tasks_of(laptop, top)) == 1
+
+
+class Watch:
+    """A running ``run --watch --json``."""
+
+    def __init__(self, node: Node, top: Path, *words: str) -> None:
+        self.process = node.begin("--json", "run", "mini", "--watch", *words, cwd=top)
+        self._lines: queue.Queue[dict[str, Any]] = queue.Queue()
+        self.reader = threading.Thread(target=self._read)
+        self.reader.start()
+
+    def _read(self) -> None:
+        for line in self.process.stdout or ():
+            self._lines.put(json.loads(line))
+
+    def next(self, field: str) -> Any:
+        while field not in (line := self._lines.get(timeout=60)):
+            assert "error" not in line, line
+        return line[field]
+
+
+@contextmanager
+def watching(node: Node, top: Path, *words: str) -> Iterator[Watch]:
+    watch = Watch(node, top, *words)
+    try:
+        yield watch
+    finally:
+        watch.process.kill()
+        watch.reader.join()
+        node.finish(watch.process, code=None)
+
+
+def test_each_save_runs_again_and_earlier_runs_are_deleted_but_for_their_changes(fleet: list[Node]) -> None:
+    laptop, mini, _ = fleet
+    top = repository(laptop, "saves")
+    (top / ".gitignore").write_text("*.log\nlocal\n")
+    (top / "local").write_text("")
+    folders = [len(os.listdir(node.home / "tasks")) for node in (laptop, mini)]
+    with watching(laptop, top, "--with", "local", "--", "sh", "-c", "cat a.txt local > made; cat made") as watch:
+        assert (watch.next("data"), watch.next("state")) == ("one\n", "done")
+        for name, text, output in (("a.txt", "two\n", "two\n"), ("local", "!", "two\n!"), ("a.txt", "six\n", "six\n!")):
+            (top / "x.log").write_text(text)
+            (top / ".a.txt.swp").write_text(text)
+            (top.parent / "next").write_text(text)
+            (top.parent / "next").replace(top / name)
+            assert (watch.next("changed"), watch.next("data"), watch.next("state")) == ([name], output, "done")
+        until("two runs are left", lambda: len(tasks_of(laptop, top)) == len(tasks_of(mini, top)) == 2)
+        (top / ".env").write_text("A=1\n")
+        assert watch.next("error")["reason"] == "untracked"
+    assert [len(os.listdir(node.home / "tasks")) - 2 for node in (laptop, mini)] == folders
+    assert git(laptop, top, "show", "refs/hivemesh/superseded@{1}:made").strip() == "one"
+    assert len(git(laptop, top, "for-each-ref", "refs/hivemesh").splitlines()) == 3
+
+
+def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(fleet: list[Node]) -> None:
+    laptop, mini, _ = fleet
+    mini.ask("config", "set", "tasks.sandbox", "auto")
+    top = repository(laptop, "server")
+    (top / ".gitignore").write_text("starts\n")
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        port = free.getsockname()[1]
+    script = f"echo >> starts; exec /usr/bin/python3 -m http.server -b 127.0.0.1 {port}"
+    with watching(laptop, top, "--port", str(port), "--", "sh", "-c", script) as watch:
+        url = watch.next("url")
+
+        def get(name: str) -> bytes:
+            with urllib.request.urlopen(f"{url}/{name}", timeout=60) as reply:
+                return bytes(reply.read())
+
+        assert get("a.txt") == b"one\n"
+        (top / "a.txt").write_text("two\n")
+        watch.next("changed")
+        assert (get("a.txt"), get("starts")) == (b"two\n", b"\n\n")
+    until("the server has ended", lambda: [task["state"] for task in tasks_of(mini, top)] == ["cancelled"] * 2)
+
+
+def test_a_killed_machine_makes_the_run_red_also_after_a_restart_here(fleet: list[Node]) -> None:
+    laptop, _, tower = fleet
+    top = repository(laptop, "killed")
+    script = "echo begun; test $HIVEMESH_SHARD = 1/2 || sleep 40"
+    command = laptop.begin("run", "mini,tower", "--split", "--", "sh", "-c", script, cwd=top)
+    until("both have printed", lambda: [task["output_bytes"] for task in tasks_of(laptop, top)] == [6, 6], 60)
+    tower.kill()
+    laptop.kill()
+    laptop.up()
+    ran = laptop.finish(command, code=125, timeout_s=120)
+    assert sorted(ran.out.splitlines()) == ["mini 1/2  | begun", "tower 2/2 | begun"]
+    assert ran.err.endswith("missing: tower 2/2\n")
+    assert laptop.run("run", "any", "--all", "--", "true", cwd=top, code=125).err.endswith("missing: tower\n")
+    ran = laptop.run("run", "any", "--all", "--split", "--", "echo", cwd=top)
+    assert (ran.out, "not on tower" in ran.err) == ("mini 1/1 | \n", True)
