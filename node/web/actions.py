@@ -75,6 +75,8 @@ def with_task_actions(row: Row) -> dict[str, Any]:
         if row["state"] in FINAL
         else [action("cancel", "Cancel", "confirm", "it is being cancelled" if row.get("cancel_requested") else None)]
     )
+    if row["state"] not in FINAL and row["kind"] != "terminal":
+        actions.append(action("stop", "Stop", "confirm", actions[0]["refused"]))
     if row["kind"] == "agent":
         refused = (
             "the agent is still working"

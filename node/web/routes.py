@@ -25,6 +25,7 @@ from node.web.mail_routes import mail_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream
 from node.web.start_arguments import START_FIELDS, start_arguments
+from node.web.stop_routes import stop_routes
 from node.web.terminal_routes import terminal_routes
 
 OUTPUT_BYTES_MAX = 256 << 10
@@ -394,6 +395,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         ),
         get("/api/ready", "read", _passed("ready"), "Jobs to accept and results to apply.", reply="Object[]"),
         *terminal_routes(),
+        *stop_routes(),
         *job_routes(),
         *mail_routes(),
         get("/api/inbox", "read", _inbox, "The requests that wait for a person.", reply="InboxItem[]"),

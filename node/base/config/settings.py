@@ -513,7 +513,7 @@ SETTINGS: tuple[Setting, ...] = (
         "tui.list_width",
         "number",
         0,
-        "Width of the TUI's list in columns, at least 24; the special value 0 means a quarter of the screen.",
+        "Width of the TUI's list in columns, at least 24; the special value 0 fits it to the screen.",
         0,
         60,
     ),

@@ -10,8 +10,8 @@ def health_fields(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the heading and the text of each line: the words and the score, then each of its parts with its
     evidence.
     """
-    words, findings = ", ".join(row["health"]), row.get("findings") or ()
+    words, findings = ", ".join(row["health"]).replace("_", " "), row.get("findings") or ()
     score = f"score {min(100, sum(one['score'] for one in findings))} of 100 (0 is best)" if findings else ""
     yield "health" if words or not findings else "hint", "; ".join(part for part in (words, score) if part)
     for one in findings:
-        yield "", f"+{one['score']} {one['check']}: {one['text']}"
+        yield "", f"+{one['score']} {one['check'].replace('_', ' ')}: {one['text']}"

@@ -258,7 +258,8 @@ class FleetApp(App[None], inherit_bindings=False):
     @property
     def _list_columns(self) -> int:
         wanted = max(
-            WIDTH_MIN, min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, self.size.width // 3))
+            WIDTH_MIN,
+            min(WIDTH_MAX, self._list_width or self.options.list_width or max(32, (self.size.width - 80) * 2 // 3)),
         )
         return min(wanted, max(WIDTH_MIN, self.size.width - WIDTH_MIN))
 

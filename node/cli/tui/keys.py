@@ -7,6 +7,7 @@ from typing import NamedTuple
 
 from node.cli.tui.lines import Line, folded
 from node.cli.tui.sidebar import GLYPHS
+from node.cli.tui.tree import in_words
 
 
 class Key(NamedTuple):
@@ -236,7 +237,7 @@ def help_lines(
     ]
     prefixed = [(spelled(key.prefixed), key.meaning) for key in KEYS if key.prefixed]
     anywhere = (f"Anywhere, after {prefix}", [*prefixed, (prefix, f"send {prefix} itself")])
-    statuses = [(f"{GLYPHS[status][0]} {status}", meaning) for status, meaning in STATUS_MEANINGS.items()]
+    statuses = [(f"{GLYPHS[status][0]} {in_words(status)}", meaning) for status, meaning in STATUS_MEANINGS.items()]
     sections = [
         *([pane, anywhere, *of_list] if pane else [*of_list, anywhere]),
         ("Mouse", MOUSE),

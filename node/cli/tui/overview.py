@@ -14,7 +14,7 @@ from node.cli.tui.lines import Line, Span
 from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import POLL_S, FleetState, Row
-from node.cli.tui.tree import NEEDS_YOU, Entry, View
+from node.cli.tui.tree import NEEDS_YOU, Entry, View, in_words
 
 JOBS = "group/jobs"
 _STATUSES = {"needs_human": "needs_you", "ready": "your_turn"} | dict.fromkeys(
@@ -133,7 +133,7 @@ def _of_job(job: Row) -> Iterator[Entry]:
         parent = f"{top}/{before[-1]}" if before else f"{top}#{step['plan_stage']}" if len(stages) > 1 else top
         agent = " ".join(filter(None, (step["agent"], step["model"])))
         about = {
-            "state": step["state"],
+            "state": in_words(step["state"]),
             "title": step["title"],
             "why": step["reason"],
             "agent": agent,

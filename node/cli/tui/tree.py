@@ -101,8 +101,8 @@ class View:
         named = {
             "by": self.group != GROUPS[0] and self.group,
             "sort": self.sort != SORTS[0] and self.sort,
-            "only": self.status,
-            "focus": self.focus,
+            "only": self.status and in_words(self.status),
+            "focus": self.focus and in_words(self.focus),
             "search": self.search,
         }
         return ", ".join(f"{word} {value}" for word, value in named.items() if value)
@@ -110,6 +110,11 @@ class View:
     def clear(self) -> None:
         """Remove all filters."""
         self.status, self.focus, self.search = None, None, ""
+
+
+def in_words(identifier: str) -> str:
+    """Spell a status or a similar value of the JSON as people read it."""
+    return identifier.replace("needs_human", "needs_you").replace("_", " ")
 
 
 def seconds(text: str | None) -> float | None:
@@ -138,6 +143,11 @@ def task_name(task: Mapping[str, Any]) -> str:
     """Return the command or prompt of a task, or the title of a job's step."""
     argv = task["argv"]
     return first_line(task.get("title") or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else what(task)))
+
+
+def halts_of(row: Mapping[str, Any]) -> list[str]:
+    """Return the word for a session that is stopped or paused, as a list of at most one."""
+    return [word for word in ("stopped", "paused") if word in row.get("health", ())][:1]
 
 
 def is_task(entry: Entry) -> bool:
@@ -202,8 +212,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
             subagents = list(_subagents(key, row, view.folded, is_recent))
             hidden = len(subagents) * (key in view.folded)
             place = _place(state, view, row, everywhere=title == NEEDS_YOU)
-            halts = [word for word in ("stopped", "paused") if word in row.get("health", ())]
-            place = " · ".join(filter(None, (*halts[:1], place)))
+            place = " · ".join(filter(None, (*halts_of(row), place)))
             below.append(
                 Entry(
                     key,
@@ -266,13 +275,18 @@ def _grouped(
         elif (row["status"] == "needs_you" and not row["stale"]) or state.items_of(row):
             group = 0, NEEDS_YOU, ""
         elif view.group == "status":
-            group = 1 + STATUSES.index(row["status"]), row["status"], ""
+            group = 1 + STATUSES.index(row["status"]), in_words(row["status"]), ""
         elif view.group == "machine":
             group = 1 + (row["node"] != state.me["id"]), state.machine_name(row), ""
         else:
             group = 1 + (not row["project"]), row["project"] or "no project", state.machine_name(row)
         groups.setdefault(group, []).append((key, row))
-    return {group: _sorted(members, view.sort if group[0] else "status") for group, members in sorted(groups.items())}
+    found = {group: _sorted(members, view.sort if group[0] else "status") for group, members in sorted(groups.items())}
+    # What cannot be answered here must not push aside what can.
+    found.get((0, NEEDS_YOU, ""), []).sort(
+        key=lambda one: not any(item.get("actionable", True) for item in state.items_of(one[1]))
+    )
+    return found
 
 
 def _sorted(members: list[tuple[str, Row]], sort: str) -> list[tuple[str, Row]]:
@@ -345,7 +359,7 @@ def _task(state: FleetState, task: Row) -> Entry:
 def _item(state: FleetState, item: Row) -> Entry:
     kind = "to approve" if item["kind"] == "gate" else item["kind"]
     key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
-    name = _BEFORE_GOAL.sub("", first_line(item["what"]))
+    name = _BEFORE_GOAL.sub("", first_line(item.get("summary") or item["what"]))
     return Entry(key, "item", name, "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
 
 

@@ -15,7 +15,7 @@ export const dayAndClock = (time) =>
   new Date(time).toDateString() === new Date(now()).toDateString() ? clock(time) : `${new Date(time).toLocaleDateString([], { dateStyle: "medium" })}, ${clock(time)}`;
 export const counted = (number, noun) => `${number.toLocaleString("en")} ${noun}${number === 1 ? "" : "s"}`;
 export const compact = (number) => number.toLocaleString("en", { notation: "compact", maximumFractionDigits: 1 });
-export const words = (name) => name.replaceAll("_", " ");
+export const words = (name) => name.replace("needs_human", "needs_you").replaceAll("_", " ");
 export const roundTrip = (ms) => (ms == null ? "" : ms < 1 ? "<1 ms" : `${Math.round(ms)} ms`);
 export const cut = (text, max) => (text.length > max ? `${text.slice(0, max - 1).replace(/[\ud800-\udbff]$/, "")}…` : text);
 

@@ -445,7 +445,7 @@ def spend_rules_and_filters(you: Reader, one: Session, two: Session) -> None:
         True,
         "",
     )
-    you.looks("claudectl --filter-status NeedsInput", "only needs_you")
+    you.looks("claudectl --filter-status NeedsInput", "only needs you")
     assert "focus attention" in you.looks("claudectl --focus attention", "make deploy")
     you.looks('claudectl --search "project"', "search project")
     until(

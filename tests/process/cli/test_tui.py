@@ -180,7 +180,7 @@ async def test_each_key_works_on_a_remote_session(fleet: Fleet, monkeypatch: pyt
         await press(app, "ctrl+b", "t", "g", "s", "v")
         await shows(app, "by machine, sort status,", "attention")
         await press(app, "z", *"ffff", "r")
-        await shows(app, "your_turn", "◇ api")
+        await shows(app, "your turn", "◇ api")
         for _ in range(5):  # Keys that come late are refused.
             await choose(app, "api", "your_turn")
             await press(app, "c", "y")

@@ -112,7 +112,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await press(app, B, "t")
         await shows(app, "Needs you", "$ touch asked", "y allows", " 1 waits ")
         await press(app, "y")
-        await shows(app, "your_turn", "▸ Bash: touch asked", "none waits")
+        await shows(app, "your turn", "▸ Bash: touch asked", "none waits")
         await press(app, "i", *"SAY **pong**", "enter")
         await shows(app, "> SAY **pong**", "│   pong")
 

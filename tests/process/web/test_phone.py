@@ -99,9 +99,11 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
     looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
     looks -= {("GET", "/api/terminals/{terminal}/view"), ("GET", "/api/terminals/{terminal}/scrollback")}
     writer = world.phone(name="writer", say=True)
-    writes = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/say")}
+    answers = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/stop"), ("POST", "/api/stop")}
+    writes = {*answers, ("POST", "/api/sessions/{session}/say")}
     assert passed(outer(), writer.token, routes) == looks | logout | writes
-    assert passed(outer(), phone.token, routes) == looks | logout | {("POST", "/api/inbox/{id}")}
+    assert passed(outer(), phone.token, routes) == looks | logout | answers
+    verb(world.laptop, "hold.off", sessions=True)
     assert (phone.ask("/api/me")[0], colleague.ask("/api/me")[0]) == (401, 200), (
         "one viewer cannot end a link for the others"
     )

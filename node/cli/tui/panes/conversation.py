@@ -20,7 +20,7 @@ from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView, diff_style
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane
-from node.cli.tui.tree import name_of, seconds
+from node.cli.tui.tree import halts_of, in_words, name_of, seconds
 
 READ_S_MIN = 1.0
 """Shortest time between two readings of the conversation."""
@@ -35,7 +35,18 @@ PARTS_MAX = 20_000
 _PASTED = re.compile(r'</?pasted_content(?: id="\w*")?>\n?')
 """Claude Code's marks around a paste, which the person has not typed."""
 _ACTS = ROW_ACTS | {"o": "open"}
-CHANGING = ("session", "status", "since", "last_active", "doing", "last_words", "tokens", "subagents", "stale")
+CHANGING = (
+    "session",
+    "status",
+    "since",
+    "last_active",
+    "doing",
+    "last_words",
+    "tokens",
+    "subagents",
+    "stale",
+    "health",
+)
 
 Part = dict[str, Any]
 Key = tuple[object, ...]
@@ -234,7 +245,13 @@ class ConversationPane(Pane):
     def draw(self) -> None:
         """Show the conversation."""
         row = self.subject
-        where = " · ".join([f"{row['agent']} on {row['name']}", *filter(None, [row.get("status")]), *figures(row)])
+        where = " · ".join(
+            [
+                f"{row['agent']} on {row['name']}",
+                *filter(None, [in_words(row.get("status") or ""), *halts_of(row)]),
+                *figures(row),
+            ]
+        )
         name = f"sub-agent {self._subagent[:8]}" if self._subagent else name_of(row)
         self.set_title(cut(name, max(24, self.size.width - len(where) - 4)), where)
         empty = (

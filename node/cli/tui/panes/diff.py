@@ -97,7 +97,7 @@ def diff_lines(data: bytes, task: str) -> Iterator[Line]:
 
 
 class DiffPane(Pane):
-    """The changes of a task or of a row of ``fleet``, as they were when it was opened."""
+    """The changes of a task or of a row of ``fleet``."""
 
     HELP: ClassVar[Any] = (
         ("Y u", "apply them to your work tree, undo that"),
@@ -120,7 +120,21 @@ class DiffPane(Pane):
         self._files: int | None = None
 
     async def follow(self) -> None:
-        """Read the changes once; a refusal is not tried again."""
+        """Read the changes, and those of a session or terminal again when it has worked on."""
+        await self._read()
+        kind = "terminal" if self.subject.get("terminal") else "session"
+        if self.subject.get("task") or "status" not in self.subject:
+            return
+        # A terminal's changes are fetched as a result is, which costs too much for every step of its agent.
+        names = ("status", "git") if self._task_id else ("status", "git", "last_active")
+        async with self.client.open("fleet", {"watch": True, "all": True, "node": self.subject["node"]}) as exchange:
+            async for event, _ in exchange.events():
+                row = next((one for one in event.get("fleet", ()) if one.get(kind) == self.subject[kind]), None)
+                if row and any(row.get(name) != self.subject.get(name) for name in names):
+                    self.subject = row
+                    await self._read()
+
+    async def _read(self) -> None:
         try:
             await (self._read_result() if self._task_id else self._read_work_tree())
         except NodeError as error:

@@ -13,6 +13,7 @@ from node.cli.table import cut
 from node.cli.text_width import width_of
 from node.cli.tui.panes.line_view import BOLD, DIM, GREEN, RED, YELLOW, Line
 from node.cli.tui.panes.pane import field_lines
+from node.cli.tui.tree import in_words
 
 Row = Mapping[str, Any]
 WHOLE = ""
@@ -70,7 +71,7 @@ def state_word(job: Row) -> str:
     """Return a job's state, or that it waits for a person."""
     if job.get("paused") and job["state"] == "running" and not job.get("inbox"):
         return "paused"
-    return "needs you" if job.get("inbox") else str(job["state"])
+    return "needs you" if job.get("inbox") else in_words(str(job["state"]))
 
 
 def _notes(step: Row) -> str:
@@ -93,10 +94,7 @@ def step_lines(job: Row, columns: int) -> Iterator[Line]:
                 step["stage"] if step["state"] == "checking" and step["stage"] else step["state"],
             )
             notes = [_notes(step) + " " * (notes_width - width_of(_notes(step))), step["title"] if columns > 60 else ""]
-            text = (
-                f"{name}{' ' * (width - width_of(name))}  {word.replace('_human', ' you'):<9}  "
-                f"{'  '.join(filter(None, notes))}"
-            )
+            text = f"{name}{' ' * (width - width_of(name))}  {in_words(word):<9}  {'  '.join(filter(None, notes))}"
             yield Line(text, head=f"{glyph} ", head_style=style, item=step["step"], one_row=True)
 
 
@@ -160,7 +158,7 @@ def inspector_lines(step: Row) -> list[Line]:
     checks: list[Line] = []
     for check in step["checks"]:
         head, style = ("✓ ", GREEN) if check["verdict"] == "pass" else ("✗ ", RED)
-        named = f"try {check['attempt']}, {check['kind']}{', flaky' * check['flaky']}"
+        named = f"try {check['attempt']}, {in_words(check['kind'])}{', flaky' * check['flaky']}"
         checks.append(Line(": ".join(filter(None, (named, check["text"]))), head=head, head_style=style))
         checks += [line for reason in check["reasons"] for line in quoted(reason)]
     findings = [line for one in step["findings"] for line in (Line(_place(one)), *quoted(one["text"]))]

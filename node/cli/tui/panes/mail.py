@@ -18,6 +18,7 @@ from node.cli.table import Column, local_time, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
+from node.cli.tui.tree import in_words
 
 READ_S = 2.0
 """Time between two readings of the tab's list."""
@@ -63,7 +64,7 @@ def _cells(tab: str, row: Row) -> tuple[object, ...]:
             address_of(row),
             row["name"],
             row["session"] and row["session"][:8],
-            "away" if row["stale"] else row["status"],
+            "away" if row["stale"] else in_words(row["status"] or "") or None,
             row["by"],
         )
     return " ".join(row["paths"]), _who(row), row["mode"], row["state"], row["project"]

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from functools import partial
 from typing import Any, ClassVar
 
@@ -30,6 +31,8 @@ _ABOUT = {
     "helper": "Looks for a repository's profile.",
     "brainstorm": "Drafts a design.",
 }
+READ_S = 5.0
+"""Time between two readings."""
 
 Row = dict[str, Any]
 
@@ -59,9 +62,11 @@ class ModelsPane(ListPane):
         self._picking: tuple[Row, str] | None = None
 
     async def follow(self) -> None:
-        """Read the rows of the scope."""
-        await self._read(refresh=False)
-        self.set_trouble("")
+        """Keep the rows of the scope current."""
+        while True:
+            await self._read(refresh=False)
+            self.set_trouble("")
+            await asyncio.sleep(READ_S)
 
     async def _read(self, *, refresh: bool) -> None:
         scope = self._scope

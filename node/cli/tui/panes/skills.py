@@ -4,6 +4,7 @@ files to be read.
 
 from __future__ import annotations
 
+import asyncio
 import shlex
 from typing import Any, ClassVar
 
@@ -11,6 +12,9 @@ from node.cli.console import counted
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import DIM, Line
 from node.cli.tui.panes.pane import CLOSE_KEYS, ListPane, field_lines
+
+READ_S = 10.0
+"""Time between two readings; each asks all own machines."""
 
 
 class SkillsPane(ListPane):
@@ -23,7 +27,12 @@ class SkillsPane(ListPane):
         self._rows: list[dict[str, Any]] | None = None
 
     async def follow(self) -> None:
-        """Ask the machines."""
+        """Ask the machines again and again."""
+        while True:
+            await self._read()
+            await asyncio.sleep(READ_S)
+
+    async def _read(self) -> None:
         found = await self.client.call("skills.list", timeout_s=None)
         self._rows = found["skills"]
         self.set_trouble("; ".join(f"no answer from {one['name']}: {one['reason']}" for one in found["unheard"]))

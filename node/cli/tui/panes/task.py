@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import asyncio
 from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
@@ -13,14 +14,15 @@ from textual import events
 from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
 from node.cli.console import shown
 from node.cli.table import machine
-from node.cli.tasks.task_report import answer_text, details, result, state
+from node.cli.tasks.task_report import answer_text, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
+from node.cli.tui.inspector import task_fields
 from node.cli.tui.keys import ROW_ACTS
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
-from node.cli.tui.tree import has_changes, task_name
+from node.cli.tui.tree import has_changes, in_words, task_name
 
 TAIL_BYTES = 512 << 10
 """Bytes at the end of the output with which the pane begins."""
@@ -33,6 +35,8 @@ DRAW_S = 0.2
 """Shortest time between two drawings of the output."""
 TABLE_COLUMNS = 76
 """Width up to which a table of an agent is aligned; its lines are kept, whatever the width of the pane."""
+READ_S = 2.0
+"""Time between two readings of a task that has ended."""
 _ACTS = ROW_ACTS | {"a": "apply", "s": "say"}
 """With the keys of earlier versions."""
 
@@ -149,6 +153,16 @@ class TaskPane(Pane):
                     self.set_timer(DRAW_S, self.draw)
         self._known = exchange.result
         self.draw()
+        # It may still be applied, undone or retried somewhere else.
+        while True:
+            await asyncio.sleep(READ_S)
+            now = await self.client.call("task", args)
+            if now["attempt"] != task["attempt"]:
+                self.reload()
+                return
+            if now != self._known:
+                self._known = now
+                self.draw()
 
     def _note(self, event: Mapping[str, Any]) -> None:
         if event["kind"] == "gap":
@@ -169,10 +183,16 @@ class TaskPane(Pane):
         if task is None:
             self.set_title("Task", self.subject["task"][:12])
             return
-        end = [state(task), f"exit {task['exit_code']}" if task["exit_code"] else None, result(task.get("result"))]
+        end = [
+            in_words(state(task)),
+            f"exit {task['exit_code']}" if task["exit_code"] else None,
+            result(task.get("result")),
+        ]
+        if task.get("applied_in"):
+            end.append("applied")
         self.set_title(f"{', '.join(filter(None, end))} on {task['name']}", task_name(task))
         if self._details:
-            self.view.show(field_lines(details(task, datetime.now(UTC), machine(task))))
+            self.view.show(field_lines(task_fields(task, datetime.now(UTC), machine(task))))
             return
         lines = self._output.lines()
         earlier = [Line(f"for the earlier output: hivemesh logs {task['task'][:12]}", YELLOW)] * self._output.cut

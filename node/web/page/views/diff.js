@@ -57,11 +57,12 @@ function fileView(to, review, file, count, placed) {
   return h("section.panel.file", { key: file.path }, h("header", h("h3.mono", file.path), sums), rows);
 }
 
-export function diffView(to, url) {
+/** The diff is fetched again when `version` changes. */
+export function diffView(to, url, version = "") {
   if (!reviews.has(to.name)) reviews.set(to.name, { notes: new Map(), lines: LINES_SHOWN, version: 0 });
   const review = reviews.get(to.name);
   const load = () => get(url).then((found) => ({ ...found, files: parseDiff(found.diff) }));
-  const { value, error } = resource(`diff ${to.name}`, load, { version: review.version });
+  const { value, error } = resource(`diff ${to.name}`, load, { version: `${review.version} ${version}` });
   const sending = action(`notes ${to.name}`);
   const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
   const off = sending.blocked || !notes.length || to.refused !== "";

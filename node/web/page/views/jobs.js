@@ -84,7 +84,7 @@ function controls(job, step) {
 
 function stepDetail(job, step) {
   const check = (one) => h("li",
-    h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.verdict), ` try ${one.attempt}, ${one.kind} `, h("code", cut(one.text, 200)),
+    h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.verdict), ` try ${one.attempt}, ${words(one.kind)} `, h("code", cut(one.text, 200)),
     one.reasons.map((reason) => h("pre.command", reason)));
   const finding = (one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
   return h("div.inside",
@@ -162,7 +162,7 @@ function jobDetail(id, part, chosen) {
     updateChange(job),
     controls(job),
     h("div.tools", tabs(tab("Steps", "steps", "c"), tab("Plan", "plan", "p"), tab("Diff", "diff", "d"))),
-    shown === "diff" ? diffView({ name: `jobs ${id}`, refused: null }, path("jobs", id, "diff")) : h("div.parts", shown === "plan" ? plan(job) : steps(job, chosen)));
+    shown === "diff" ? diffView({ name: `jobs ${id}`, refused: null }, path("jobs", id, "diff"), `${job.state} ${progress(job)}`) : h("div.parts", shown === "plan" ? plan(job) : steps(job, chosen)));
 }
 
 export function jobsView(id, part, step) {

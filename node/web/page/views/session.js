@@ -72,6 +72,8 @@ export function sessionDetail(listedRow, id, part, searching) {
       tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
     stopButtons(row),
     endButton(row));
+  // A terminal's own changes are fetched as a result is, which costs too much for every step of its agent.
+  const worked = [row.status, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
   const said = () => (row.task ? empty("The agent of a task", h("a", { href: link("tasks", row.task) }, "Its output is there."))
@@ -82,7 +84,7 @@ export function sessionDetail(listedRow, id, part, searching) {
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
     figures(row),
     shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
-    shown === "diff" ? diffView(to, path("sessions", id, "diff")) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
+    shown === "diff" ? diffView(to, path("sessions", id, "diff"), worked) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
       said(),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
       sayBox(to),

@@ -41,7 +41,7 @@ function taskDetail(id, shown) {
   const title = taskTitle(task);
   const cancelling = action(`cancel ${id}`);
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
-  const requests = listed().filter(({ item }) => item.task === id);
+  const requests = listed().filter(({ item }) => [item.task, item.session].includes(id));
   const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(task.name, task.project, task.agent, id.slice(0, 12), attemptWord(task)));
   const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
@@ -66,7 +66,7 @@ function taskDetail(id, shown) {
       !isOver(task) && (task.job || task.kind === "terminal" || !may("manage")) && may("work") && !refusal(task, "cancel") && button("Cancel task", cancel, { class: "danger", disabled: cancelling.blocked || task.cancel_requested })),
     problem(cancelling.error),
     task.side === "requested" && !task.job && task.result?.files_changed > 0 && applyControls(id, task.applied_in),
-    shown === "diff" ? diffView(to, path("tasks", id, "diff")) : [
+    shown === "diff" ? diffView(to, path("tasks", id, "diff"), `${task.attempt} ${task.state}`) : [
       hasAgent && shown !== "raw" ? agentOutput(task) : outputView(task),
       requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
       task.agent && isOver(task) && sayBox(to),

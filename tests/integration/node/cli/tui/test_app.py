@@ -261,7 +261,7 @@ async def test_a_key_allows_only_a_request_that_has_been_shown_in_full(monkeypat
         await shows(app, "has only just appeared")
         monkeypatch.setattr(app_module, "READ_S", 0)
         app.post_message(events.Paste("y"))
-        for long in (item(asking, "true\n" * 9 + "rm -r x"), item(asking, "cut", complete=False)):
+        for long in (item(asking, "true\n" * 40 + "rm -r x"), item(asking, "cut", complete=False)):
             app.client.push("inbox", [long])
             await shows(app, long["command"][:3], "y shows all of it")
             await press(app, "y")

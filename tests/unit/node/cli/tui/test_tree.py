@@ -110,7 +110,7 @@ def test_groups_orders_and_filters():
     )
     assert names(state, group="machine", sort="cost") == ["laptop", "b", "a", "mini", "c", "shared by ben", "d"]
     assert names(state, group="status", sort="activity") == [
-        "your_turn",
+        "your turn",
         "b",
         "working",
         "c",
