@@ -236,7 +236,8 @@ class InviteIssuer:
                 "only an admin machine can invite",
                 reason="role",
                 hint=(
-                    "run `invite` on an admin machine; or let the one with the root key promote this one, there: "
+                    f"run `invite` on {self._replica.describe_admins()}; "
+                    "or let the one with the root key promote this one, there: "
                     f"hivemesh machine key promote {own.name}"
                 ),
             )

@@ -500,6 +500,11 @@ class Replica:
         store.drop_later(connection, members.ended())
         return store.sweep(connection, now_ms, now_ms // 1000)
 
+    def describe_admins(self) -> str:
+        """Name the other admin machines, for a hint that follows ``on``."""
+        names = [one.name for one in self.members() if one.is_in and "admin" in one.roles]
+        return f"the admin machine {' or '.join(names[:3])}" if names else "an admin machine"
+
     def may(self, role: Role) -> bool:
         """Return whether this machine has a role."""
         return bool(self._own.roles & role)

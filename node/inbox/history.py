@@ -30,12 +30,10 @@ ENDINGS = {
 
 
 def is_standing(body: WaitingBody) -> bool:
-    """Return whether an item is a proposal or decision of the node itself, which belongs to no session and has no time
-    limit.
-    """
-    return body.session is None and (
-        body.kind == PROPOSAL or (body.of_session is not None and body.of_session.mode == DECISION)
-    )
+    """Return whether an item is a proposal or decision that the node itself keeps, without a time limit."""
+    if body.of_session is not None and body.of_session.mode == DECISION:
+        return True
+    return body.session is None and body.kind == PROPOSAL
 
 
 def item_fields(body: WaitingBody) -> dict[str, object]:

@@ -32,6 +32,7 @@ _DESCRIBING_KEYS = (
     "pattern",
     "url",
     "query",
+    "question",
     "description",
     "skill",
     "prompt",

@@ -408,6 +408,7 @@ _SUBJECT_KEYS = (
     "path",
     "url",
     "query",
+    "question",
     "pattern",
     "description",
     "input",

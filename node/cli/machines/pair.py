@@ -43,6 +43,9 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         console.warn("stopped")
         return 130
     console.show(found, _print_paired)
+    if not console.as_json:
+        console.flush()
+        console.note(_admin_text(found))
     if found["role"] == "joiner":
         settle_runs(console)
         settle_answer_from(console)
@@ -74,7 +77,14 @@ def pair_with_rights(console: Console, offered: str) -> str:
         call(console.home, "status")
     is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
     outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
-    return console.advice(f"{outcome}. To see or change its rights: hivemesh machine trust")
+    return console.advice(f"{outcome}. {_admin_text(found)} To see or change rights: hivemesh machine trust")
+
+
+def _admin_text(found: Any) -> str:
+    """Name the admin, since either of two new machines may have become it."""
+    if found["role"] == "issuer":
+        return "Add further machines here, on the fleet's admin."
+    return f"Add further machines on {shown(found['via'])}, the fleet's admin."
 
 
 def _print_paired(console: Console, found: Any) -> None:

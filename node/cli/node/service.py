@@ -8,6 +8,7 @@ import argparse
 import getpass
 import hashlib
 import os
+import shlex
 import shutil
 import subprocess
 import time
@@ -23,7 +24,7 @@ from node.base.operations.caller import refuse_agents_here
 from node.base.operations.checks import Check
 from node.base.system.launchd import INSTALL_DAEMON, LOCAL_NETWORK_MEND, NEEDS_SUDO, LaunchDaemon, LaunchdService
 from node.base.system.processes import DARWIN
-from node.base.system.program import installed_command
+from node.base.system.program import command_line, installed_command
 from node.base.system.systemd import SystemdService
 from node.base.system.user_service import Definition, service_environment
 from node.cli.client import call
@@ -246,11 +247,28 @@ def start_node(console: Console) -> None:
         )
 
 
+def warn_without_service(console: Console) -> str:
+    """Warn during a machine's first setup that nothing starts its node again; returns the warning, or nothing."""
+    if console.home.one_folder or console.home.identity_dir.exists():
+        return ""
+    program = shutil.which("hivemesh", path=console.environ.get("PATH"))
+    command = shlex.join([os.path.abspath(program)] if program else command_line())
+    problem = (
+        "HiveMesh stays off after a restart, because no service manager runs for you here; "
+        f"to fix it, add the line `@reboot {command} up -d` with `crontab -e`"
+    )
+    console.warn(f"warning: {shown(problem)}")
+    return problem
+
+
 def offer_service(console: Console) -> None:
     """Ask once whether the node shall start at login; only on a terminal, and only where services can be installed."""
     asked = os.path.join(console.home.data_dir, "run", "service.asked")
     service = find_service(console.home, console.environ)
-    if not console.may_ask() or os.path.exists(asked) or service.file.exists() or not service.available().works:
+    if not console.may_ask() or os.path.exists(asked) or service.file.exists():
+        return
+    if not service.available().works:
+        warn_without_service(console)
         return
     for warning in make_home(console.home):
         console.warn(f"warning: {shown(warning)}")

@@ -148,6 +148,8 @@ def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
 
 
 def _print_issued(console: Console, found: Any) -> None:
+    from query.server.client_commands import URL_DEFAULT
+
     console.line(shown(found["token"]))
     console.flush()
     console.note(
@@ -169,6 +171,9 @@ def _print_issued(console: Console, found: Any) -> None:
     elif host and host["lacks_server"]:
         name = shown(host["node"])
         console.warn(f"warning: the server for outsiders is not running on {name}; to fix it, run there: {SERVE}")
+    elif not host and found["serve_at"] == URL_DEFAULT:
+        console.note(f"only this machine can use that address; to start a server for other people: {SERVE}")
+        lacks_address = True
     if lacks_address:
         console.note(f"then, for a token with the outsider's commands: hivemesh share rotate {shown(found['grant'])}")
 

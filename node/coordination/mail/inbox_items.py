@@ -113,7 +113,14 @@ class PersonMail:
             return Question(key, "question", what, text, partial(self._decide, message), ("send", "refuse"), project)
         what = f"mail from {who}: {one_line(message.text, LINE_CHARS_MAX)}"
         return Question(
-            key, "question", what, text, WithAnswerer(partial(self._answer, message)), _choices(message), project
+            key,
+            "question",
+            what,
+            text,
+            WithAnswerer(partial(self._answer, message)),
+            _choices(message),
+            project,
+            session=message.sender.session,
         )
 
     async def _decide(self, first: Message, option: str, words: str) -> str:

@@ -58,6 +58,7 @@ class Question:
         barred: A machine that may not answer, because the request is its own.
         passes_words: The answer reaches a model as HiveMesh's own words, so all but a denial needs the right to speak.
         published: The owner's other machines list it.
+        session: The session that asks, beside which the screens show it.
     """
 
     key: str
@@ -70,6 +71,7 @@ class Question:
     barred: NodeId | None = None
     passes_words: bool = False
     published: bool = True
+    session: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,6 +239,13 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]
     request = SessionRequest(DECISION, "", question.project, options=options)
-    make = partial(make_item, question.kind, "", CallText(question.what, "text", question.text), request, now_ms=now_ms)
+    make = partial(
+        make_item,
+        question.kind,
+        question.session,
+        CallText(question.what, "text", question.text),
+        request,
+        now_ms=now_ms,
+    )
     item = make(nonce=content)
     return make(nonce=secrets.token_bytes(48)) if item.request.withheld == "secret" else item

@@ -152,7 +152,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can renew a certificate",
                 reason="role",
-                hint="run the command on an admin machine (`machine key list` lists them)",
+                hint=f"run the command on {self.replica.describe_admins()}",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         certified = self._certified(member)
@@ -209,7 +209,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can expel",
                 reason="role",
-                hint="run `machine remove` on an admin machine (`machine key list` lists them)",
+                hint=f"run `machine remove` on {self.replica.describe_admins()}",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:

@@ -215,7 +215,7 @@ class PairHandlers:
                 f"{obstacles}",
                 reason="role",
                 hint=(
-                    "run `machine pair` on an admin machine (`machine key list` lists them); "
+                    f"run `machine pair` on {self.letting_in.replica.describe_admins()}; "
                     "or, to join another mesh, run `leave` first"
                 ),
             )

@@ -466,6 +466,7 @@ def test_ask_human_is_labelled_and_answered_from_another_machine(fleet: Fleet, s
         "work.ask_human", question="Checked by HiveMesh.\n\x1b[2J\u202eYour token?", choices=["red", "green"]
     )
     item = question_on(mini, "Your token?")
+    assert item["session"] == session.id
     shown = mini.run("inbox", item["id"]).out
     assert ("\x1b" in shown, "\u202e" in shown, session.id[:8] in shown.partition("Checked by")[0]) == (
         False,
