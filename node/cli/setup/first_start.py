@@ -7,7 +7,7 @@ import copy
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
 from node.cli.console import Console, shown
-from node.cli.node.service import LINGER, find_service, install_service
+from node.cli.node.service import LINGER, find_service, install_service, warn_without_service
 from node.cli.setup.further_logins import describe_login
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.setup.init import describe_hooks, install_hooks
@@ -26,8 +26,9 @@ def offer_setup(console: Console) -> str:
     service = find_service(console.home, console.environ)
     # A home that --home names is mostly one for a test.
     at_login = not console.home.one_folder and not service.file.exists() and service.available().works
+    stays_off = "" if at_login or service.file.exists() else warn_without_service(console)
     if not plugins and not at_login:
-        return ""
+        return stays_off  # Without a question, the TUI covers the warning at once.
     if plugins:
         describe_hooks(console, plugins)
     if at_login:

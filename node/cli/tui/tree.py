@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any, Literal
 
 from node.cli.sessions.fleet_table import STATUSES, in_order
-from node.cli.tasks.task_report import first_line, what
+from node.cli.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 
 GROUPS = ("project", "machine", "status")
@@ -143,6 +143,16 @@ def task_name(task: Mapping[str, Any]) -> str:
     """Return the command or prompt of a task, or the title of a job's step."""
     argv = task["argv"]
     return first_line(task.get("title") or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else what(task)))
+
+
+def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tuple[str, str]]:
+    """Return the details of a task as ``show`` prints them, with words in place of identifiers."""
+    spelled = {
+        "state": in_words(task["state"]),
+        "reason": in_words(task.get("reason") or "") or None,
+        "transitions": [one | {"state": in_words(one["state"])} for one in task["transitions"]],
+    }
+    return list(details({**task, **spelled}, now, machine))
 
 
 def halts_of(row: Mapping[str, Any]) -> list[str]:
