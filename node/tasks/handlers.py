@@ -38,7 +38,7 @@ from node.tasks.requester.submit import RunRequest, SubmittedTask
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
-from node.tasks.state.agent_spec import AgentRequest, checked_agent_request, last_agent
+from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
 from node.tasks.state.output_reader import Frame, Gap
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -131,6 +131,8 @@ class TaskHandlers:
         if not agent:
             project = read_place(cwd).project or ""
             agent, why = last_agent(project, self.used_agents())
+            if option := next((one for one in ("allow", "budget_usd") if call.args.get(one)), None):
+                agent, why = agent_taking("--" + option.replace("_", "-"), agent, why)
             answers = ("may_install", "must_not_install", *(flag for flag, _ in TREE_QUESTIONS.values()))
             if not any(map(call.flag, answers)):  # Else the same command has printed it before its question.
                 await call.event(

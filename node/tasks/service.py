@@ -268,12 +268,22 @@ class Tasks:
             "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
             "hint": None,
+            **self._cancelled_there(task),
             "applied_in": self.results.applied_in(task),
             "asks": next((item["id"] for item in self.questions(task.key)), None) if task.state == "running" else None,
             "unheard_s": int(self._tracker.unreachable_s(task.key))
             if ours and not task.final and task.state != "queued"
             else None,
         }
+
+    def _cancelled_there(self, task: Task) -> dict[str, object]:
+        """Return the ``detail`` that tells a requester whose machine has cancelled its task; else nothing."""
+        if task.key.side != REQUESTED or task.reason != "cancelled" or task.cancel_asked or task.started_ms is None:
+            return {}
+        worker = self._context.directory.member(task.worker)
+        if worker is None or worker.mine:
+            return {}
+        return {"detail": f"it was stopped on {worker.name}, a machine of {worker.owner_name}; {task.detail}"}
 
     @contextmanager
     def spending(self, key: Key) -> Iterator[Callable[[], dict[str, object]]]:

@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import re
+
 import pytest
 
+from node.cli.sessions.fleet_table import STATUSES
+from node.tasks.state.task import STATES
 from tests.browser.fleet import working_day
 from tests.browser.page import Page, needs_axe
 from tests.fakes.browser import ENTER, ESCAPE, needs_browser
@@ -30,6 +34,9 @@ def machines(day) -> list[Node]:
     return day[0]
 
 
+IDENTIFIERS = re.compile("|".join(one for one in (*STATUSES, *STATES, "needs_human") if "_" in one), re.IGNORECASE)
+
+
 def visit_all(page: Page, day):
     """Open each view in turn, and yield its address."""
     nodes, ids = day
@@ -50,6 +57,7 @@ def visit_all(page: Page, day):
         page.go(place)
         page.find(selector)
         page.settle()
+        assert not IDENTIFIERS.findall(page.text()), f"{place} shows an identifier in place of words"
         yield place
 
 

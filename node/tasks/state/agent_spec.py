@@ -179,6 +179,13 @@ def limit_budget(spec: AgentSpec, caps: TaskCaps) -> AgentSpec:
     return dataclasses.replace(spec, budget_cents=min(limits, default=0))
 
 
+def agent_taking(option: str, last: str, why: str) -> tuple[str, str]:
+    """Return the choice of :func:`last_agent`, or another agent if that one cannot take ``--allow`` or a budget."""
+    if last in KEEPS_BUDGET:
+        return last, why
+    return min(KEEPS_BUDGET), f"{last} does not take {option}"
+
+
 def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str, str]:
     """Choose the agent for a task for which the user named none.
 

@@ -2,15 +2,19 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
+from functools import partial
 
 import pytest
+import trio
 
+from node.limits.hold.stop import stop_all
 from tests.fakes.windows import open_window
 from tests.process.jobs import PLANNER, WRITER, Fleet, letter, open_job_fleet
 from tests.process.jobs.test_job_commands import HEAD
 from tests.process.jobs.test_job_commands import task as planned_step
 from tests.process.nodes import until
+from tests.process.prompts import verb
 from tests.process.terminals import enter, needs_tmux, new, power_off, row_of, wait_for
 
 PLAN = HEAD + planned_step("one") + planned_step("two")
@@ -84,6 +88,21 @@ def test_stop_all_cancels_the_agents_that_any_machine_has_delegated(fleet: Fleet
         assert laptop.ask("wait", task, code=None)["state"] == "cancelled"
         node.run("hold", "off", "--sessions")
         fleet.release(node.name)
+
+
+def test_a_device_without_the_right_to_cancel_is_told_which_agents_go_on(fleet: Fleet) -> None:
+    laptop, task = fleet.nodes[0], delegate(fleet, "kept")
+
+    async def ask(operation: str, args: Mapping[str, object]) -> object:
+        return verb(laptop, operation, **args)
+
+    outcome = trio.run(partial(stop_all, ask, may_cancel=False))
+    assert f"task {task[:12]} on mini still runs" in outcome.warnings[0]
+    assert not laptop.ask("show", task)["cancel_requested"]
+    assert "you sent it from laptop: HOLD kept" in laptop.run("stop", "--all").out
+    laptop.run("wait", task, code=None)
+    laptop.run("hold", "off", "--sessions")
+    fleet.release("kept")
 
 
 def test_stop_all_cancels_an_agent_in_its_second_attempt(fleet: Fleet) -> None:

@@ -10,7 +10,7 @@ from mesh.base.errors import Usage
 from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import TaskSpec
 from node.base.operations.protocol import PROMPT_BYTES_MAX
-from node.tasks.state.agent_spec import AgentRequest, checked_agent_request, is_valid_spec, last_agent
+from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, is_valid_spec, last_agent
 
 
 def test_an_agent_request_becomes_its_specification():
@@ -106,4 +106,5 @@ def test_the_default_agent_is_the_one_last_used():
     assert last_agent("shop", used) == ("claude", "last used in shop")
     assert last_agent("new", used)[0] == "claude"
     assert last_agent("new", used[:1]) == ("codex", "last used on this machine")
+    assert agent_taking("--allow", *last_agent("new", used[:1])) == ("claude", "codex does not take --allow")
     assert last_agent("new", [])[0] == "claude"

@@ -1,0 +1,74 @@
+"""Stop and Resume on the dashboard and in the TUI. The session's own hook says whether its next call may run."""
+
+from __future__ import annotations
+
+from functools import partial
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.cli.tui.app import FleetApp
+from node.cli.tui.client import NodeClient
+from node.cli.tui.state import read_state
+from tests.browser.fleet import Agent, run_task, wait_task
+from tests.browser.page import Page
+from tests.fakes.browser import needs_browser
+from tests.fakes.fleet_screen import OPTIONS, on_asyncio, press, shows
+from tests.process.nodes import Node, until
+from tests.process.prompts import verb
+
+pytestmark = needs_browser
+
+
+def is_denied(agent: Agent) -> bool:
+    return b'"deny"' in agent.event("PreToolUse", tool_name="Bash", tool_input={"command": "ls"}).communicate()[0]
+
+
+def expect(agent: Agent, *, paused: bool) -> None:
+    until(f"paused is {paused}", lambda: is_denied(agent) == paused)
+
+
+@pytest.mark.parametrize("width", [390, 1440])
+def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: list[Node], width: int):
+    laptop, mini = machines
+    page.browser.emulate(width, 844)
+    agent = Agent(mini, "/srv/shop", f"Work at {width}").write("busy")
+    page.click("a.session", f"Work at {width}")
+    for label, paused in (("Stop", True), ("Resume", False)):
+        page.click(".detail button", label)
+        expect(agent, paused=paused)
+    page.go("sessions")
+    for label, said, paused in (("Stop all", "no task starts", True), ("Resume all", "waits for your message", False)):
+        page.click("button", label)
+        page.confirm()
+        page.find(".outcome", said)
+        expect(agent, paused=paused)
+        assert verb(laptop, "hold.status", brief=True)["held"] == paused
+    page.lacks(".banners", "On hold")
+
+
+@on_asyncio
+async def test_the_tui_stops_and_resumes_a_session_and_cancels_a_task(machines: list[Node]):
+    laptop, mini = machines
+    agent, home = Agent(mini, "/srv/shop", "Tidy up").write("busy"), find_home(str(laptop.home), {})
+    task = run_task(laptop, mini, "sleep", "600")
+    wait_task(laptop, task, "running")
+    app = FleetApp(NodeClient(home), read_state(home), lambda: OPTIONS, str(laptop.user))
+    keys = partial(press, app)
+    async with app.run_test(size=(120, 24)):
+        await shows(app, "Tidy up")
+        await keys("/", *"Tidy", "enter", "Z")
+        await shows(app, "paused, ")
+        expect(agent, paused=True)
+        await keys("C")
+        await shows(app, "is resumed")
+        expect(agent, paused=False)
+        await keys("z", "/", *"sleep", "enter", "end", "Z", "y")
+        await shows(app, "you sent it from laptop")
+        wait_task(laptop, task, "cancelled")
+        await keys("E", "y")
+        await shows(app, "no task starts")
+        expect(agent, paused=True)
+        await keys("escape", "U", "y")
+        await shows(app, "waits for your message")
+        expect(agent, paused=False)
