@@ -49,7 +49,7 @@ from node.learning.observe.feature import OBSERVER
 from node.learning.prompts.feature import CURRICULUM, TEACHER
 from node.learning.review.feature import REVIEW
 from node.learning.skills.feature import SKILLS
-from node.learning.sync.feature import CLAUDE_FILES
+from node.learning.sync.feature import AGENT_FILES
 from node.limits.budgets.feature import BUDGETS
 from node.limits.checkpoints.feature import CHECKPOINTS
 from node.limits.everywhere.feature import EVERYWHERE
@@ -91,7 +91,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
     INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
-    OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, CLAUDE_FILES,
+    OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,
     TERMINALS, WORKTREES, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,
     DIALOGS, TERMINAL_COMMANDS,

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import argparse
 
-from node.cli.hive import claude, curriculum, export, lessons, promote, share, view
+from node.cli.hive import agent_files, curriculum, export, lessons, promote, share, view
 
-SUBCOMMANDS = (lessons, view, curriculum, promote, share, export, claude)
+SUBCOMMANDS = (lessons, view, curriculum, promote, share, export, agent_files)
 """Modules of the subcommands, in the order of the help."""
 
 

@@ -12,7 +12,7 @@ from typing import Any
 from mesh.base.errors import OurFault, Usage
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.cli.hive import claude
+from node.cli.hive import agent_files
 from node.cli.hive.share import REASONS
 
 _REJECTED_SHOWN = 10
@@ -22,7 +22,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     """Declare the subcommands of this module."""
     export = inner.add_parser("export")
     export.add_argument("file", nargs="?", metavar="FILE", help="default: standard output")
-    claude.add_export_options(export)
+    agent_files.add_export_options(export)
     export.set_defaults(act=_export)
     read = inner.add_parser("import")
     read.add_argument("file", nargs="?", metavar="FILE", help="a file of `lesson export`, or - for standard input")
@@ -31,8 +31,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
 
 
 def _export(arguments: argparse.Namespace, console: Console) -> int:
-    if arguments.claude is not None or arguments.undo is not None or arguments.form or arguments.dry_run:
-        return claude.export(arguments, console)
+    if arguments.into_agent is not None or arguments.undo is not None or arguments.form or arguments.dry_run:
+        return agent_files.export(arguments, console)
     found: Any = call(console.home, "hive.export", timeout_s=600.0)
     content, count = found["content"], len(found["content"]["lessons"])
     if arguments.file in (None, "-"):

@@ -8,6 +8,7 @@ import textwrap
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import DEFAULT
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.hive.lessons import state_of, use_of
@@ -166,7 +167,7 @@ def _advise(arguments: argparse.Namespace, console: Console) -> int:
     gate = check_call(
         console.home.gate_dir,
         rules,
-        agent="claude",
+        agent=DEFAULT,
         session="",
         cwd=folder,
         tool=arguments.tool,

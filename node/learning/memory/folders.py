@@ -17,6 +17,7 @@ from pathlib import Path
 from hive.redaction.redact import contains_secret
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import truncate
+from node.base.agents.extras import NOTES
 from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MAX, NotedRepository
 from node.base.system.files import read_plain
 from node.base.system.processes import DARWIN
@@ -75,29 +76,29 @@ def folder_name(path: str) -> str:
     return f"{name[:_NAME_CHARS]}-{digits or 0}"
 
 
-def memory_folder(claude_dir: Path, top: str) -> Path:
+def memory_folder(agent_dir: Path, top: str) -> Path:
     """Return the folder of a work tree's notes. The work trees of a bare repository share that of its git folder."""
     tree = WorkTree(top)
     name = folder_name(tree.common_dir if tree.linked else top)
-    return Path(os.path.realpath(claude_dir / "projects"), name, "memory")
+    return Path(os.path.realpath(agent_dir / NOTES.projects), name, "memory")
 
 
-def is_redirected(claude_dirs: Iterable[Path], top: str) -> bool:
+def is_redirected(agent_dirs: Iterable[Path], top: str) -> bool:
     """Tell whether a setting gives Claude Code another folder.
 
     That one is never used here: all projects may share it, and a repository could aim it at any Markdown files.
     """
-    of_project = (Path(top, ".claude", name) for name in ("settings.json", "settings.local.json"))
-    for path in (*(one / "settings.json" for one in claude_dirs), *of_project):
+    of_project = (Path(top, name) for name in NOTES.project_settings)
+    for path in (*(one / NOTES.settings for one in agent_dirs), *of_project):
         with suppress(ValueError, AttributeError, RecursionError):
-            if json.loads(read_plain(path, files.FILE_BYTES_MAX, follow=True) or b"{}").get("autoMemoryDirectory"):
+            if json.loads(read_plain(path, files.FILE_BYTES_MAX, follow=True) or b"{}").get(NOTES.moved_by):
                 return True
     return False
 
 
-def folders_with_notes(claude_dir: Path) -> Iterator[str]:
+def folders_with_notes(agent_dir: Path) -> Iterator[str]:
     """Yield the working folders of earlier sessions whose projects have notes."""
-    for project in (one.parent for one in claude_dir.glob("projects/*/memory") if listing(one)):
+    for project in (one.parent for one in agent_dir.glob(f"{NOTES.projects}/*/memory") if listing(one)):
         yield from map(str, filter(None, map(folder_of_transcript, islice(project.glob("*.jsonl"), 3))))
 
 

@@ -89,8 +89,8 @@ class Notebooks:
         revision: Rises whenever the waiting changes may have changed.
     """
 
-    def __init__(self, database: Database, claude_dirs: Sequence[Path], author: Callable[[], Author]) -> None:
-        self._database, self.claude_dirs, self.author = database, claude_dirs, author
+    def __init__(self, database: Database, agent_dirs: Sequence[Path], author: Callable[[], Author]) -> None:
+        self._database, self.agent_dirs, self.author = database, agent_dirs, author
         self._turn = trio.CapacityLimiter(1)
         self._tops = database.read(store.clones)
         self.digests = database.read(store.digests)
@@ -144,7 +144,7 @@ class Notebooks:
         return paths[0], self.folders[paths[0]]
 
     def _follow(self, top: str) -> list[Path]:
-        paths = [folders.memory_folder(one, top) for one in self.claude_dirs]
+        paths = [folders.memory_folder(one, top) for one in self.agent_dirs]
         for path in paths:
             if top not in (folder := self.folders.setdefault(path, Folder())).tops:
                 folder.tops.append(top)

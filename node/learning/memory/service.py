@@ -12,6 +12,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import truncate
+from node.base.agents.extras import NOTES_AGENT
 from node.base.features import Node
 from node.base.messages.memory import NotedRepository
 from node.base.operations.call import Call
@@ -21,7 +22,7 @@ from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.feature import HOOKS
-from node.hooks.protocol import CLAUDE, SESSION_START, STOP
+from node.hooks.protocol import SESSION_START, STOP
 from node.hooks.server import ReplyRank
 from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Question
@@ -50,7 +51,7 @@ async def open_memory(node: Node, nursery: Supervisor) -> Memory:
 
     database = await trio.to_thread.run_sync(open_database, node.home, "memory.db")
     node.get(MEMORY_SWITCH).resources.callback(database.close)
-    books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.agent_folders["claude"], author)
+    books = await trio.to_thread.run_sync(Notebooks, database, node.live.current.agent_folders[NOTES_AGENT], author)
     memory = Memory(node, books)
     node.get(MEMORY_SWITCH).resources.push_async_callback(books.stop)
     memory.start(nursery)
@@ -90,8 +91,8 @@ class Memory:
     async def _watch_folders(self) -> None:
         books, told, asked = self._books, self._books.digests, None
         visited: set[str] = set()
-        for claude_dir in books.claude_dirs:
-            for cwd in await trio.to_thread.run_sync(set, folders.folders_with_notes(claude_dir)):
+        for agent_dir in books.agent_dirs:
+            for cwd in await trio.to_thread.run_sync(set, folders.folders_with_notes(agent_dir)):
                 await books.run(books.visit, cwd)
         while True:
             if self.exchange.is_on:
@@ -131,7 +132,7 @@ class Memory:
         if event.reason in ("resume", "fork"):
             lacks_index = is_new  # A moved conversation knows only the folder of another machine.
         else:  # Claude Code reads its folder after this hook.
-            lacks_index = event.agent != CLAUDE or folders.is_redirected(books.claude_dirs, folder.tops[0])
+            lacks_index = event.agent != NOTES_AGENT or folders.is_redirected(books.agent_dirs, folder.tops[0])
         if not lacks_index:
             return ""
         return view.index_prompt(layout_of(books.read(store.notes, folder.repository.key)), path)

@@ -14,7 +14,8 @@ import trio
 
 from hive.redaction.redact import redact
 from mesh.base.errors import MeshError
-from node.base.agents.catalog import CLAUDE, KNOWN
+from node.base.agents.extras import NOTES, NOTES_AGENT
+from node.base.agents.registry import get_agent
 from node.base.messages.memory import ENCODED_BYTES_MAX, NotedRepository
 from node.base.supervisor import contained
 from node.hooks.gate.projects.identity import identity_of_roots
@@ -33,7 +34,7 @@ from node.terminals.checkouts.copied_from import record_source
 
 ASK_S = 5.0
 """Seconds that a task waits for its requester's newest notes; then it starts with those that are here."""
-_PROJECTS = f"{KNOWN[CLAUDE].folder}/projects"
+_PROJECTS = f"{get_agent(NOTES_AGENT).folder}/{NOTES.projects}"
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,7 +85,7 @@ class TaskNotes:
         for name in (folders.MARKER, *layout):
             files.write(folder / "home" / inner / name, (merge.text_of(layout, name) or "").encode())
         files.write(folder / GIVEN_NOTES, merge.pack(repository, notes))
-        if agent_of(task.spec) == CLAUDE or (task.spec.agent and task.spec.agent.continues):
+        if agent_of(task.spec) == NOTES_AGENT or (task.spec.agent and task.spec.agent.continues):
             return ""
         return index_prompt(layout, (Path(INSIDE_HOME) if self.context.has_mounts else folder / "home") / inner)
 

@@ -77,7 +77,7 @@ def describe(books: Notebooks, repository: NotedRepository) -> dict[str, Any]:
             *(
                 f"autoMemoryDirectory is set for {_printable(top)}: the memory files in that folder do not travel"
                 for top in tops
-                if is_redirected(books.claude_dirs, top)
+                if is_redirected(books.agent_dirs, top)
             ),
         ],
     }

@@ -23,9 +23,10 @@ from hive.unit import APPROVE, DENY, FAILURE, Context, Finding, Observation, Out
 from mesh.base.clock import Now
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
+from node.base.agents.formats import sessions_of
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
-from node.hooks.protocol import CODEX, PRE_TOOL_USE
+from node.hooks.protocol import PRE_TOOL_USE
 from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches
 from node.learning.observe.languages import languages_of
 from node.learning.observe.repositories import first_folders, repository_at
@@ -85,11 +86,8 @@ class Observer:
     def observe(self, event: HookEvent) -> None:
         """Take a hook's event."""
         self._dialogs.observe(event)
-        if (event.agent, event.name, (event.decision or {}).get("verdict")) == (
-            CODEX,
-            PRE_TOOL_USE,
-            "allow",
-        ) and event.call_id:
+        is_allowed = event.name == PRE_TOOL_USE and (event.decision or {}).get("verdict") == "allow"
+        if is_allowed and event.call_id and sessions_of(event.agent).infers_answers:
             self.answered_automatically(event)  # If Codex asks, the hook answers without the node.
         elif event.name == PRE_TOOL_USE and event.call_id and asks_about_claim(event):
             self.answered_automatically(event)
@@ -257,7 +255,7 @@ def _put_answer(decision: PromptDecision, seen: list[Stored], connection: Connec
     failures_and_corrections.put_observations(connection, seen)
     if not decision.verdict:
         store.take_decisions(connection, [decision.source_id], decision.at_ms)
-    if not decision.call_id and decision.agent == "codex":
+    if not decision.call_id and sessions_of(decision.agent).infers_answers:
         store.put_decision(connection, replace(decision, source_id=store.unidentified(decision)))
         store.take_decisions(connection, [store.unidentified(decision)], decision.at_ms)
 

@@ -15,6 +15,7 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.replica.replica import Replica
+from node.base.agents.extras import LIBRARY_AGENT
 from node.base.agents.transcript import Row
 from node.base.features import Node
 from node.base.messages.record import SKILLS_MAX, AskSkills, SkillEntry
@@ -45,7 +46,7 @@ ASKED_MAX = 16
 class SkillHandlers:
     """Handlers of ``skills``. Nothing is stored: each call asks the other machines again."""
 
-    claude_dir: Callable[[], Path]
+    agent_dir: Callable[[], Path]
     conversations: Conversations
     replica: Replica
     channels: Channels
@@ -54,18 +55,18 @@ class SkillHandlers:
     async def answer(self, request: AskSkills, send: Send) -> None:
         """Send another machine the list of this one's skills and commands, or one of them."""
         if not request.name:
-            for entry in await trio.to_thread.run_sync(library.list_entries, self.claude_dir(), limiter=self._disk):
+            for entry in await trio.to_thread.run_sync(library.list_entries, self.agent_dir(), limiter=self._disk):
                 await send(entry)
             return
         data = encode(
-            await trio.to_thread.run_sync(library.read_offer, self.claude_dir(), request.name, limiter=self._disk)
+            await trio.to_thread.run_sync(library.read_offer, self.agent_dir(), request.name, limiter=self._disk)
         )
         for start in range(0, len(data), CHUNK_BYTES):
             await send(OfferChunk(data[start : start + CHUNK_BYTES]))
 
     async def listed(self, call: Call) -> object:
         """List the skills and commands that this machine lacks, with each machine that has them."""
-        taken = await trio.to_thread.run_sync(library.taken_words, self.claude_dir())
+        taken = await trio.to_thread.run_sync(library.taken_words, self.agent_dir())
         lists, unheard = await self._lists(self._others(None))
         rows: list[dict[str, Any]] = [
             {
@@ -106,7 +107,7 @@ class SkillHandlers:
                 reason="changed",
                 hint=f"read it again: hivemesh lesson skills show {offer.name}",
             )
-        await trio.to_thread.run_sync(library.install, self.claude_dir(), offer, limiter=self._disk)
+        await trio.to_thread.run_sync(library.install, self.agent_dir(), offer, limiter=self._disk)
         return shown | {"installed": True}
 
     def _others(self, named: str | None) -> list[Member]:
@@ -178,7 +179,7 @@ class SkillHandlers:
                 "; ".join([f"nothing named {text[:60]!r} is offered", *(one["reason"] for one in unheard[:3])]),
                 hint="list them: hivemesh lesson skills",
             )
-        described = await trio.to_thread.run_sync(library.describe, self.claude_dir(), offer)
+        described = await trio.to_thread.run_sync(library.describe, self.agent_dir(), offer)
         return offer, {
             "name": offer.name,
             "from": holders[0][0].name if holders else None,
@@ -200,7 +201,7 @@ def open_skills(node: Node, nursery: Supervisor) -> SkillHandlers:
     """Create the handlers, and answer other machines on the channel that they share with conversations."""
     record = node.get(RECORD)
     handlers = SkillHandlers(
-        lambda: node.live.current.agent_folders["claude"][0], record.conversations, node.replica, node.channels
+        lambda: node.live.current.agent_folders[LIBRARY_AGENT][0], record.conversations, node.replica, node.channels
     )
     record.answers[AskSkills] = handlers.answer
     return handlers

@@ -14,6 +14,7 @@ from hive.unit import GLOBAL, PERMISSION, PERSONAL, SHORT_CHARS, scope_of
 from mesh.base.codec import Count, Size
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32
+from node.base.agents.extras import LIBRARY
 from node.learning.observe.languages import languages_of
 from node.learning.sync import files, section, settings
 from node.learning.sync.store import Store, key_of
@@ -95,7 +96,7 @@ class Exports:
         self,
         lessons: Sequence[Lesson],
         form: str | None,
-        claude_dir: Path,
+        agent_dir: Path,
         cwd: str,
         is_of_repository: Callable[[Lesson], bool] = lambda _: True,
     ) -> Plan:
@@ -104,8 +105,8 @@ class Exports:
         """
         plan, place = Plan(), read_place(cwd)
         top = Path(os.path.realpath(place.top or cwd))
-        is_project = not Path(os.path.realpath(claude_dir)).is_relative_to(top) or bool(
-            place.top and top != claude_dir.parent
+        is_project = not Path(os.path.realpath(agent_dir)).is_relative_to(top) or bool(
+            place.top and top != agent_dir.parent
         )
         scopes = (
             {scope_of(place.project or ""), *(scope_of(language=name) for name in languages_of(str(top)))}
@@ -128,9 +129,10 @@ class Exports:
                 continue
             if kind == "allow" and lesson.pattern.endswith("*"):
                 plan.notes.append(f"{text} has no *, because Claude Code's would allow more than the lesson does")
-            name = "CLAUDE.md" if not as_rule else ".claude/settings.local.json" if in_project else "settings.json"
+            rules = LIBRARY.project_rules if in_project else LIBRARY.rules
+            name = rules if as_rule else LIBRARY.instructions
             copy = Copy(lesson.key, kind, text, lesson.unit.content_id if lesson.accepted else b"", lesson.author)
-            wanted.setdefault(((top if in_project else claude_dir) / name, in_project), []).append(copy)
+            wanted.setdefault(((top if in_project else agent_dir) / name, in_project), []).append(copy)
         for (path, in_project), copies in wanted.items():
             plan.edits.append(_edit(self.receipts.get(path) or Receipt(os.fsencode(path), in_project), copies, ()))
         return plan

@@ -2,18 +2,24 @@
 
 from __future__ import annotations
 
+from node.base.agents.extras import LIBRARY_AGENT
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
-from node.learning.sync.handlers import ClaudeHandlers
+from node.learning.sync.handlers import SyncHandlers
 
 
-def _open(node: Node, nursery: Supervisor) -> ClaudeHandlers:
+def _open(node: Node, nursery: Supervisor) -> SyncHandlers:
     curator, proposals = node.get(HIVE), node.get(INBOX).questions
-    handlers = ClaudeHandlers(
-        node.home, lambda: node.live.current.agent_folders["claude"][0], curator, node.replica, node.channels, proposals
+    handlers = SyncHandlers(
+        node.home,
+        lambda: node.live.current.agent_folders[LIBRARY_AGENT][0],
+        curator,
+        node.replica,
+        node.channels,
+        proposals,
     )
     curator.on_forget.append(handlers.remove_ended)
     node.wrap("hive.forget", handlers.forget)
@@ -22,7 +28,7 @@ def _open(node: Node, nursery: Supervisor) -> ClaudeHandlers:
     return handlers
 
 
-CLAUDE_FILES: Feature[ClaudeHandlers] = Feature(
+AGENT_FILES: Feature[SyncHandlers] = Feature(
     "learning",
     _open,
     operations=(

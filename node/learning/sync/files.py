@@ -15,6 +15,7 @@ from pathlib import Path
 from mesh.base.crypto import digest
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import MeshError, OurFault, Refused
+from node.base.agents.extras import LIBRARY
 from node.base.system.open_at import open_file
 
 FILE_BYTES_MAX = 1 << 20
@@ -53,7 +54,7 @@ def project_path(path: Path) -> Path:
     counts.
     """
     beside = path.with_name("AGENTS.md")
-    return beside if path.name == "CLAUDE.md" and os.path.realpath(path) == str(beside) else path
+    return beside if path.name == LIBRARY.instructions and os.path.realpath(path) == str(beside) else path
 
 
 @contextmanager

@@ -34,7 +34,7 @@ from node.sessions.transcripts.workspace import read_identified_place
 from node.tasks.state.context import MEMBERSHIP_KINDS
 
 
-class ClaudeHandlers:
+class SyncHandlers:
     """Handlers of the commands that change Claude Code's files; each shows a plan, and writes when it gets that plan's
     hash back.
     """
@@ -42,20 +42,20 @@ class ClaudeHandlers:
     def __init__(
         self,
         home: Home,
-        claude_dir: Callable[[], Path],
+        agent_dir: Callable[[], Path],
         curator: Curator,
         replica: Replica,
         channels: Channels,
         box: NodeQuestions,
     ) -> None:
-        self._claude_dir = claude_dir
+        self._agent_dir = agent_dir
         self._curator = curator
         self._replica = replica
         self._channels = channels
         self._lock = trio.Lock()
         self._gate_dir = home.gate_dir
         self._exports = Exports(folder := Path(home.data_dir, "claude-changes"))
-        self._received = Received(folder, claude_dir)
+        self._received = Received(folder, agent_dir)
         self._proposer = OfferProposer(self._received, box, replica, self._lock)
 
     async def run(self) -> None:
@@ -151,7 +151,7 @@ class ClaudeHandlers:
         lessons = list({lesson.key: lesson for lesson in chosen}.values())
         place = await trio.to_thread.run_sync(read_identified_place, cwd)
         own = RepositoryLessons(self._gate_dir, place.project or "", place.repository)
-        plan = await trio.to_thread.run_sync(self._exports.plan, lessons, form, self._claude_dir(), cwd, own.has)
+        plan = await trio.to_thread.run_sync(self._exports.plan, lessons, form, self._agent_dir(), cwd, own.has)
         if named and plan.skipped:
             raise Refused(
                 "; ".join(f"{name} is not exported: {why}" for name, why in plan.skipped.items()),
@@ -182,7 +182,7 @@ class ClaudeHandlers:
                 raise Refused(f"{members[0].name} is not another machine of yours", reason="policy")
         else:
             members = [member for member in members if member.is_reader]
-        folder, named = self._claude_dir(), call.texts("names", count_max=OFFERS_MAX, bytes_max=256 * OFFERS_MAX)
+        folder, named = self._agent_dir(), call.texts("names", count_max=OFFERS_MAX, bytes_max=256 * OFFERS_MAX)
         exported = {
             copy.text for path, copy in self._exports.copies() if path.parent == folder and copy.form == "allow"
         }

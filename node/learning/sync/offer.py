@@ -13,6 +13,7 @@ from hive.observation.text import without_split_secrets
 from hive.redaction.redact import contains_secret, redact
 from mesh.base.codec import decode_untrusted, encode
 from mesh.base.errors import Refused, Usage
+from node.base.agents.extras import LIBRARY
 from node.base.messages.sync import (
     FILE_BYTES_MAX,
     FILES_MAX,
@@ -27,7 +28,7 @@ from node.learning.sync.files import unusable
 
 OFFERS_MAX = 64
 """Offers that one command sends, and that wait from one machine; further ones are named and left out."""
-MEMORY, RULES = "CLAUDE.md", "rules"
+MEMORY, RULES = LIBRARY.instructions, "rules"
 _OWN_PLUGIN = "skills/hivemesh"
 _PART = r"\w(?:[\w .+-]{0,62}\w)?"
 _SKILL = re.compile(f"skills/{_PART}")
@@ -180,7 +181,7 @@ def _memory(folder: Path) -> Offer:
 
 
 def _rules(folder: Path, exported: Collection[str], withheld: dict[str, str]) -> Offer:
-    path = files.own_path(folder / "settings.json")
+    path = files.own_path(folder / LIBRARY.rules)
     rules, sent = settings.parse_rules_untrusted(files.text_of(files.read(path), path), path)["allow"], []
     if len(rules) > RULES_MAX:
         raise unusable(path, f"has more than {RULES_MAX} allow rules")

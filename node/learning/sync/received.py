@@ -13,6 +13,7 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Size
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base.agents.extras import LIBRARY
 from node.base.messages.sync import FILES_MAX, RULE_BYTES_MAX, RULES_MAX, Offer
 from node.inbox.items.call_text import call_text_untrusted
 from node.learning.sync import files, section, settings
@@ -67,10 +68,10 @@ class Preview:
 class Received:
     """The waiting offers, whose keys begin with their sender's id, and the backups."""
 
-    def __init__(self, folder: Path, claude_dir: Callable[[], Path]) -> None:
+    def __init__(self, folder: Path, agent_dir: Callable[[], Path]) -> None:
         self.waiting = Store(folder, ".offer", Offer)
         self._backups = Store(folder, ".backup", Backup)
-        self._claude_dir = claude_dir
+        self._agent_dir = agent_dir
 
     def take(self, sender: bytes, offer: Offer) -> bool:
         """Store an offer in place of its sender's earlier one of that name; False if it would change nothing."""
@@ -136,7 +137,7 @@ class Received:
             files.apply([*copies, *preview.changes])
             self._backups.put(keys[-1], None)
             for folder in (
-                self._claude_dir() / backup.name / parent
+                self._agent_dir() / backup.name / parent
                 for one in backup.old
                 if one.data is None
                 for parent in Path(one.path).parents
@@ -164,7 +165,7 @@ class Received:
             self._backups.put(old, None)
 
     def _settings(self) -> tuple[Path, bytes | None, str, set[str]]:
-        path = files.own_path(self._claude_dir() / "settings.json")
+        path = files.own_path(self._agent_dir() / LIBRARY.rules)
         text = files.text_of(before := files.read(path), path)
         return path, before, text, set(settings.parse_rules_untrusted(text, path)["allow"])
 
@@ -176,7 +177,7 @@ class Received:
         return Preview([files.Change(path, before, after)], "\n".join(lines), Backup(RULES))
 
     def _replacement(self, name: str, wanted: list[OldFile]) -> Preview:
-        top = files.own_path(self._claude_dir() / name)
+        top = files.own_path(self._agent_dir() / name)
         changes, old, diffs, cautions = [], [], [], []
         for file in wanted:
             path = top if name == MEMORY else top / file.path

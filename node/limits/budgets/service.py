@@ -14,11 +14,12 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError
+from node.base.agents.extras import QUOTAS
+from node.base.agents.formats import sessions_of
 from node.base.config.project_names import names_of
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.pauses import LIMITS
-from node.hooks.protocol import CLAUDE, CODEX
 from node.limits.budgets.act_on_sessions import Acts
 from node.limits.budgets.limit_lines import (
     NEAR_PCT,
@@ -234,9 +235,7 @@ class Budgets:
             for one in callers
         ]
         running = (
-            state
-            for key, state in listed.items()
-            if state.alive and key not in self._callers and key[0] in (CLAUDE, CODEX)
+            state for key, state in listed.items() if state.alive and key not in self._callers and key[0] in QUOTAS
         )
         return found + [
             (Subject(state.body.agent, state.body.session, state.body.project), self._own, None) for state in running
@@ -249,7 +248,7 @@ class Budgets:
             if line.measure == "quota":
                 found += [
                     self.meter.standing(line, Subject(agent, "", None))
-                    for agent in (CLAUDE, CODEX)
+                    for agent in QUOTAS
                     if line.pairs.get("agent", agent) == agent
                 ]
             elif line.per in ("day", "week") or (line.per == "project" and "project" in line.pairs):
@@ -389,7 +388,7 @@ class Budgets:
             for one in standings[task.text_id]
             if one.is_reached
             and one.line.then == "pause"
-            and subject_of(task).agent == CODEX
+            and sessions_of(subject_of(task).agent).polls_during_hooks
             and self.sandboxes.is_asking(task)
         }
         tokens = {id_: self.meter.own_use(subject).tokens for id_, (subject, _) in waiting.items()}

@@ -4,16 +4,16 @@ owner.
 
 from __future__ import annotations
 
-import base64
 import json
 import os
 from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 
 from mesh.base.crypto import digest
-from node.base.agents.catalog import CLAUDE, KNOWN
 from node.base.agents.credentials import LOGIN_BYTES_MAX
-from node.base.agents.transcript import mapping, word
+from node.base.agents.extras import QUOTAS
+from node.base.agents.registry import get_agent
+from node.base.agents.transcript import mapping
 from node.base.system.files import read_plain
 from node.limits.quota.readings import LOGIN_BYTES
 from node.tasks.agent.setup import login_of
@@ -27,21 +27,8 @@ def account_untrusted(agent: str, data: bytes) -> str | None:
         found = mapping(json.loads(data))
     except (ValueError, RecursionError):
         return None
-    if agent == CLAUDE:
-        held = mapping(found.get("oauthAccount"))
-        user, group = word(held.get("accountUuid")), word(held.get("organizationUuid"))
-    else:
-        held = mapping(found.get("tokens"))
-        user, group = _subject(held.get("id_token")), word(held.get("account_id"))
+    user, group = QUOTAS[agent].account(found)
     return f"{user or ''} {group or ''}".strip()
-
-
-def _subject(token: object) -> str | None:
-    """Return the user of a JSON Web Token; the members of a team share an account, and each has a quota."""
-    try:
-        return word(mapping(json.loads(base64.urlsafe_b64decode(str(token).split(".")[1] + "=="))).get("sub"))
-    except (ValueError, IndexError, RecursionError):
-        return None
 
 
 class Logins:
@@ -82,20 +69,15 @@ class Logins:
         return {self.of_tasks(agent), *(self._login(agent, folder, task=False) for folder in self._folders(agent))}
 
     def _own_folder(self, agent: str) -> Path:
-        known = KNOWN[agent]
+        known = get_agent(agent)
         return Path(
             self._environment.get(known.folder_variable)
             or os.path.join(self._environment.get("HOME", "/"), known.folder)
         )
 
     def _login(self, agent: str, folder: Path, *, task: bool) -> bytes:
-        known = KNOWN[agent]
-        files = [folder / known.login]
-        if agent == CLAUDE:
-            beside = folder.name == known.folder and self._environment.get(known.folder_variable) != str(folder)
-            files = [(folder.parent if beside else folder) / ".claude.json", folder / "settings.json", *files]
-        else:
-            files.append(folder / "config.toml")
+        known = get_agent(agent)
+        files = QUOTAS[agent].login_files(folder, self._environment)
         stamp, before = [_stamp(path) for path in files], self._found.get((agent, folder, task))
         if before is not None and before[0] == stamp:
             return before[1]

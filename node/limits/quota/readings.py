@@ -12,7 +12,7 @@ from typing import Annotated
 
 from mesh.base.clock import Now
 from mesh.base.codec import Count, Range, Size
-from node.limits.quota.reports import WINDOWS_MS, Report
+from node.base.agents.parts.extras import WINDOWS_MS, Report
 
 LOGIN_BYTES = 5
 """Bytes of the keyed hash that stands for an account."""

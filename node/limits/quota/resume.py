@@ -11,7 +11,8 @@ from functools import partial
 
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
-from node.base.agents.catalog import AGENTS, KNOWN
+from node.base.agents.extras import QUOTAS
+from node.base.agents.registry import title_of
 from node.base.agents.transcript import Kind
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.quota.state_file import SETTLED_MAX
@@ -50,7 +51,7 @@ class Resumer:
             if (
                 body.turn_status != "your_turn"
                 or not (body.limit and body.limit.used_pct == 100)
-                or body.agent not in AGENTS
+                or body.agent not in QUOTAS
                 or not (found := self._stop_of(body))
             ):
                 continue
@@ -91,7 +92,7 @@ class Resumer:
         return stop, self.tracker.of_login(self.tracker.logins.of_session(body.agent, position.path))
 
     async def _offer(self, body: SessionBody, stop: bytes) -> None:
-        what = f"let {KNOWN[body.agent].title} go on in session {body.session[:13]}: its quota is reset"
+        what = f"let {title_of(body.agent)} go on in session {body.session[:13]}: its quota is reset"
         project = "" if body.project == NO_PROJECT else body.project
         await self.proposals.ask_person(Proposal(_key(stop), what, GO_ON, partial(self._settle, body, stop), project))
 

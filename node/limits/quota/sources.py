@@ -13,11 +13,12 @@ from itertools import islice
 import trio
 
 from mesh.base.errors import MeshError
-from node.base.agents.catalog import AGENTS, CLAUDE, CODEX
+from node.base.agents.extras import QUOTAS, STATUS_LINE_AGENT
+from node.base.agents.parts.extras import Report
 from node.base.agents.transcript import BadLine
 from node.base.system.files import read_plain
 from node.base.system.open_at import open_file
-from node.limits.quota.reports import REPORT_BYTES_MAX, Report, reports_untrusted, status_line_untrusted
+from node.limits.quota.reports import REPORT_BYTES_MAX, reports_untrusted, status_line_untrusted
 from node.limits.quota.tracker import QuotaTracker
 from node.sessions.transcripts.store import Key as SessionKey
 from node.sessions.transcripts.store import main_position
@@ -73,7 +74,7 @@ class TaskMeter:
 
     def _agent_of(self, task: Task) -> str:
         spec = task.spec.agent
-        return spec.agent if spec and spec.agent in AGENTS and self._context.is_mine(task.key.requester) else ""
+        return spec.agent if spec and spec.agent in QUOTAS and self._context.is_mine(task.key.requester) else ""
 
     async def follow(self, task: Task) -> None:
         """Read a running task's reports until cancelled."""
@@ -104,7 +105,8 @@ class TaskMeter:
             )
         progress = self._running[task.key]
         with trio.CancelScope(shield=True), suppress(OSError):
-            reports = await trio.to_thread.run_sync(self._rollout if agent == CODEX else self._stream, task, progress)
+            read = self._stream if QUOTAS[agent].in_output else self._rollout
+            reports = await trio.to_thread.run_sync(read, agent, task, progress)
             # A conversation that is continued begins with the reports of its earlier tasks.
             new = [
                 one
@@ -115,15 +117,15 @@ class TaskMeter:
             if new:
                 await self._tracker.take(agent, progress.login, new)
 
-    def _rollout(self, task: Task, progress: _Progress) -> list[Report]:
+    def _rollout(self, agent: str, task: Task, progress: _Progress) -> list[Report]:
         found = [
             one
             for fd in islice(open_conversations(self._context, task), ROLLOUTS_MAX)
-            for one in _tail_reports(CODEX, fd)
+            for one in _tail_reports(agent, fd)
         ]
         return list({one.window: one for one in sorted(found, key=lambda one: one.at_ms or 0)}.values())
 
-    def _stream(self, task: Task, progress: _Progress) -> list[Report]:
+    def _stream(self, agent: str, task: Task, progress: _Progress) -> list[Report]:
         found: dict[str, Report] = {}
         with self._context.opened(task) as at:
             reader = LogReader(at, progress.offset)
@@ -134,7 +136,7 @@ class TaskMeter:
                     )
                     lines, _, rest = (progress.rest + data).rpartition(b"\n")
                     progress.offset, progress.rest = reader.offset, rest[: REPORT_BYTES_MAX + 1]
-                    found |= {one.window: one for one in reports_untrusted(CLAUDE, lines)}
+                    found |= {one.window: one for one in reports_untrusted(agent, lines)}
             finally:
                 reader.close()
         return list(found.values())
@@ -150,14 +152,14 @@ class SessionMeter:
         self._taken_ms: dict[SessionKey, int] = {}
         # Reports from before the node's start were taken then, perhaps under another login than today's.
         own = [one.reading for one in tracker.file.state.known if one.author == tracker.replica.me.node]
-        self._before_ms = {agent: max((one.at_ms for one in own if one.agent == agent), default=0) for agent in AGENTS}
+        self._before_ms = {agent: max((one.at_ms for one in own if one.agent == agent), default=0) for agent in QUOTAS}
 
     async def read(self) -> None:
         """Take the new reports of all sessions."""
         bodies = {
             (body.agent, body.session): body
             for state in self._watcher.listed()
-            if (body := state.body).limit and body.agent in AGENTS
+            if (body := state.body).limit and body.agent in QUOTAS
         }
         before, self._looked = self._looked, {key: (body.limit, body.last_active_ms) for key, body in bodies.items()}
         self._taken_ms = {key: at_ms for key, at_ms in self._taken_ms.items() if key in bodies}
@@ -198,11 +200,11 @@ async def take_status_line(path: str, tracker: QuotaTracker) -> None:
         os.unlink(path)
     except (BadLine, OSError):
         return
-    login = tracker.logins.of_session(CLAUDE, transcript)
+    login = tracker.logins.of_session(STATUS_LINE_AGENT, transcript)
     known, now_ms = tracker.of_login(login), tracker.clock().wall_ms
     # An idle session repeats what it heard long ago, without a time. So a report counts only if it is higher.
     if new := [one for one in reports if (one.resets_ms or 0) > now_ms and one.used_pct > known.get(one.window, -1)]:
-        await tracker.take(CLAUDE, login, new)
+        await tracker.take(STATUS_LINE_AGENT, login, new)
 
 
 def _file_reports(agent: str, path: str) -> list[Report]:

@@ -20,12 +20,13 @@ from mesh.base.names import base32
 from mesh.records.kinds import ACCEPTANCE, QUOTA
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
-from node.base.agents.catalog import AGENTS, CLAUDE, KNOWN
+from node.base.agents.extras import QUOTAS, STATUS_LINE_AGENT
+from node.base.agents.parts.extras import Report
+from node.base.agents.registry import title_of
 from node.base.journal.journal import Journal
 from node.base.wakeup import Wakeup
 from node.limits.quota.logins import Logins
 from node.limits.quota.readings import PUBLISHED_MAX, Known, QuotaBody, Reading, reading_of, standing, with_readings
-from node.limits.quota.reports import Report
 from node.limits.quota.state_file import QuotaFile
 
 LOOK_S = 2.0
@@ -97,7 +98,7 @@ class QuotaTracker:
         found = sorted(
             (one.reading for one in self._standing() if one.reading.agent == agent), key=lambda one: one.used_pct
         )
-        logins = self.logins.here(agent) if found and agent in AGENTS else set()
+        logins = self.logins.here(agent) if found and agent in QUOTAS else set()
         return {one.window: one.used_pct for one in found if one.login in logins}
 
     def tasks_pct(self, agent: str) -> int | None:
@@ -106,14 +107,14 @@ class QuotaTracker:
         """
         return (
             max(self.of_login(self.logins.of_tasks(agent)).values(), default=None)
-            if agent in AGENTS and self.file.state.known
+            if agent in QUOTAS and self.file.state.known
             else None
         )
 
     def why_wait(self, agent: str, folder: Path | None = None) -> str:
         """Say why a task of an agent must wait here, and until when; empty if it need not."""
         braked = [
-            one for one in self._standing() if one.reading.agent == agent and agent in AGENTS and self._is_braked(one)
+            one for one in self._standing() if one.reading.agent == agent and agent in QUOTAS and self._is_braked(one)
         ]
         one = max(
             (one for one in braked if one.reading.login == self.logins.of_tasks(agent, folder)),
@@ -126,7 +127,7 @@ class QuotaTracker:
         until = time.strftime("%Y-%m-%d %H:%M %Z", time.localtime(end_ms // 1000))
         jumped = "; the clock jumped, so the time that was left counts" if end_ms != one.until_ms else ""
         return (
-            f"{KNOWN[agent].title} has used {reading.used_pct}% of its {_WINDOW_NAMES[reading.window]} quota, "
+            f"{title_of(agent)} has used {reading.used_pct}% of its {_WINDOW_NAMES[reading.window]} quota, "
             f"until {until}{jumped}"
         )
 
@@ -147,12 +148,12 @@ class QuotaTracker:
     def unmeasured(self, agents: Sequence[str]) -> list[str]:
         """Say what the brake cannot know about the given agents of this machine."""
         found = [
-            f"{KNOWN[agent].title} has no reading of its quota here, so it is not braked"
+            f"{title_of(agent)} has no reading of its quota here, so it is not braked"
             for agent in agents
             if self.tasks_pct(agent) is None
         ]
-        if CLAUDE in agents and not self.used_pct(CLAUDE):
-            found.append("your own sessions of Claude Code tell their quota only once it is used up")
+        if STATUS_LINE_AGENT in agents and not self.used_pct(STATUS_LINE_AGENT):
+            found.append(f"your own sessions of {title_of(STATUS_LINE_AGENT)} tell their quota only once it is used up")
         return found
 
     def warnings(self) -> tuple[str, ...]:
@@ -226,7 +227,7 @@ class QuotaTracker:
                 ),
                 default=math.inf,
             )
-            if (view := (self.rows(), [(self.used_pct(agent), self.why_wait(agent)) for agent in AGENTS])) != told:
+            if (view := (self.rows(), [(self.used_pct(agent), self.why_wait(agent)) for agent in QUOTAS])) != told:
                 told = view
                 for listener in self.listeners:
                     listener()

@@ -10,10 +10,10 @@ from itertools import product
 from typing import Literal, NamedTuple
 
 from node.base.agents.catalog import KNOWN
+from node.base.agents.parts.extras import WINDOWS_MS
 from node.base.journal.events import EVENTS
 from node.base.messages.hold import SCOPES
 from node.base.messages.tasks import STATES
-from node.limits.quota.reports import WINDOWS_MS
 from node.sessions.status.status_rules import STATUSES
 from node.tasks.state.task import FINAL, REQUESTED, WORKED
 

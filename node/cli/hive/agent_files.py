@@ -12,6 +12,7 @@ from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 _SLOW_S = 600.0
+_EXPORT = "hive.export.claude"
 _MISSED = {"away": "away; run this again when it is back", "too_old": "its HiveMesh is too old for offers; update it"}
 
 
@@ -30,6 +31,7 @@ def add_export_options(parser: argparse.ArgumentParser) -> None:
     """Declare the options of ``hive export --claude``."""
     parser.add_argument(
         "--claude",
+        dest="into_agent",
         nargs="*",
         metavar="LESSON",
         help="write these into Claude Code's files instead (default: all accepted ones)",
@@ -47,22 +49,24 @@ def add_export_options(parser: argparse.ArgumentParser) -> None:
 def export(arguments: argparse.Namespace, console: Console) -> int:
     """Show an export or its undo, ask, and write it."""
     undo = arguments.undo is not None
-    if arguments.claude is None or (undo and arguments.form):
-        raise Usage("--as, --undo and --dry-run need --claude" if arguments.claude is None else "--undo takes no --as")
+    if arguments.into_agent is None or (undo and arguments.form):
+        raise Usage(
+            "--as, --undo and --dry-run need --claude" if arguments.into_agent is None else "--undo takes no --as"
+        )
     try:
         cwd = os.getcwd()
     except OSError:
         raise Usage("the current folder no longer exists") from None
-    named = [*arguments.claude, *(arguments.undo or ()), *filter(None, [arguments.file])]
+    named = [*arguments.into_agent, *(arguments.undo or ()), *filter(None, [arguments.file])]
     request = {"lessons": named, "form": arguments.form, "undo": undo, "cwd": cwd}
-    found: Any = call(console.home, "hive.export.claude", request, timeout_s=_SLOW_S)
+    found: Any = call(console.home, _EXPORT, request, timeout_s=_SLOW_S)
     if not console.as_json:
         _print_plan(console, found)
     count = counted(len(found["files"]), "file")
     if not arguments.dry_run:
         if found["files"]:
             _confirm(console, f"Change {count}?")
-        found = call(console.home, "hive.export.claude", request | {"plan": found["plan"]}, timeout_s=_SLOW_S)
+        found = call(console.home, _EXPORT, request | {"plan": found["plan"]}, timeout_s=_SLOW_S)
     console.show(found, _print_written, count, undo)
     return int(undo and bool(found["skipped"]))
 

@@ -1,0 +1,63 @@
+"""Claude Code's quota, notes and skills.
+
+Measured with version 2.1.357 against a stand-in for its service. With a subscription, it takes the headers
+``anthropic-ratelimit-unified-{5h,7d}-{utilization,reset}``; with an API key it reports nothing. Its headless output has
+both windows in a ``rate_limit_event``, and the input of its status line has them as ``rate_limits``. A transcript gets
+only a refusal, as ``quotaLimits`` with window and reset. In a terminal it then sets itself to continue at the reset.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from pathlib import Path
+from typing import Any
+
+from node.base.agents.claude import AGENT
+from node.base.agents.parts.extras import ExtrasPart, LibraryLayout, NotesLayout, Report, percent
+from node.base.agents.transcript import instant_ms, mapping, word
+
+_WINDOWS = {"five_hour": "5h", "seven_day": "7d"}
+
+
+class _Quota:
+    in_output = True
+    in_status_line = True
+
+    def reports(self, record: dict[str, Any], at_ms: int | None) -> Iterator[Report]:
+        info = mapping(
+            record.get("rate_limit_info") if record.get("type") == "rate_limit_event" else record.get("quotaLimits")
+        )
+        for name, window in _WINDOWS.items():
+            named = info if info.get("rateLimitType") == name else {}
+            stated = mapping(mapping(info.get("unifiedWindows")).get(name)) or named
+            used = 100 if named.get("status") == "rejected" else percent(stated.get("utilization"), 100)
+            if used is not None:
+                yield Report(window, used, at_ms, instant_ms(stated.get("resetsAt"), 1000))
+
+    def status_line(self, record: dict[str, Any]) -> Iterator[Report]:
+        for name, window in _WINDOWS.items():
+            stated = mapping(mapping(record.get("rate_limits")).get(name))
+            used, resets_ms = percent(stated.get("used_percentage"), 1), instant_ms(stated.get("resets_at"), 1000)
+            if used is not None and resets_ms is not None:
+                yield Report(window, used, None, resets_ms)
+
+    def login_files(self, folder: Path, environ: Mapping[str, str]) -> list[Path]:
+        beside = folder.name == AGENT.folder and environ.get(AGENT.folder_variable) != str(folder)
+        return [
+            (folder.parent if beside else folder) / ".claude.json",
+            folder / "settings.json",
+            folder / ".credentials.json",
+        ]
+
+    def account(self, record: dict[str, Any]) -> tuple[str | None, str | None]:
+        held = mapping(record.get("oauthAccount"))
+        return word(held.get("accountUuid")), word(held.get("organizationUuid"))
+
+
+PART = ExtrasPart(
+    _Quota(),
+    NotesLayout(
+        "projects", "autoMemoryDirectory", "settings.json", (".claude/settings.json", ".claude/settings.local.json")
+    ),
+    LibraryLayout("CLAUDE.md", "settings.json", ".claude/settings.local.json"),
+)
