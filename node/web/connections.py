@@ -48,7 +48,9 @@ class Connection:
         socket: The socket, from which hypercorn reads the addresses.
     """
 
-    def __init__(self, stream: trio.SocketStream, entrance: Entrance, lookups: trio.CapacityLimiter) -> None:
+    def __init__(
+        self, stream: trio.SocketStream, entrance: Entrance, lookups: trio.CapacityLimiter, forwarded_for: str = ""
+    ) -> None:
         self.entrance = entrance
         self.scope = trio.CancelScope(deadline=trio.current_time() + IDLE_S)
         self.socket = stream.socket
@@ -57,7 +59,8 @@ class Connection:
             if entrance.tls is None
             else trio.SSLStream(stream, entrance.tls, server_side=True, https_compatible=True)
         )
-        self._client = stream.socket.getpeername()[:2]
+        self._is_forwarded = bool(forwarded_for)
+        self._client = (forwarded_for, 0) if forwarded_for else stream.socket.getpeername()[:2]
         self._lookups = lookups
         self._buffer = b""
         self._peer: Peer | None = None
@@ -67,6 +70,8 @@ class Connection:
 
     async def peer(self, *, fresh: bool) -> Peer:
         """Find the other end; without ``fresh``, an earlier finding will do if its processes still run."""
+        if self._is_forwarded:
+            return Peer("remote")
         if fresh or self._peer is None or not self._peer.pids or _running(self._peer) != self._peer:
             try:
                 addresses = self._client, self.socket.getsockname()[:2]
@@ -76,6 +81,10 @@ class Connection:
             except OSError:
                 self._peer = Peer("unknown")
         return Peer("remote") if self._peer.place == "foreign" and self.entrance.proxied else self._peer
+
+    def is_allowed(self) -> bool:
+        """Return whether the listener serves the client's address."""
+        return self.entrance.allows_client(self._client[0])
 
     def note_use(self, token: Token) -> None:
         """Tell the listener's owner of a token's use.
@@ -209,8 +218,10 @@ class Connections:
         self._lookups = trio.CapacityLimiter(2)
         self._open: set[Connection] = set()
 
-    async def accept(self, stream: trio.SocketStream, entrance: Entrance, nursery: trio.Nursery) -> None:
-        """Start serving a connection, if there is room for it."""
+    async def accept(
+        self, stream: trio.SocketStream, entrance: Entrance, nursery: trio.Nursery, forwarded_for: str = ""
+    ) -> None:
+        """Start serving a connection, if there is room for it; ``forwarded_for`` is the client behind a relay."""
         others = [one for one in self._open if one.entrance is entrance and not one.scope.cancel_called]
         if len(others) >= CONNECTIONS_MAX:
             idlest = min(others, key=lambda one: one.scope.deadline)
@@ -218,8 +229,10 @@ class Connections:
                 return await trio.aclose_forcefully(stream)
             idlest.abort()
         try:
-            connection = Connection(stream, entrance, self._lookups)
+            connection = Connection(stream, entrance, self._lookups, forwarded_for)
         except OSError:  # The client has reset it.
+            return await trio.aclose_forcefully(stream)
+        if not connection.is_allowed():
             return await trio.aclose_forcefully(stream)
         self._open.add(connection)
         nursery.start_soon(self._serve, connection)

@@ -8,7 +8,7 @@ import ssl
 from collections.abc import Callable
 from dataclasses import dataclass
 
-from node.web.tokens import Token
+from node.web.tokens import DIRECT, Ticket, Token
 
 _HOST = re.compile(r"(\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(?::[0-9]{1,5})?")
 
@@ -24,6 +24,8 @@ class Entrance:
         proxied: Another user's process on this machine passes on connections from other machines, and adds TLS.
         any_address: Every IP address is allowed as Host too.
         on_use: Gets each valid token with the client's IP address, before its request is served; may raise Refused.
+        way: Only devices that were paired by this way are valid here.
+        network: Connections from outside this IP network are closed; empty takes all.
     """
 
     hosts: frozenset[str]
@@ -33,6 +35,16 @@ class Entrance:
     proxied: bool = False
     any_address: bool = False
     on_use: Callable[[Token, str], None] | None = None
+    way: str = DIRECT
+    network: str = ""
+
+    def accepts(self, token: Token | Ticket) -> bool:
+        """Return whether a token, or the code for one, is valid here."""
+        return token.kind in self.kinds and (token.kind != "device" or token.subject == self.way)
+
+    def allows_client(self, address: str) -> bool:
+        """Return whether a connection from an IP address is served."""
+        return not self.network or ipaddress.ip_address(address) in ipaddress.ip_network(self.network)
 
     def allows_host(self, host: str) -> bool:
         """Return whether a Host header, in lower case, names this listener."""

@@ -59,6 +59,12 @@ class WebServer:
                 if "page" in entrance.kinds:
                     self.tokens.end_pages()
 
+    async def serve_forwarded(self, stream: trio.SocketStream, entrance: Entrance, address: str) -> None:
+        """Serve one connection to its end, which a relay passes on from an IP address."""
+        service = await self._load()
+        async with trio.open_nursery() as nursery:
+            await service.accept(stream, entrance, nursery, address)
+
     async def _accept(self, listener: trio.SocketListener, entrance: Entrance) -> None:
         async with trio.open_nursery() as connections:
             while True:

@@ -218,7 +218,7 @@ class Service:
     async def _login(self, route: Route, exchange: _Exchange, in_path: dict[str, str]) -> object:
         connection, tokens = exchange.connection, self._parts.tokens
         ticket = tokens.take_code_untrusted((await _arguments(route, in_path))["code"])
-        if ticket is None or ticket.kind not in connection.entrance.kinds:
+        if ticket is None or not connection.entrance.accepts(ticket):
             await trio.sleep(GUESS_PAUSE_S)
             raise _Unauthorized(
                 "this link was used or is too old",
@@ -252,7 +252,7 @@ class Service:
         connection, tokens = exchange.connection, self._parts.tokens
         scheme, _, secret = quart.request.headers.get("authorization", "").partition(" ")
         token = tokens.find_untrusted(secret.strip()) if scheme.lower() == "bearer" else None
-        if token is None or token.kind not in connection.entrance.kinds:
+        if token is None or not connection.entrance.accepts(token):
             await trio.sleep(GUESS_PAUSE_S if secret else 0)
             raise _no_token()
         if route.right and route.right not in token.rights:

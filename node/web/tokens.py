@@ -41,6 +41,10 @@ CONSENTS = ("say", "manage")
 """Rights that a device has only if a person gave them to it, each by the option of the same name."""
 PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal", "manage"})
 """Rights that speak for the user; they are not in effect on a connection that others can read."""
+DIRECT, ON_LAN, VIA_RELAY = "", "lan", "relay"
+"""The ways by which a device connects, each the ``subject`` of its token; the first is a VPN or an own certificate."""
+ORDINARY_ONLY = "ordinary_only"
+"""Stands among the rights of a device that a relay could impersonate: it cannot allow dangerous calls."""
 TOKENS_MAX = 128
 """Tokens of one kind; a further page replaces the oldest, and a further one of another kind is refused."""
 CODES_MAX = 64
@@ -95,7 +99,10 @@ class Token:
     @property
     def rights(self) -> frozenset[str]:
         """The rights of its kind, and those that a person has added to a device."""
-        return RIGHTS[self.kind] | self.consents if self.kind == "device" else RIGHTS[self.kind]
+        if self.kind != "device":
+            return RIGHTS[self.kind]
+        rights = RIGHTS["device"] | self.consents
+        return rights | {ORDINARY_ONLY} if self.subject == VIA_RELAY else rights
 
     def json(self) -> dict[str, object]:
         """Convert the token to the JSON object that scripts rely on."""

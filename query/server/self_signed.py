@@ -45,7 +45,7 @@ class SelfSigned(NamedTuple):
     is_replaced: bool
 
 
-def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime) -> SelfSigned:
+def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime, service: str = "query") -> SelfSigned:
     """Return the stored certificate, or issue one if it is missing, expires soon or lacks a name. The key, and so the
     pin, stays.
 
@@ -53,6 +53,7 @@ def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime)
         folder: Folder of the key and the certificate.
         names: Host names and IP addresses.
         now: The current time.
+        service: A word in the certificate's subject.
 
     Raises:
         Damaged: The key cannot be read.
@@ -63,7 +64,7 @@ def keep_certificate(folder: Path, names: Iterable[str], now: datetime.datetime)
     certificate = _usable(path, key, wanted, now)
     is_replaced = certificate is None and path.exists()
     if certificate is None:
-        certificate = _issue(key, wanted, now)
+        certificate = _issue(key, wanted, now, service)
         replace_file(path, certificate.public_bytes(Encoding.PEM))
     public = key.public_key().public_bytes(Encoding.DER, PublicFormat.SubjectPublicKeyInfo)
     pin = "sha256//" + base64.b64encode(hashlib.sha256(public).digest()).decode()
@@ -103,10 +104,12 @@ def _usable(
     return stored if fits and stored.not_valid_before_utc <= now < stored.not_valid_after_utc - RENEW_BEFORE else None
 
 
-def _issue(key: ec.EllipticCurvePrivateKey, names: list[x509.GeneralName], now: datetime.datetime) -> x509.Certificate:
+def _issue(
+    key: ec.EllipticCurvePrivateKey, names: list[x509.GeneralName], now: datetime.datetime, service: str
+) -> x509.Certificate:
     public = key.public_key()
     key_id = x509.SubjectKeyIdentifier.from_public_key(public)
-    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"HiveMesh query {key_id.digest[:4].hex()}")])
+    subject = x509.Name([x509.NameAttribute(x509.NameOID.COMMON_NAME, f"HiveMesh {service} {key_id.digest[:4].hex()}")])
     return (
         x509.CertificateBuilder()
         .subject_name(subject)

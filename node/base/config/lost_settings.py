@@ -32,6 +32,7 @@ PROTECTIVE = (
     "listen",
     "discovery",
     "relay",
+    "phone.forward",
     "api.listen",
     "tasks.sandbox",
     "tasks.network",

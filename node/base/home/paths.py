@@ -236,6 +236,16 @@ class Home:
         """Folder of the hashes of those tokens of the HTTP interface that outlast the node's process."""
         return self._data("tokens")
 
+    @property
+    def phone_dir(self) -> Path:
+        """Folder of the addresses and certificates for phones without a VPN."""
+        return self._data("phone")
+
+    @property
+    def forwarded_ports_file(self) -> Path:
+        """On a relay, the public port that each member has for its phones."""
+        return self._data("forwarded-ports.json")
+
 
 def mac_folders(own: str) -> tuple[str, str]:
     """Return the folder in which the first releases made a home on macOS, and the usual one, given the user's folder.

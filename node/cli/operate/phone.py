@@ -7,7 +7,7 @@ import sys
 from collections.abc import Mapping
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Refused, Usage
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import Column, local_time, print_table
@@ -19,6 +19,7 @@ _HEADS = (
     Column("NAME"),
     Column("SAY"),
     Column("MANAGE"),
+    Column("WAY", 3),
     Column("LAST SEEN"),
     Column("FROM", 1),
     Column("UNTIL", 2),
@@ -31,6 +32,13 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--name", metavar="NAME", help="name of the new device; default: phone")
     for right, words in _CONSENTS.items():
         parser.add_argument(f"--{right}", action="store_true", help=f"let the new device {words}")
+    parser.add_argument(
+        "--via", metavar="RELAY", help="connect through your relay; accepts the certificate authority's terms"
+    )
+    parser.add_argument("--host", metavar="NAME", help="with --via: the relay's name or address for the phone")
+    parser.add_argument(
+        "--lan", metavar="INTERFACE", nargs="?", const="", help="connect on the home network; the browser warns once"
+    )
     parser.add_argument(
         "--no-wait",
         action="store_true",
@@ -61,6 +69,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
     consents = [right for right in _CONSENTS if getattr(arguments, right)]
+    way = {name: value for name in ("via", "host", "lan") if (value := getattr(arguments, name)) is not None}
+    if sum(one is not None for one in (arguments.via, arguments.lan, arguments.push)) > 1:
+        raise Usage("give only one of --via, --lan and --push")
+    if "host" in way and "via" not in way:
+        raise Usage("--host needs --via RELAY")
     if arguments.push is not None:
         if arguments.name is not None or consents:
             raise Usage(
@@ -70,16 +83,52 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         return _push(arguments, console)
     if arguments.webhook or arguments.content:
         raise Usage("--webhook and --content need --push URL")
-    waits = console.on_terminal and not (arguments.no_wait or console.as_json)
+    asked = {"name": arguments.name, **dict.fromkeys(consents, True)}
+    may_ask = console.may_ask() and console.is_typed() and not console.yes
+    if way or may_ask:
+        asked |= _agree(console, way, may_ask=may_ask, may_say=arguments.say)
+    return _pair(console, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
 
+
+def pair_for_screen(console: Console) -> str:
+    """Pair a phone for the TUI, which was left for it; returns a sentence about the outcome."""
+    try:
+        failed = _pair(console, _agree(console, {}, may_ask=True, may_say=False), waits=True)
+    except KeyboardInterrupt:
+        failed = True
+    except MeshError as error:
+        failed = True
+        if error.reason != "declined":
+            # The hint may have a command to copy, which the screen would cover.
+            console.warn(shown(f"{error.message}; {error.hint}").removesuffix("; "))
+            console.read_answer("Press Enter to go back.")
+    return "No phone was paired." if failed else console.advice("Paired. See: hivemesh dashboard phone list")
+
+
+def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, may_say: bool) -> dict[str, Any]:
+    """Describe a way, by default the best, and ask at most one question; returns the arguments for ``phone``."""
+    offer: Any = call(console.home, "phone.way", way, timeout_s=None)
+    for paragraph in offer["text"]:
+        console.warn(f"{shown(paragraph)}\n")
+    if may_ask and not offer["text"]:
+        may_say = may_say or console.ask("May this phone also answer questions and write to agents?")
+    elif may_ask:
+        choices = "[y/N]" if may_say else "[y/N, or w to let it also write to agents]"
+        answer = console.read_answer(f"Pair a phone this way? {choices}").strip().lower()
+        if answer not in ("y", "yes", "w", "write"):
+            raise Refused("no phone was paired", reason="declined", hint="for the other ways: hivemesh help phone")
+        may_say = may_say or answer in ("w", "write")
+    return {**offer["args"], "say": may_say}
+
+
+def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
     def on_event(event: Mapping[str, Any]) -> None:
         if event["kind"] == "code":
             _print_code(event, console)
             console.note("waiting for the phone; Ctrl-C ends the code")
         console.show_event(event)
 
-    asked = {"name": arguments.name, "wait": waits, **dict.fromkeys(consents, True)}
-    found: Any = call(console.home, "phone", asked, timeout_s=None, on_event=on_event)
+    found: Any = call(console.home, "phone", {**asked, "wait": waits}, timeout_s=None, on_event=on_event)
     if console.as_json:
         console.json(found)
     elif not waits:
@@ -119,6 +168,9 @@ def _print_code(found: Mapping[str, Any], console: Console) -> None:
     console.flush()
     where = "" if found["tls"] else f", which must be in the same VPN ({found['interface']})"
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
+    if fingerprint := found.get("fingerprint"):
+        console.warn("at the browser's warning, compare the certificate's SHA-256 fingerprint:")
+        console.warn(f"  {fingerprint[:47]}\n  {fingerprint[48:]}")
     if found.get("say"):
         console.note("whoever scans it can write to your agents as you")
 
@@ -157,6 +209,7 @@ def _print_devices(console: Console, found: Any) -> None:
             one["id"],
             one["name"],
             *("yes" if one.get(right) else "no" for right in _CONSENTS),
+            one.get("way"),
             local_time(one["last_seen"]),
             one["address"],
             local_time(one["expires_at"])[:10],

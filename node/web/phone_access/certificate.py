@@ -21,8 +21,7 @@ RENEW = "renew it, as by `tailscale cert`; the node reads the new files by itsel
 
 
 def _fault(
-    message: str,
-    hint: str = "correct phone.certificate, phone.key or phone.host; see: hivemesh help screens-and-notices",
+    message: str, hint: str = "correct phone.certificate, phone.key or phone.host; see: hivemesh help phone"
 ) -> Refused:
     return Refused(message, reason="certificate", hint=hint)
 

@@ -10,10 +10,7 @@ from dataclasses import dataclass
 from mesh.base.errors import Refused
 from node.web.phone_access.interfaces import Interface
 
-WAYS = (
-    "start a VPN such as Tailscale or WireGuard, or set phone.certificate and phone.key; "
-    "see: hivemesh help screens-and-notices"
-)
+WAYS = "start a VPN such as Tailscale or WireGuard, or set phone.certificate and phone.key; see: hivemesh help phone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -23,12 +20,14 @@ class Place:
     Attributes:
         host: Name or address in links.
         interface: The only interface from which connections are taken; None for all.
+        network: The only network from which they are taken, such as ``192.168.1.0/24``; empty for all.
     """
 
     host: str
     port: int
     tls: bool
     interface: Interface | None
+    network: str = ""
 
     @property
     def authority(self) -> str:

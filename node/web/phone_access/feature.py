@@ -4,12 +4,14 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 from functools import partial
+from typing import Any
 
 from mesh.records.kinds import SESSION
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
 from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.peers.purposes import PURPOSE_PHONE_PIPE, PURPOSE_PHONE_PORT
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.inbox.notices.feature import NOTICES
@@ -40,11 +42,13 @@ def _open(node: Node, nursery: Supervisor) -> _Handlers:
     )
     notices.follow_inbox(node.get(INBOX).handlers.listed, remote.page_url)
     node.live.on_reload(remote.listener.wake)
-    node.warnings.append(remote.listener.warnings)
+    node.warnings.append(remote.warnings)
     nursery.keep_running(PHONES.name, remote.run)
     nursery.keep_running(PHONES.name, remote.listener.run)
-    phones = PhoneHandlers(remote, lambda: bool(push_lines(node.live.current.rules)))
-    return _Handlers(phones, links, partial(set_push, node.home, node.live, notices, remote.page_url))
+    phones = PhoneHandlers(remote, lambda: bool(push_lines(node.live.current.rules)), partial(node.load, PHONE_SETUP))
+    if any(device.subject for device in web.tokens.listed("device")):
+        node.load_soon(PHONE_SETUP)
+    return _Handlers(phones, links, partial(set_push, node.home, node.live, notices, remote))
 
 
 PHONES: Feature[_Handlers] = Feature(
@@ -58,4 +62,13 @@ PHONES: Feature[_Handlers] = Feature(
         Operation("phone.push", "push", agents="refused", command="phone --push"),
         Operation("share.watch", "links.share", agents="refused", command="share --watch"),
     ),
+)
+PHONE_SETUP: Feature[Any] = Feature(
+    "access for phones",
+    "node.web.phone_access.setup:open_setup",
+    operations=(Operation("phone.way", "offer", agents="refused", command="phone"),),
+    serves={PURPOSE_PHONE_PIPE: "ports.serve"},
+)
+PHONE_FORWARDER: Feature[Any] = Feature(
+    "forwarding for phones", "node.web.phone_access.via_relay.forwarder:Forwarder", serves={PURPOSE_PHONE_PORT: "serve"}
 )

@@ -3,11 +3,11 @@
 from __future__ import annotations
 
 import math
-from collections.abc import Callable
-from contextlib import suppress
-from dataclasses import dataclass
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
+from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
+from typing import Any, NamedTuple, Protocol
 
 import trio
 
@@ -25,7 +25,7 @@ from node.web.phone_access.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses
 from node.web.phone_access.listener import OuterListener
 from node.web.phone_access.shared_session import LINK_LIFE_S_MAX, LINKS_MAX, Watched, WatchRoute
 from node.web.server import WebServer
-from node.web.tokens import CONSENTS, NAME_CHARS_MAX, Ticket, Token
+from node.web.tokens import CONSENTS, DIRECT, NAME_CHARS_MAX, Ticket, Token
 
 CODE_S = 120.0
 """Seconds in which the code of ``phone`` can be used, once."""
@@ -33,8 +33,8 @@ PORTS_TRIED = 8
 """Ports from the default on that are tried at the first use; then ``phone.port`` must be set."""
 PREFIX_CHARS_MIN = 4
 """Characters of an id that name a device, link or session."""
-_KINDS = frozenset({"device", "watch"})
-_UNTRUSTED = "this machine does not trust the certificate's issuer; if the browser warns about it, do not go on"
+_ONLY_RELAY = "this machine only relays, so it cannot see your sessions"
+UNTRUSTED = "this machine does not trust the certificate's issuer; if the browser warns about it, do not go on"
 
 
 @dataclass(slots=True)
@@ -44,6 +44,27 @@ class _Code:
     secret: str = ""
     name: str = ""
     until_s: float = -math.inf
+    way: str = DIRECT
+
+
+class Opened(NamedTuple):
+    """A way that is ready for a new device; ``fingerprint`` is that of a self-signed certificate."""
+
+    way: str
+    place: Place
+    fingerprint: str | None = None
+
+
+class _Listener(Protocol):
+    @property
+    def url(self) -> str: ...
+    def wake(self) -> None: ...
+    def warnings(self) -> tuple[str, ...]: ...
+
+
+class _Setup(Protocol):
+    async def offer(self, call: Call) -> dict[str, Any]: ...
+    def open(self, call: Call) -> AbstractAsyncContextManager[Opened]: ...
 
 
 def _name(call: Call) -> str | None:
@@ -63,19 +84,71 @@ class Remote:
     def __init__(self, node: Node, web: WebServer, nursery: Supervisor) -> None:
         self.web, self.tokens, self.code = web, web.tokens, _Code()
         self.uses = Uses(str(node.home.tokens_dir / "devices.json"), self.tokens, read_clock)
-        self.listener = OuterListener(lambda: node.live.current, read_clock, self._serve, self._is_needed, nursery)
-        self._home, self._live = node.home, node.live
+        serve = partial(self.serve, DIRECT)
+        self.listener = OuterListener(lambda: node.live.current, read_clock, serve, self._is_needed, nursery)
+        self.listeners: dict[str, _Listener] = {DIRECT: self.listener}
+        self._home, self._live, self._directory = node.home, node.live, node.replica
+
+    def devices(self, way: str) -> list[Token]:
+        """List the devices that were paired by a way."""
+        return [token for token in self.tokens.listed("device") if token.subject == way]
+
+    def is_in_use(self, way: str) -> bool:
+        """Return whether a way has a device or the open code."""
+        return bool(self.devices(way)) or (self.code.way == way and trio.current_time() < self.code.until_s)
+
+    async def end_way(self, way: str) -> None:
+        """Revoke the devices and the code of a way."""
+        if self.code.way == way:
+            self.end_code()
+        await self.revoke(self.devices(way))
+
+    def wake(self) -> None:
+        """Let each listener check whether it is needed."""
+        for listener in self.listeners.values():
+            listener.wake()
+
+    def warnings(self) -> list[str]:
+        """Say why a device is not served, or will not be soon."""
+        found = [text for listener in self.listeners.values() for text in listener.warnings()]
+        if self.tokens.listed("device") and self._directory.me.is_mere_relay:
+            found.append(f"{_ONLY_RELAY}; {self._elsewhere('dashboard phone')}")
+        return found
+
+    def refuse_on_relay(self, command: str = "dashboard phone") -> None:
+        """Refuse a command that needs sessions, if this machine only relays."""
+        if self._directory.me.is_mere_relay:
+            raise Refused(_ONLY_RELAY, reason="only_relay", hint=self._elsewhere(command))
+
+    def _elsewhere(self, command: str) -> str:
+        members = [one for one in self._directory.members() if one.mine and one.is_in and "member" in one.roles]
+        members.sort(key=lambda one: (one.state != "live", one.name))
+        names = " or ".join(one.name for one in members[:3]) or "one of your other machines"
+        return f"go to {names}, and run there: hivemesh {command}"
 
     def _is_needed(self) -> bool:
         settings = self._live.current
         # Else links are those of the loopback address.
         has_place = bool(settings.phone_interface or settings.phone_certificate)
-        has_code = trio.current_time() < self.code.until_s
-        return has_code or bool(self.tokens.listed("device")) or (has_place and bool(self.tokens.listed("watch")))
+        return self.is_in_use(DIRECT) or (has_place and bool(self.tokens.listed("watch")))
 
-    async def _serve(self, listener: trio.SocketListener, place: Place, certificate: Certificate | None) -> None:
-        on_use, tls = partial(self.uses.record, tls=place.tls), certificate.context if certificate else None
-        await self.web.serve(listener, Entrance(frozenset({place.authority}), _KINDS, tls, private=True, on_use=on_use))
+    def entrance(self, way: str, place: Place, certificate: Certificate | None) -> Entrance:
+        """Return the rules for the connections of a way."""
+        return Entrance(
+            frozenset({place.authority}),
+            frozenset({"device", "watch"} if way == DIRECT else {"device"}),
+            certificate.context if certificate else None,
+            private=True,
+            on_use=partial(self.uses.record, tls=place.tls),
+            way=way,
+            network=place.network,
+        )
+
+    async def serve(
+        self, way: str, listener: trio.SocketListener, place: Place, certificate: Certificate | None
+    ) -> None:
+        """Serve a socket of a way until cancelled."""
+        await self.web.serve(listener, self.entrance(way, place, certificate))
 
     async def run(self) -> None:
         """Tell the listener of each change of the tokens, until cancelled."""
@@ -83,7 +156,7 @@ class Remote:
             await self.tokens.changed.next().wait()
             if self.paired() is not None:
                 self.end_code()
-            self.listener.wake()
+            self.wake()
 
     def paired(self, name: str = "") -> Token | None:
         """Return the device with a name, by default that of the open code."""
@@ -93,11 +166,14 @@ class Remote:
         """Make the open code void."""
         self.tokens.take_code_untrusted(self.code.secret)
         self.code = _Code()
-        self.listener.wake()
+        self.wake()
 
     def page_url(self) -> str:
-        """Return the address that a tap on a notice opens; empty without a device."""
-        return f"{self.listener.url}#inbox" if self.listener.url and self.tokens.listed("device") else ""
+        """Return the address that a tap on a notice opens, which is the newest device's; empty without a device."""
+        for device in reversed(self.tokens.listed("device")):
+            if (listener := self.listeners.get(device.subject)) and listener.url:
+                return f"{listener.url}#inbox"
+        return ""
 
     async def open(self, call: Call) -> Place:
         """Open the listener. Interface and port are chosen at the first use, and saved, because devices and links
@@ -120,7 +196,7 @@ class Remote:
             await self._save("phone.port", str(self._live.current.phone_port + 1))
         place = await self.listener.open()
         if not self.listener.is_trusted():
-            await call.event({"kind": "warning", "text": _UNTRUSTED})
+            await call.event({"kind": "warning", "text": UNTRUSTED})
         return place
 
     async def _save(self, key: str, value: str) -> None:
@@ -145,7 +221,7 @@ class Remote:
 
     async def warn(self, call: Call) -> None:
         """Send the listener's warnings to a caller."""
-        for text in self.listener.warnings():
+        for text in self.warnings():
             await call.event({"kind": "warning", "text": text})
 
 
@@ -155,6 +231,24 @@ class PhoneHandlers:
 
     remote: Remote
     has_push: Callable[[], bool]
+    load_setup: Callable[[], Awaitable[_Setup]]
+    _pairing: trio.Lock = field(default_factory=trio.Lock)
+
+    @asynccontextmanager
+    async def _open(self, call: Call) -> AsyncIterator[Opened]:
+        if call.optional_text("via") is not None or call.optional_text("lan") is not None:
+            async with (await self.load_setup()).open(call) as opened:
+                yield opened
+            return
+        try:
+            async with self.remote.listener.hold():
+                yield Opened(DIRECT, await self.remote.open(call))
+        except Refused as refused:
+            if refused.reason == "no_private_network" and (
+                option := (await (await self.load_setup()).offer(call))["option"]
+            ):
+                refused.hint += f"; or without a VPN: hivemesh dashboard phone {option}"
+            raise
 
     async def pair(self, call: Call) -> object:
         """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long
@@ -162,7 +256,8 @@ class PhoneHandlers:
         """
         remote, wanted, waits = self.remote, _name(call), call.flag("wait")
         consents = frozenset(filter(call.flag, CONSENTS))
-        async with remote.listener.hold():
+        remote.refuse_on_relay()
+        async with self._pairing:
             names = [token.name for token in remote.tokens.listed("device")]
             if len(names) >= DEVICES_MAX:
                 raise Refused(
@@ -180,16 +275,18 @@ class PhoneHandlers:
                 for name in ("phone", *(f"phone-{number}" for number in range(2, DEVICES_MAX + 2)))
                 if name not in names
             )
-            place = await remote.open(call)
-            secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, consents=consents), CODE_S)
-            remote.end_code()
-            remote.code = code = _Code(secret, name, trio.current_time() + CODE_S)
+            async with self._open(call) as (way, place, fingerprint):
+                secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, way, consents), CODE_S)
+                remote.end_code()
+                remote.code = code = _Code(secret, name, trio.current_time() + CODE_S, way)
         until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
         found = {
             "url": f"{place.url}#code={secret}",
             "name": name,
             "expires_at": until,
             "tls": place.tls,
+            "way": way or "direct",
+            "fingerprint": fingerprint,
             "interface": place.interface and place.interface.name,
             **{right: right in consents for right in CONSENTS},
         }
@@ -243,7 +340,8 @@ class PhoneHandlers:
         return found
 
     def _row(self, device: Token) -> dict[str, object]:
-        return self.remote.row(device) | {right: right in device.consents for right in CONSENTS}
+        consents = {right: right in device.consents for right in CONSENTS}
+        return self.remote.row(device) | consents | {"way": device.subject or "direct"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -259,6 +357,7 @@ class LinkHandlers:
         remote, life_s = self.remote, call.integer("life_s", low=0, high=1 << 40)
         if not 0 < life_s <= LINK_LIFE_S_MAX:
             raise Usage(f"a link lasts from 1s to {LINK_LIFE_S_MAX // 86_400}d", hint="for example: --watch 1h")
+        remote.refuse_on_relay("share --help")
         shown: Any = await self.show_session(call)
         state = shown["state"] or {}
         if "shared_by" in state:

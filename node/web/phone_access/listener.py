@@ -36,7 +36,7 @@ Serve = Callable[[trio.SocketListener, Place, Certificate | None], Awaitable[Non
 _log = logging.getLogger(__name__)
 
 
-def _listen(address: str, port: int, interface: Interface | None) -> trio.SocketListener:
+def listen(address: str, port: int, interface: Interface | None) -> trio.SocketListener:
     """Listen on an address, or on all.
 
     Linux takes packets for any of its addresses from any interface, so a neighbour on the LAN could reach the VPN's
@@ -62,7 +62,7 @@ def _listen_at(place: Place) -> list[trio.SocketListener]:
     listeners: list[trio.SocketListener] = []
     try:
         for address in place.addresses:
-            listeners.append(_listen(address, place.port, place.interface))
+            listeners.append(listen(address, place.port, place.interface))
     except OSError as error:
         for listener in listeners:
             listener.socket.close()
@@ -71,12 +71,13 @@ def _listen_at(place: Place) -> list[trio.SocketListener]:
             raise PortTaken(port_taken("", place.port).message, hint=hint) from None
         raise OurFault(
             f"the node cannot listen at {place.url}: {error.strerror}",
-            hint=hint if error.errno == errno.EACCES else "see: hivemesh help screens-and-notices",
+            hint=hint if error.errno == errno.EACCES else "see: hivemesh help phone",
         ) from None
     return listeners
 
 
-def _interfaces() -> list[Interface]:
+def list_interfaces() -> list[Interface]:
+    """List the interfaces that are up; raises ``OurFault``."""
     try:
         return read_interfaces()
     except OSError as error:
@@ -103,6 +104,8 @@ class OuterListener:
         fault: The reason why it is not open although it is needed.
         url: Address of the page when it was last open; empty while it is not needed.
     """
+
+    served = "phones and links to sessions"
 
     def __init__(
         self,
@@ -146,7 +149,7 @@ class OuterListener:
             await self.open()
         except MeshError as error:
             if self.fault is None or self.fault.message != error.message:
-                _log.warning("phones and links to sessions are not served: %s", error.message)
+                _log.warning("%s are not served: %s", self.served, error.message)
             self.fault = error
 
     async def _forget(self) -> None:
@@ -169,7 +172,7 @@ class OuterListener:
             Refused, OurFault: There is no safe one.
         """
         _, certified = await self._certificate()
-        return choose_interface(_interfaces(), certified)
+        return choose_interface(list_interfaces(), certified)
 
     async def open(self) -> Place:
         """Listen at the place that the settings describe now; others call this only within :meth:`hold`.
@@ -178,10 +181,7 @@ class OuterListener:
             Refused, PortTaken, OurFault: That is not safe or not possible; the listener is closed then.
         """
         try:
-            certificate, certified = await self._certificate()
-            place = choose_place(
-                _interfaces(), self._settings().phone_interface, certified, self._settings().phone_port
-            )
+            place, certificate = await self._locate()
         except MeshError:
             await self._close()
             raise
@@ -192,6 +192,11 @@ class OuterListener:
         self.fault, self.url = None, place.url
         return place
 
+    async def _locate(self) -> tuple[Place, Certificate | None]:
+        certificate, certified = await self._certificate()
+        settings = self._settings()
+        return choose_place(list_interfaces(), settings.phone_interface, certified, settings.phone_port), certificate
+
     def is_trusted(self) -> bool:
         """Return False if the listener has a certificate whose issuer this machine does not trust."""
         return self._open is None or self._open.certificate is None or self._open.certificate.is_trusted
@@ -199,11 +204,7 @@ class OuterListener:
     def warnings(self) -> tuple[str, ...]:
         """Say why the listener is closed, or will be soon."""
         if self.fault is not None:
-            return (
-                f"phones and links to sessions are not served: {self.fault.message}; {self.fault.hint}".removesuffix(
-                    "; "
-                ),
-            )
+            return (f"{self.served} are not served: {self.fault.message}; {self.fault.hint}".removesuffix("; "),)
         if self._open is None or self._open.certificate is None:
             return ()
         if self._renewal_fault:

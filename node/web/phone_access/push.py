@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 
 from mesh.base.errors import OurFault, Usage
 from node.base.config.gate_rules import format_rule, masked, parse_rule_untrusted
@@ -11,6 +11,7 @@ from node.base.config.settings import add_to_setting, remove_from_setting
 from node.base.home.paths import Home
 from node.base.operations.call import Call
 from node.inbox.notices.notices import Notices
+from node.web.phone_access.handlers import Remote
 
 URL_BYTES_MAX = 2_048
 """Bytes of the URL of a topic or webhook; a longer one is a usage error."""
@@ -27,10 +28,11 @@ def push_lines(lines: Iterable[str]) -> list[str]:
     ]
 
 
-async def set_push(home: Home, live: LiveSettings, notices: Notices, page_url: Callable[[], str], call: Call) -> object:
+async def set_push(home: Home, live: LiveSettings, notices: Notices, remote: Remote, call: Call) -> object:
     """Replace the line for push, after its target has taken a test notice; without ``url``, remove it."""
     url, line = call.optional_text("url", bytes_max=URL_BYTES_MAX), None
     if url is not None:
+        remote.refuse_on_relay("dashboard phone --push -")
         if not url.lower().startswith(("https://", "http://")) or not url.isprintable() or " " in url:
             raise Usage(
                 "--push needs a whole URL, - or off",
@@ -56,4 +58,4 @@ async def set_push(home: Home, live: LiveSettings, notices: Notices, page_url: C
 
     await live.reload()
     await live.edit(replace_lines)
-    return {"rule": line and masked(line), "opens": page_url() or None}
+    return {"rule": line and masked(line), "opens": remote.page_url() or None}

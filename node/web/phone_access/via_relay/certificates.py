@@ -1,0 +1,158 @@
+"""Gets, stores and renews the certificate for a relay's address. Its key stays on this machine."""
+
+from __future__ import annotations
+
+import logging
+from collections.abc import Mapping
+from contextlib import suppress
+from dataclasses import asdict, replace
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from typing import Any
+
+import trio
+from cryptography.hazmat.primitives.serialization import load_pem_private_key
+
+from mesh.base.clock import read_clock, rfc3339
+from mesh.base.errors import OurFault, Refused
+from mesh.base.ports import Member
+from node.base.messages.phone import CHALLENGE, OpenPort
+from node.base.storage.state_file import StateFile
+from node.base.supervisor import require_own_files
+from node.base.system.disk import replace_file
+from node.base.system.files import read_plain
+from node.web.phone_access.certificate import FILE_BYTES_MAX, Certificate, claims_untrusted, load_certificate
+from node.web.phone_access.via_relay.remote_ports import RemotePorts
+from node.web.phone_access.via_relay.renewal import ADVICE_MS, MINUTE_MS, Attempts, renewal_ms
+from node.web.phone_access.ways import RelayWay
+
+REQUEST_BYTES_MAX = 8_192
+REQUEST_S = 10.0
+"""Size and time within which the authority's request for a challenge must arrive."""
+
+_log = logging.getLogger(__name__)
+
+
+async def answer_challenge(answers: Mapping[bytes, bytes], stream: trio.abc.Stream, _: str) -> None:
+    """Answer one HTTP request; nothing but a challenge is ever served without TLS."""
+    with trio.move_on_after(REQUEST_S), suppress(trio.BrokenResourceError):
+        head = b""
+        while b"\r\n\r\n" not in head:
+            if len(head) > REQUEST_BYTES_MAX or not (piece := await stream.receive_some(REQUEST_BYTES_MAX)):
+                return
+            head += piece
+        body = answers.get(head.removeprefix(b"GET ").partition(b" ")[0], b"")
+        status = b"200 OK" if body else b"404 Not Found"
+        await stream.send_all(
+            b"HTTP/1.1 %s\r\ncontent-length: %d\r\nconnection: close\r\n\r\n%s" % (status, len(body), body)
+        )
+
+
+async def _import_client() -> Any:
+    require_own_files()
+    try:
+        return await trio.to_thread.run_sync(import_module, "node.web.phone_access.via_relay.acme_client")
+    except ImportError as error:
+        raise OurFault(
+            f"the library for certificates cannot be loaded: {error}",
+            hint="install HiveMesh again; see: hivemesh help install",
+        ) from None
+
+
+def _write(path: Path, content: bytes) -> None:
+    try:
+        replace_file(path, content, durable=True)
+    except OSError as error:
+        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the disk") from None
+
+
+class Certificates:
+    """The certificate and the account in a folder. Making it blocks.
+
+    Attributes:
+        current: The stored certificate, which may have expired.
+    """
+
+    def __init__(self, folder: Path, ports: RemotePorts) -> None:
+        self._file, self._account_file, self._ports = folder / "relay.pem", folder / "account.pem", ports
+        self._attempts = StateFile(str(folder / "orders.json"), Attempts(), lambda fields: Attempts(**fields), asdict)
+        self._advised_ms: int | None = None
+        self._advice_due_ms = 0
+        self.current: Certificate | None = None
+        with suppress(Refused):
+            self.current = load_certificate(str(self._file), "")
+
+    def attempts(self, way: RelayWay) -> Attempts:
+        """Return the state of the orders for a way."""
+        stored = self._attempts.state
+        is_same = (stored.authority, stored.host) == (way.authority, way.host)
+        return stored if is_same else Attempts(way.authority, way.host)
+
+    def until_ms(self, way: RelayWay) -> int:
+        """Return when a way's certificate expires; 0 if there is none."""
+        return self.current.claims.until_ms if self.current and way.host in self.current.claims.names else 0
+
+    def due_ms(self, way: RelayWay) -> int:
+        """Return when a way needs a new certificate."""
+        if self.current is None or not self.until_ms(way):
+            return 0
+        return renewal_ms(self.current.claims.from_ms, self.current.claims.until_ms, self._advised_ms)
+
+    async def read_advice(self, way: RelayWay) -> None:
+        """Ask the authority when to renew, if that is due; it advises an early time before it revokes."""
+        now_ms = read_clock().wall_ms
+        if now_ms < max(self._advice_due_ms, self.attempts(way).blocked_ms) or now_ms >= self.due_ms(way):
+            return
+        client = (await _import_client()).AcmeClient(way.authority)
+        try:
+            chain = read_plain(self._file, FILE_BYTES_MAX) or b""
+            self._advised_ms = await trio.to_thread.run_sync(client.advised_ms, chain, abandon_on_cancel=True)
+        except Refused as error:
+            _log.info("no advice on renewal: %s", error.message)
+        self._advice_due_ms = now_ms + max(client.wait_ms or ADVICE_MS, MINUTE_MS)
+
+    async def order(self, way: RelayWay, relay: Member) -> None:
+        """Get a new certificate; the old one stays after an error. The caller makes one order at a time.
+
+        Raises:
+            Refused, Unreachable, OurFault: The relay, the authority or the disk failed.
+        """
+        attempts = self.attempts(way)
+        if read_clock().wall_ms < attempts.blocked_ms:
+            raise _blocked(attempts)
+        module = await _import_client()
+        client = module.AcmeClient(way.authority)
+        account = await trio.to_thread.run_sync(self._keep_account, module.new_key())
+        # The port comes first, so that a fault of the relay does not count against the authority's limits.
+        async with self._ports.open(relay, OpenPort(CHALLENGE, 0), partial(answer_challenge, client.answers)):
+            await self._attempts.save(attempts := attempts.begun(read_clock().wall_ms))
+            try:
+                pem = await trio.to_thread.run_sync(client.order, account, way.host, abandon_on_cancel=True)
+                claims = claims_untrusted(pem)
+                claims.host(way.host)
+            except Refused as error:
+                blocked_ms = read_clock().wall_ms + client.wait_ms if client.wait_ms else 0
+                await self._attempts.save(attempts := replace(attempts, error=error.message, blocked_ms=blocked_ms))
+                if client.wait_ms >= MINUTE_MS:
+                    raise _blocked(attempts) from None
+                raise
+        with trio.CancelScope(shield=True):
+            await trio.to_thread.run_sync(_write, self._file, pem)
+            self.current = await trio.to_thread.run_sync(load_certificate, str(self._file), "")
+            now_ms = read_clock().wall_ms
+            self._advised_ms, self._advice_due_ms = None, now_ms + ADVICE_MS
+            await self._attempts.save(attempts.succeeded(now_ms, claims.until_ms - claims.from_ms))
+
+    def _keep_account(self, new_key: bytes) -> bytes:
+        key = read_plain(self._account_file, FILE_BYTES_MAX) or b""
+        try:
+            load_pem_private_key(key, None)
+        except (ValueError, TypeError):
+            _write(self._account_file, key := new_key)
+        return key
+
+
+def _blocked(attempts: Attempts) -> Refused:
+    hint = f"it wants no request before {rfc3339(attempts.blocked_ms)}"
+    return Refused(attempts.error, reason="certificate", hint=hint)

@@ -1,0 +1,98 @@
+"""The member's end: asks a relay for a port, and turns each of its connections into a socket."""
+
+from __future__ import annotations
+
+import math
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from ipaddress import ip_address
+
+import trio
+
+from mesh.base.errors import PeerFault, Refused
+from mesh.base.names import NodeId
+from mesh.base.ports import Channel, Channels, Incoming, Member
+from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PROBE, Connected, OpenPort, PortState
+from node.base.peers.asking import open_request
+from node.base.peers.purposes import PURPOSE_PHONE_PORT
+from node.base.peers.serving import request_of
+from node.web.phone_access.via_relay.pipe import run_pipe
+
+ANSWER_S = 15.0
+"""Seconds in which a relay must answer a request for a port."""
+Serve = Callable[[trio.SocketStream, str], Awaitable[None]]
+"""Serves one connection, given the IP address from which the relay says that it comes."""
+
+
+def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
+    """Word a relay's refusal. The words are made here, because a person pastes the hint into a shell."""
+    port = f"port {state.port}"
+    hint = "see: hivemesh help phone"
+    if use == CHALLENGE:
+        port += ", on which the certificate authority checks the address"
+    if state.refusal == "off":
+        message = f"{relay} does not forward phones"
+        hint = "it needs the setting relay, and there: hivemesh config set phone.forward on"
+    elif state.refusal == "privileged":
+        message = f"{relay} may not open {port}"
+        hint = (
+            f"to let its users open ports from {state.port} up, run there: "
+            f"echo net.ipv4.ip_unprivileged_port_start={state.port} | sudo tee /etc/sysctl.d/50-hivemesh.conf "
+            "| sudo sysctl -p -"
+        )
+    elif state.refusal == "taken":
+        message = f"another program on {relay} uses {port}"
+    elif state.refusal == "full":
+        message = f"{relay} has no {port if state.port else 'port left'} for this machine"
+    else:
+        message = f"{relay} cannot open {port}"
+    return Refused(message, reason="relay_port", hint=hint)
+
+
+class RemotePorts:
+    """The ports that relays keep open for this machine."""
+
+    def __init__(self, channels: Channels) -> None:
+        self._channels = channels
+        self._servers: dict[tuple[NodeId, str], Serve] = {}
+
+    async def probe(self, relay: Member) -> None:
+        """Check that a relay would forward; raises ``Refused`` or ``Unreachable``."""
+        async with AsyncExitStack() as stack:
+            await self._request(stack, relay, OpenPort(PROBE, 0))
+
+    @asynccontextmanager
+    async def open(self, relay: Member, request: OpenPort, serve: Serve) -> AsyncIterator[tuple[int, Channel]]:
+        """Keep a port open for the time of a block; yields its number, and a channel that ends if it closes early."""
+        async with AsyncExitStack() as stack:
+            self._servers[relay.node, request.use] = serve
+            stack.callback(self._servers.pop, (relay.node, request.use))
+            yield await self._request(stack, relay, request)
+
+    async def _request(self, stack: AsyncExitStack, relay: Member, request: OpenPort) -> tuple[int, Channel]:
+        lack = "that cannot forward phones"
+        conversation = await stack.enter_async_context(
+            open_request(self._channels, relay, PURPOSE_PHONE_PORT, PHONE_MESSAGES, request, wait_s=math.inf, lack=lack)
+        )
+        with trio.fail_after(ANSWER_S):
+            state = await conversation.expect(PortState)
+        if state.refusal:
+            raise explain_refusal(relay.name, request.use, state)
+        if request.port not in (0, state.port):
+            raise PeerFault(f"{relay.name} opened another port than {request.port}")
+        return state.port, conversation.channel
+
+    async def serve(self, incoming: Incoming) -> None:
+        """Serve a connection, if this machine has asked that relay for its port."""
+        request = request_of(incoming, PHONE_MESSAGES, Connected)
+        serve = self._servers.get((incoming.channel.peer, request.use))
+        if serve is None:
+            return
+        try:
+            address = str(ip_address(request.address.partition("%")[0]))
+        except ValueError:
+            raise PeerFault("the address of a connection is invalid") from None
+        inner, outer = map(trio.SocketStream, trio.socket.socketpair())
+        async with trio.open_nursery() as nursery, inner:
+            nursery.start_soon(run_pipe, outer, incoming.channel)
+            await serve(inner, address)

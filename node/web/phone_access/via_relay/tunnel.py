@@ -1,0 +1,211 @@
+"""Keeps a relay's port open, and the certificate for it valid, while a phone or a code needs them."""
+
+from __future__ import annotations
+
+import math
+import shlex
+from collections.abc import AsyncIterator
+from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
+
+import trio
+
+from mesh.base.clock import read_clock, rfc3339
+from mesh.base.errors import MeshError, Refused
+from mesh.base.names import NodeId, unbase32
+from mesh.base.ports import Directory, Member
+from node.base.messages.phone import PHONES, OpenPort
+from node.base.operations.call import Call
+from node.base.storage.state_file import StateFile
+from node.base.wakeup import Wakeup
+from node.web.phone_access.choose_address import Place
+from node.web.phone_access.handlers import UNTRUSTED, Remote
+from node.web.phone_access.listener import PARTING_S
+from node.web.phone_access.via_relay.certificates import Certificates
+from node.web.phone_access.via_relay.remote_ports import RemotePorts
+from node.web.phone_access.ways import RelayWay
+from node.web.tokens import VIA_RELAY
+
+RETRY_S = 3.0
+"""Pause before the relay is asked again for the port."""
+LOOK_S = 60.0
+"""Longest time between two looks at the clock, which jumps after a sleep."""
+CONNECT_S = 3.0
+"""Seconds in which the public port must take a test connection; else pairing warns of a firewall."""
+
+
+def _place(way: RelayWay) -> Place:
+    return Place(way.host, way.port, True, None)
+
+
+class Tunnel:
+    """The way of phones through a relay.
+
+    Attributes:
+        saved: The relay, address and authority to which a person has agreed.
+    """
+
+    def __init__(
+        self,
+        remote: Remote,
+        directory: Directory,
+        ports: RemotePorts,
+        certificates: Certificates,
+        saved: StateFile[RelayWay | None],
+    ) -> None:
+        self.saved = saved
+        self._remote, self._directory, self._ports, self._certificates = remote, directory, ports, certificates
+        self._open: RelayWay | None = None
+        self._fault: MeshError | None = None
+        self._renewal_fault = ""
+        self._is_pairing = False
+        self._ordering = trio.Lock()
+        self._watching = trio.CancelScope()
+        self._check_port, self._check_certificate, self._tried = Wakeup(), Wakeup(), Wakeup()
+
+    @property
+    def url(self) -> str:
+        """Address of the page, or empty."""
+        return _place(self.saved.state).url if self.saved.state else ""
+
+    def wake(self) -> None:
+        """Look again at once."""
+        self._watching.cancel()
+        self._check_port.set()
+        self._check_certificate.set()
+
+    def _needed(self) -> RelayWay | None:
+        return self.saved.state if self._is_pairing or self._remote.is_in_use(VIA_RELAY) else None
+
+    def _relay(self, way: RelayWay) -> Member:
+        relay = self._directory.member(NodeId(unbase32(way.relay)))
+        if relay is None or not relay.is_in:
+            hint = "revoke its phones; see: hivemesh dashboard phone list"
+            raise Refused("the relay has left the fleet", reason="relay_port", hint=hint)
+        return relay
+
+    @asynccontextmanager
+    async def open(self, way: RelayWay, call: Call) -> AsyncIterator[Place]:
+        """Set a way up, for a block that makes the code which keeps it open. Phones of another address are revoked."""
+        async with self._ordering:
+            await self._certify(way, call)
+            before = self.saved.state
+            if before is None or not before.has_address_of(way):
+                await self._remote.end_way(VIA_RELAY)
+            elif self._remote.is_in_use(VIA_RELAY):
+                way = replace(way, port=before.port)
+            await self.saved.save(way)
+            self._is_pairing, self._fault = True, None
+            try:
+                self.wake()
+                place = await self._wait_open()
+                await _warn_of_firewall(place, call)
+                yield place
+            finally:
+                self._is_pairing = False
+                self.wake()
+
+    async def _certify(self, way: RelayWay, call: Call) -> None:
+        certificates, now_ms = self._certificates, read_clock().wall_ms
+        is_same_authority = self.saved.state is None or self.saved.state.authority == way.authority
+        if now_ms >= certificates.due_ms(way) or not is_same_authority:
+            await call.event({"kind": "note", "text": f"getting a certificate for {way.host}"})
+            try:
+                await certificates.order(way, self._relay(way))
+                self._renewal_fault = ""
+            except Refused as error:
+                if now_ms >= certificates.until_ms(way) or not is_same_authority:
+                    raise
+                self._renewal_fault = f"{error.message}; {error.hint}"
+        if certificates.current is not None and not certificates.current.is_trusted:
+            await call.event({"kind": "warning", "text": UNTRUSTED})
+
+    async def _wait_open(self) -> Place:
+        while self._open is None or self._open != self.saved.state:
+            if self._fault is not None:
+                raise self._fault
+            await self._tried.wait()
+        return _place(self._open)
+
+    async def run_port(self) -> None:
+        """Keep the port open while it is needed, until cancelled."""
+        while True:
+            if (way := self._needed()) is None:
+                self._fault = None
+                await self._check_port.wait()
+                continue
+            try:
+                await self._hold_port(way)
+            except MeshError as error:
+                if self.saved.state is not None and self.saved.state.has_address_of(way):
+                    self._fault = error
+                    self._tried.set()
+            finally:
+                self._open = None
+            await self._check_port.wait(RETRY_S)
+
+    async def _hold_port(self, asked: RelayWay) -> None:
+        async with self._ports.open(self._relay(asked), OpenPort(PHONES, asked.port), self._serve) as (port, channel):
+            way = replace(asked, port=port)
+            await self.saved.change(lambda saved: way if saved == asked else saved, if_changed=True)
+            self._open, self._fault = way, None
+            self._tried.set()
+            while self._needed() == way:
+                code_s = self._remote.code.until_s - trio.current_time()
+                with trio.move_on_after(code_s if code_s > 0 else LOOK_S) as self._watching:
+                    await channel.receive()
+                    return
+            await trio.sleep(PARTING_S)
+
+    async def _serve(self, stream: trio.SocketStream, address: str) -> None:
+        if self._open is not None and self._certificates.current is not None:
+            entrance = self._remote.entrance(VIA_RELAY, _place(self._open), self._certificates.current)
+            await self._remote.web.serve_forwarded(stream, entrance, address)
+
+    async def run_renewal(self) -> None:
+        """Renew the certificate while it is needed, until cancelled."""
+        while True:
+            async with self._ordering:
+                way = self._needed()
+                wait_s = math.inf if way is None else await self._renew_if_due(way)
+            await self._check_certificate.wait(wait_s)
+
+    async def _renew_if_due(self, way: RelayWay) -> float:
+        """Return the seconds until the next look."""
+        if self._open is None:
+            return RETRY_S
+        try:
+            await self._certificates.read_advice(way)
+            attempts = self._certificates.attempts(way)
+            left_ms = max(self._certificates.due_ms(way), attempts.retry_ms, attempts.blocked_ms) - read_clock().wall_ms
+            if left_ms > 0:
+                return min(left_ms / 1000, LOOK_S)
+            await self._certificates.order(way, self._relay(way))
+        except MeshError as error:
+            self._renewal_fault = f"{error.message}; {error.hint}".removesuffix("; ")
+            return LOOK_S
+        self._renewal_fault = ""
+        return RETRY_S
+
+    def warnings(self) -> tuple[str, ...]:
+        """Say why phones are not served, or will not be soon."""
+        if (way := self._needed()) is None:
+            return ()
+        if self._fault is not None:
+            why = f"{self._fault.message}; {self._fault.hint}".removesuffix("; ")
+            return (f"phones are not served at {self.url}: {why}",)
+        if not (why := self._renewal_fault or self._certificates.attempts(way).error):
+            return ()
+        until_ms = self._certificates.until_ms(way)
+        end = f"expires at {rfc3339(until_ms)}" if until_ms > read_clock().wall_ms else "is no longer valid"
+        with suppress(Refused):
+            why += f"; to try now: hivemesh dashboard phone --via {shlex.quote(self._relay(way).name)}"
+        return (f"the certificate for phones {end}, and was not renewed: {why}",)
+
+
+async def _warn_of_firewall(place: Place, call: Call) -> None:
+    with trio.move_on_after(CONNECT_S), suppress(OSError):
+        await (await trio.open_tcp_stream(place.host, place.port)).aclose()
+        return
+    text = f"this machine cannot connect to {place.authority}; open TCP port {place.port} in the relay's firewall"
+    await call.event({"kind": "warning", "text": text})

@@ -1,0 +1,118 @@
+"""The two ways for phones that need no VPN, and the words in which a person agrees to each. No I/O."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Sequence
+from dataclasses import dataclass
+from ipaddress import IPv4Network, ip_address, ip_interface
+from urllib.parse import urlsplit
+
+from mesh.base.errors import Refused, Usage
+from mesh.discovery.interfaces import LocalAddress, is_bridge
+
+_PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
+_NAME = re.compile(r"(?=.{1,253}\Z)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z][a-z0-9-]{1,62}")
+_TUNNELS = ("utun", "tun", "tap", "wg", "ppp", "ipsec", "zt")
+
+
+@dataclass(frozen=True, slots=True)
+class RelayWay:
+    """Through a relay.
+
+    Attributes:
+        relay: The id of that machine.
+        host: Its public name or IP address.
+        authority: URL of the ACME directory.
+        port: The public port; 0 until the relay has chosen one.
+    """
+
+    relay: str
+    host: str
+    authority: str
+    port: int = 0
+
+    def has_address_of(self, other: RelayWay) -> bool:
+        """Return whether phones of the other way keep working with this one."""
+        return (self.relay, self.host) == (other.relay, other.host)
+
+    def describe(self, name: str) -> list[str]:
+        """Say what this way is, its risk, and what the authority learns; ``name`` is the relay's."""
+        authority, terms = urlsplit(self.authority).hostname or "", ""
+        if authority.endswith(".letsencrypt.org"):
+            authority, terms = "Let's Encrypt", " (https://letsencrypt.org/repository/)"
+        return [
+            f"The phone connects from anywhere through your relay {name}, at {self.host}.",
+            f"Whoever controls {name} could get a certificate too, and so gain all the phone's rights, including "
+            "reading your sessions and, if you allow it, writing to agents. "
+            "This phone can therefore allow ordinary calls, but never dangerous ones.",
+            f"This machine gets and renews a certificate from {authority}, which publishes the address. "
+            f"By going on you accept its terms{terms}.",
+        ]
+
+
+@dataclass(frozen=True, slots=True)
+class LanWay:
+    """On one private network, such as ``192.168.1.0/24``, at this machine's address there."""
+
+    interface: str
+    host: str
+    network: str
+    port: int = 0
+
+    def has_address_of(self, other: LanWay) -> bool:
+        """Return whether phones of the other way keep working with this one."""
+        return self.host == other.host
+
+    def describe(self) -> list[str]:
+        """Say what this way is, its risk, and what it lacks."""
+        return [
+            f"The phone connects on this network only ({self.network} on {self.interface}).",
+            "Its browser will warn once, because this machine signs its own certificate. "
+            "Go on there only if the fingerprint matches, or someone on this network could gain the phone's rights.",
+            "This way lacks access from elsewhere, an installable page and the browser's notifications.",
+        ]
+
+
+def parse_host(text: str) -> str:
+    """Return a host name or IP address as a certificate has it; raises ``Usage``."""
+    host = text.strip().strip("[]").lower().removesuffix(".")
+    try:
+        return str(ip_address(host.partition("%")[0]))
+    except ValueError:
+        if _NAME.fullmatch(host):
+            return host
+    raise Usage(
+        f"{text[:80]!r} is no host name or IP address",
+        hint="give it in ASCII, without https:// or a port: --host phone.example.org",
+    )
+
+
+def private_networks(addresses: Sequence[LocalAddress]) -> list[LanWay]:
+    """List this machine's private IPv4 networks."""
+    found = []
+    for local in addresses:
+        network = ip_interface(f"{local.host}/{local.prefix_bits}").network
+        if local.running and isinstance(network, IPv4Network) and any(map(network.subnet_of, _PRIVATE)):
+            found.append(LanWay(local.interface, local.host, str(network)))
+    return found
+
+
+def choose_lan(networks: Sequence[LanWay], interface: str, before: LanWay | None) -> LanWay:
+    """Choose the network of an interface; without one, the earlier choice or the likeliest home network.
+
+    Raises:
+        Refused: There is none.
+    """
+    if interface:
+        fitting = [one for one in networks if one.interface == interface]
+    else:
+        fitting = [one for one in networks if not is_bridge(one.interface) and not one.interface.startswith(_TUNNELS)]
+    if not fitting:
+        names = ", ".join(dict.fromkeys(one.interface for one in networks))
+        raise Refused(
+            f"{interface[:80] or 'this machine'} is on no private IPv4 network",
+            reason="no_private_network",
+            hint=f"name one of these after --lan: {names}" if names else "see: hivemesh help phone",
+        )
+    return min(fitting, key=lambda one: (not (before and one.has_address_of(before)), not one.host.startswith("192.")))
