@@ -7,6 +7,7 @@ from typing import Any
 
 from node.inbox.sources.questions import chosen
 from node.tasks.state.task import FINAL
+from node.web.tokens import ORDINARY_ONLY
 
 Row = Mapping[str, Any]
 
@@ -30,6 +31,8 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     """
     if "answer" not in rights:
         return "this token cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
+    if ORDINARY_ONLY in rights and item.get("dangerous") and do != "deny":
+        return "a phone that connects through a relay cannot allow a dangerous call; use one of your machines"
     yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
     needed = {"always": "always", "allow": yes}.get(do, "answer")
     has_words = do == "answer" or bool(words)

@@ -22,6 +22,7 @@ from node.web.agent_output import agent_conversation
 from node.web.feed import TOPICS, WHOLE_BYTES, Feed
 from node.web.job_routes import job_routes
 from node.web.mail_routes import mail_routes
+from node.web.phone_routes import phone_routes
 from node.web.ports import WebParts
 from node.web.route import Raw, Request, Route, Stream
 from node.web.start_arguments import START_FIELDS, start_arguments
@@ -398,6 +399,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
         *stop_routes(),
         *job_routes(),
         *mail_routes(),
+        *phone_routes(),
         get("/api/inbox", "read", _inbox, "The requests that wait for a person.", reply="InboxItem[]"),
         post(
             "/api/inbox/{id}",

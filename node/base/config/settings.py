@@ -701,7 +701,7 @@ SETTINGS: tuple[Setting, ...] = (
         "phone.certificate",
         "file",
         "",
-        "PEM file with a certificate chain that the phone trusts; without one, phones need a VPN.",
+        "PEM file with a certificate chain that the phone trusts, to serve it without a VPN or a relay.",
     ),
     Setting(
         "phone.key",
@@ -712,6 +712,38 @@ SETTINGS: tuple[Setting, ...] = (
     ),
     Setting(
         "phone.host", "line", "", "Host name in links for phones; empty uses the first host name in phone.certificate."
+    ),
+    Setting(
+        "phone.acme_directory",
+        "line",
+        "https://acme-v02.api.letsencrypt.org/directory",
+        "ACME directory of the certificate authority for phones that connect through a relay.",
+        details="It is contacted only after `dashboard phone --via`. A change applies at the next such pairing.",
+    ),
+    Setting(
+        "phone.forward",
+        "choice",
+        "auto",
+        "Open a public port when one of your machines pairs a phone through this one; auto does so only on a machine "
+        "that does nothing but relay.",
+        choices=("auto", "on", "off"),
+    ),
+    Setting(
+        "phone.forward_port",
+        "number",
+        8443,
+        "On a relay, the first of eight public ports for phones; each of your machines gets its own.",
+        1,
+        65_535,
+    ),
+    Setting(
+        "phone.challenge_port",
+        "number",
+        80,
+        "On a relay, the port that is open while a certificate authority checks its address.",
+        1,
+        65_535,
+        details="The authority always connects to port 80. Change this only if a web server passes its requests on.",
     ),
     Setting(
         "query.serve",
@@ -862,6 +894,10 @@ class Settings:
     phone_certificate: str
     phone_key: str
     phone_host: str
+    phone_acme_directory: str
+    phone_forward: str
+    phone_forward_port: int
+    phone_challenge_port: int
     query_serve: Endpoint | None
     query_host: str
     query_tls: bool

@@ -77,6 +77,7 @@ class FleetApp(App[None], inherit_bindings=False):
         looks_nearby: Whether machines on the LAN are offered for pairing.
         offered: Name of the last machine that was the only one on offer, not authenticated; or empty.
         wants_pairing: The screen was left in order to pair.
+        wants_phone: It was left in order to pair a phone.
         greeting: The first notice.
     """
 
@@ -113,7 +114,7 @@ class FleetApp(App[None], inherit_bindings=False):
         self.inputs = 0
         self.key_table = keys.KEYS
         self.first: tuple[str, Row] | None = None
-        self.looks_nearby = self.wants_pairing = False
+        self.looks_nearby = self.wants_pairing = self.wants_phone = False
         self.offered = self.greeting = ""
         self._nearby: list[str] = []
         self._read_options, self._now, self._alerts = read_options, now, Alerts(state)
@@ -754,6 +755,13 @@ class FleetApp(App[None], inherit_bindings=False):
             self.tell(f"the screen is still {self.state.under_way[0]}; add the machine afterwards")
             return
         self.wants_pairing = True
+        self.exit()
+
+    async def _press_phone(self, _: str) -> None:
+        if self.state.under_way:
+            self.tell(f"the screen is still {self.state.under_way[0]}; pair the phone afterwards")
+            return
+        self.wants_phone = True
         self.exit()
 
     async def _press_quit(self, _: str) -> None:

@@ -175,11 +175,12 @@ def run_tui(
     finally:
         with suppress(OSError):
             os.write(2, _RESTORE_TITLE)
-    if app.wants_pairing and not recorder:
+    if (app.wants_pairing or app.wants_phone) and not recorder:
         from node.cli.machines.pair import pair_with_rights
+        from node.cli.operate.phone import pair_for_screen
 
         console.yes = False  # It must not answer the questions about rights.
-        outcome = pair_with_rights(console, app.offered)
+        outcome = pair_for_screen(console) if app.wants_phone else pair_with_rights(console, app.offered)
         return run_tui(console, None, key_table, filters=filters, looks_nearby=looks_nearby, greeting=outcome)
     return app.return_code or 0
 

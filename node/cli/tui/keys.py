@@ -80,6 +80,7 @@ KEYS: tuple[Key, ...] = (
     Key("mode", "ctrl+b", "", "change the gate's mode"),
     Key("page:machines", "p", "", "machines"),
     Key("pair", "A", "", "add a machine on this network"),
+    Key("phone", "B", "", "pair a phone"),
     Key("page:skills", "K", "K", "skills that your other machines have"),
     Key("page:settings", "S", "S", "settings"),
     Key("page:profile", "P", "P", "profile of this folder's repository"),

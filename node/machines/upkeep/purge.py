@@ -62,6 +62,7 @@ _FOLDERS_OF_NODE = {
     "clusters": rf"probe-[0-9a-f]{{8}}|{FOLDER_PATTERN}",
     "tokens": r"tokens\.json\.new|anchor-[0-9a-f]{16}",
     "serve": r"(address\.json|(certificate|key)\.pem)(\.\d+)?",
+    "phone": r"(account|relay|certificate|key)\.pem(\.\d+)?",
     "repos": r"[a-z2-7]{26}",
     "checkouts": r"tree-[0-9a-f]{32}|git-[0-9a-f]{16}",
     "checkpoints": NAME_PATTERN,

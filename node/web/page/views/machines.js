@@ -2,9 +2,10 @@
 
 import { h } from "../dom.js";
 import { counted, duration, isOver, roundTrip } from "../format.js";
-import { state } from "../state.js";
+import { may, state } from "../state.js";
 import { badge, empty, heading, meta, paged, table } from "../widgets.js";
 import { map } from "./map.js";
+import { phonesPanel } from "./phones.js";
 
 const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version"];
 
@@ -35,5 +36,6 @@ export function machinesView() {
       state.topology && map(state.topology, innerWidth < 760 ? 340 : 820),
       all.length > 1 ? h("p.legend", key("direct", "direct"), key("circuit", "relayed"), h("span", "The number counts sessions; an amber dot means that something waits."))
         : empty("This machine is alone", "To add another one, run ", h("code", "hivemesh invite"), ".")),
-    paged("machines", all, (shown) => h("div.panel.unbroken", table("Machines", COLUMNS, shown.map(cells)))));
+    paged("machines", all, (shown) => h("div.panel.unbroken", table("Machines", COLUMNS, shown.map(cells)))),
+    may("always") && phonesPanel());
 }

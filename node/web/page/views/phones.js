@@ -1,0 +1,78 @@
+// The paired phones, and the pairing of another one. The node chooses the way and words its risk.
+
+import { get, path, post } from "../api.js";
+import { h } from "../dom.js";
+import { isArmed } from "../guard.js";
+import { resource } from "../resource.js";
+import { redraw } from "../state.js";
+import { action, button, loading, meta, panel, problem } from "../widgets.js";
+
+const CONSENTS = { say: "answer questions and write to agents", manage: "cancel tasks and resume stopped work" };
+const WAYS = { direct: "VPN or own certificate", relay: "through the relay", lan: "home network" };
+/** The pairing under way, with the consents that are ticked; its number names its requests. */
+let pairing = null;
+let changes = 0;
+
+function begin(way) {
+  pairing = { number: ++changes, consents: {} };
+  action(`phone way ${pairing.number}`).run(() => post(path("phones", "way"), way));
+}
+
+const closer = (label) => button(label, () => ((pairing = null), changes++, redraw()));
+
+function question(offer, making) {
+  const { number, consents } = pairing;
+  const guard = `phone ${number}`;
+  const tick = ([right, words]) => h("label.consent",
+    h("input", { type: "checkbox", checked: Boolean(consents[right]), onchange: (event) => ((consents[right] = event.target.checked), redraw()) }),
+    `It may also ${words}`);
+  const agree = () => isArmed(guard) && making.run(() => post(path("phones"), { ...offer.args, ...consents }));
+  return [
+    offer.text.map((paragraph) => h("p", paragraph)),
+    h("p", "The phone may read your sessions, allow or deny prompts, and pause agents."),
+    Object.entries(CONSENTS).map(tick),
+    problem(making.error),
+    h("div.tools",
+      button("Show the code", agree, { class: "primary", disabled: making.blocked, "data-guard": guard, "aria-disabled": String(!isArmed(guard)) }),
+      offer.way === "relay" && button("Only at home", () => begin({ lan: "" }), { disabled: making.blocked }),
+      closer("Cancel"),
+      making.busy && h("span.dim", { role: "status" }, offer.way === "relay" ? "Getting a certificate…" : "Working…")),
+  ];
+}
+
+function code(made, phones) {
+  const paired = phones.find((one) => one.name === made.name && !pairing.earlier.includes(one.id));
+  if (paired) return [h("p", { role: "status" }, `Paired ${paired.name} from ${paired.address}.`), h("div.tools", closer("Done"))];
+  if (Date.now() > Date.parse(made.expires_at)) return [h("p", "The code was not used in time."), h("div.tools", closer("Close"))];
+  return [
+    made.warnings.map((message) => problem({ message })),
+    h("a.qr", { href: made.url, onclick: (event) => event.preventDefault() }, h("img", { src: made.qr_code, alt: "QR code for the phone" })),
+    h("p", `Scan this with the phone${made.tls ? "" : `, which must be in the same VPN (${made.interface})`}. It works once, for 2 minutes.`),
+    made.fingerprint && h("p", "At the browser's warning, compare the certificate's SHA-256 fingerprint: ", h("code", made.fingerprint)),
+    h("div.tools", closer("Close")),
+  ];
+}
+
+function steps(phones) {
+  const offering = action(`phone way ${pairing.number}`);
+  const making = action(`phone code ${pairing.number}`);
+  if (making.result) return code(making.result, phones);
+  pairing.earlier = phones.map((one) => one.id);
+  if (offering.result) return question(offering.result, making);
+  return offering.error ? [problem(offering.error), h("div.tools", closer("Close"))] : loading();
+}
+
+function row(phone) {
+  const revoking = action(`phone revoke ${phone.id}`);
+  const revoke = () => revoking.run(() => post(path("phones", phone.id, "revoke")).then(() => ((pairing = null), changes++)));
+  return h("div.tools", { key: phone.id },
+    h("b", phone.name), meta(WAYS[phone.way], phone.say && "may write", phone.manage && "may cancel and resume"),
+    button("Revoke", () => confirm(`End the access of ${phone.name}?`) && revoke(), { class: "danger", disabled: revoking.blocked }),
+    problem(revoking.error));
+}
+
+export function phonesPanel() {
+  const { value: phones = [], error } = resource("phones", () => get(path("phones")), { version: changes, maxAgeMs: pairing ? 1000 : 30_000 });
+  return panel("Phones", !pairing && button("Pair a phone", () => begin({})),
+    h("div.parts.phones", problem(error), phones.map(row), pairing ? steps(phones) : phones.length === 0 && h("p.dim", "No phone is paired with this machine.")));
+}

@@ -1,0 +1,49 @@
+"""Routes with which the dashboard pairs and revokes phones. A phone itself lacks their right."""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+
+from node.web.route import Request, Route
+from node.web.tokens import CONSENTS
+
+_WAY: dict[str, type] = {"via": str, "host": str, "lan": str}
+
+
+async def _list(request: Request) -> object:
+    return await request.call("phone.list")
+
+
+async def _offer(request: Request) -> object:
+    return await request.call("phone.way", request.args)
+
+
+async def _pair(request: Request) -> object:
+    import segno
+
+    warnings = []
+
+    async def on_event(event: Mapping[str, object]) -> None:
+        if event["kind"] == "warning":
+            warnings.append(event["text"])
+
+    found = await request.call("phone", request.args, on_event)
+    picture = segno.make(found["url"], micro=False).svg_data_uri(scale=6, light="white")
+    return found | {"qr_code": picture, "warnings": warnings}
+
+
+async def _revoke(request: Request) -> object:
+    return await request.call("phone.revoke", request.args)
+
+
+def phone_routes() -> list[Route]:
+    """List the routes."""
+    fields = {"name": str, **_WAY, **dict.fromkeys(CONSENTS, bool)}
+    return [
+        Route("GET", "/api/phones", "always", _list, "The paired phones.", reply="Object[]"),
+        Route(
+            "POST", "/api/phones/way", "always", _offer, "Describe the best way to pair a phone, and its risk.", _WAY
+        ),
+        Route("POST", "/api/phones", "always", _pair, "Make the link and the QR code for a new phone.", fields),
+        Route("POST", "/api/phones/{device}/revoke", "always", _revoke, "End a phone's access."),
+    ]
