@@ -5,10 +5,11 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 
+from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
 from node.base.system.process_table import ProcessTable
 from node.base.system.processes import LINUX, start_time
-from node.hooks.protocol import CLAUDE, PARENTS_MAX
+from node.hooks.protocol import PARENTS_MAX
 
 _SHELLS = frozenset({"sh", "dash", "bash", "zsh", "fish", "ksh", "ash", "tcsh", "nu"})
 
@@ -33,16 +34,9 @@ def find_agent_process(table: ProcessTable, agent: str, parents: Sequence[int]) 
             name.startswith(agent) or os.path.basename(program).startswith(agent) or f"/{agent}/versions/" in program
         ):
             break
-        return ProcessKey(pid, start_time(pid)), _is_headless(agent, words[1:])
+        hook = find_hook(agent)
+        return ProcessKey(pid, start_time(pid)), hook is not None and hook.is_headless(words[1:])
     return None, False
-
-
-def _is_headless(agent: str, words: Sequence[str]) -> bool:
-    if agent == CLAUDE:
-        return ("-p" in words or "--print" in words) and not any(
-            word.startswith("--permission-prompt-tool") for word in words
-        )
-    return "exec" in words or "e" in words[:1]
 
 
 def _with_ancestors(parents: Sequence[int]) -> list[int]:

@@ -7,8 +7,9 @@ from __future__ import annotations
 import os
 import time
 
+from node.base.agents.registry import hook_of
 from node.hooks.gate.pauses import LIMITS, read_brakes, stored_standing, uncounted
-from node.hooks.protocol import CLAUDE, COUNT
+from node.hooks.protocol import COUNT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def _tail(path: str) -> bytes:
 
 def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Json], project: str | None) -> list[Json]:
     """Return the reached limits among some lines: by a count of the node, or else by its file."""
-    if report["agent"] == CLAUDE and report["call_id"]:
+    if hook_of(report["agent"]).writes_call_late and report["call_id"]:
         _wait_written(report)
     agent, session, texts, size = (
         report["agent"],

@@ -11,8 +11,9 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.codec import Malformed
+from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
-from node.hooks.protocol import CONSULT, COUNT, EVENTS, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX, TRIGGERED
+from node.hooks.protocol import CONSULT, COUNT, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX, TRIGGERED
 from node.hooks.report import TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
 
 DEPTH_MAX = 32
@@ -26,8 +27,8 @@ class HookEvent:
     """One call of the hook. Texts are valid Unicode and not redacted; empty means unknown.
 
     Attributes:
-        agent: ``claude`` or ``codex``.
-        name: The agent's name of the event, such as ``PreToolUse``.
+        agent: Name of an agent that has the part ``hook``.
+        name: The inner name of the event, such as ``PreToolUse``.
         at_ms: Start of the hook; events can arrive in another order.
         process: The agent's process, found among the parents of the hook.
         interactive: A person sits in front of the session; None if unknown.
@@ -116,8 +117,8 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
     fields = _storable(raw, DEPTH_MAX)
     agent, name, session = (text_of(fields, key) for key in ("agent", "name", "session"))
     if (
-        agent not in EVENTS
-        or name not in (*EVENTS[agent], COUNT, CONSULT, TRIGGERED)
+        (hook := find_hook(agent)) is None
+        or name not in (*hook.events, COUNT, CONSULT, TRIGGERED)
         or not 0 < len(session) <= ID_CHARS_MAX
         or not session.isprintable()
     ):

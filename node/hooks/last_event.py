@@ -7,8 +7,8 @@ from __future__ import annotations
 
 import os
 
+from node.base.agents.registry import hook_of, names_with
 from node.base.home.paths import Home, read_note
-from node.hooks.protocol import EVENTS
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -35,12 +35,12 @@ def note_heard(home: Home, agent: str, event: str) -> None:
 def last_heard(home: Home) -> dict[str, dict[str, Any]]:
     """Return ``{"event", "at_ms"}`` for each agent that has ever called the hook."""
     found = {}
-    for agent, events in EVENTS.items():
+    for agent in names_with("hook"):
         path = f"{home.gate_dir}/heard-{agent}"
         try:
             at_ms = os.stat(path).st_mtime_ns // 1_000_000
         except OSError:
             continue
-        if (event := read_note(path)) in events:
+        if (event := read_note(path)) in hook_of(agent).events:
             found[agent] = {"event": event, "at_ms": at_ms}
     return found

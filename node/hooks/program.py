@@ -12,6 +12,8 @@ import select
 import sys
 import time
 
+from node.base.agents.parts.hook import WAKE_EXIT_CODE, HookPart
+from node.base.agents.registry import DEFAULT, find_hook, hook_of
 from node.base.home.paths import Home, control_address, find_home
 from node.base.system.fast_json import dumps
 from node.hooks.client import NODE_S, NodeClient
@@ -20,10 +22,8 @@ from node.hooks.marks import is_marked
 from node.hooks.moved_session import read_moved
 from node.hooks.protocol import (
     AFTER_CALL,
-    CLAUDE,
-    CODEX,
     CONSULT,
-    EVENTS,
+    DIALOG_WAIT,
     IDLE,
     OPEN_CALLS,
     PERMISSION_REQUEST,
@@ -38,8 +38,7 @@ from node.hooks.protocol import (
     USER_PROMPT,
     hooks_address,
 )
-from node.hooks.replies import WAKE_EXIT_CODE, build_reply
-from node.hooks.report import is_interactive, parse_object_untrusted, recognise_agent, report_fields, text_of
+from node.hooks.report import parse_object_untrusted, recognise_agent, report_fields, text_of
 from node.hooks.watchdog import Watchdog
 
 TYPE_CHECKING = False
@@ -159,13 +158,17 @@ class Hook:
     def __init__(self, words: Sequence[str]) -> None:
         options = _parse_options(words)
         self._event = options.get("event", "")
-        self._agent = options["--agent"] if options.get("--agent") in EVENTS else ""
+        self._agent = options.get("--agent", "")
         self._home = find_home(options.get("--home"), os.environ)
         self._compiled: dict[str, Any] | None = None
         self._node = NodeClient(hooks_address(control_address(self._home)))
         self._watchdog = Watchdog(self.give_up)
         self._fields: dict[str, Any] = {}
         self._report: dict[str, Any] = {"at_ms": time.time_ns() // 1_000_000}
+
+    @property
+    def _part(self) -> HookPart:
+        return hook_of(self._agent)
 
     def run(self) -> NoReturn:
         """Handle the event and end the process."""
@@ -176,18 +179,20 @@ class Hook:
 
     def _handle(self) -> None:
         fields, head = _read_input()
+        if self._agent and find_hook(self._agent) is None:
+            self._agent = ""
         if fields is None:
             if self._agent or head.lstrip().startswith(b"{"):
                 self.give_up(f"its description is not JSON of at most {INPUT_BYTES_MAX >> 20} MiB")
             return
         self._fields, self._agent = fields, self._agent or recognise_agent(fields)
-        if self._event not in EVENTS.get(self._agent, ()):
+        if self._event not in self._part.events:
             return
         self._report.update(
             report_fields(fields),
             agent=self._agent,
             name=self._event,
-            interactive=is_interactive(self._agent, os.environ),
+            interactive=self._part.is_interactive(fields, os.environ),
         )
         if self._event == IDLE:
             self._report["reason"] = text_of(fields, "hook_event_name")[:64]
@@ -222,15 +227,17 @@ class Hook:
             self._reply(*self._settled)
         if decision := self._report.get("decision"):
             self._reply(decision["verdict"] if self._event == PRE_TOOL_USE else "none", decision["reason"])
-        self._agent = self._agent or CODEX  # Both agents obey the denial that Codex gets.
-        self._reply("ask", f"HiveMesh could not check this call: {why}.")
+        act = "ask"
+        if not self._agent:  # It may be one that ignores a question.
+            self._agent, act = DEFAULT, "deny" if self._event == PRE_TOOL_USE else "none"
+        self._reply(act, f"HiveMesh could not check this call: {why}.")
 
     def _reply(self, act: str, text: str = "", tool_input: object = None, mode: str = "") -> NoReturn:
         self._watchdog.stop()
         if self._event == PRE_TOOL_USE and act == "deny" and self._report.get("decision", {}).get("ends_turn"):
             act = "end_turn"
         try:
-            if reply := build_reply(self._agent, self._event, act, text, tool_input, self._context, mode):
+            if reply := self._part.reply(self._event, act, text, tool_input, self._context, mode):
                 _write(1, dumps(reply) + "\n")
             if act == "end_turn" and self._report["interactive"] is False and not self._dry:
                 from node.hooks.stop_reason import keep_reason
@@ -255,14 +262,14 @@ class Hook:
             os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")
         ):
             from node.hooks.gate.pauses import prompt_refusal
-            from node.hooks.stop_reason import find_codex_exec, tell_codex_exec
+            from node.hooks.stop_reason import tell_silent_run
 
             session, headless = self._report["session"], self._report["interactive"] is False
-            codex_exec = find_codex_exec(self._node.parents.pids) if self._agent == CODEX else 0
-            headless = headless or bool(codex_exec)
+            silent_run = self._part.find_silent_run(self._node.parents.pids)
+            headless = headless or bool(silent_run)
             if refusal := prompt_refusal(gate_dir, self._agent, session, self._report["cwd"], headless=headless):
-                if codex_exec:
-                    tell_codex_exec(codex_exec, refusal)
+                if silent_run:
+                    tell_silent_run(silent_run, refusal)
                 self._reply("stop", refusal)
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0
@@ -427,11 +434,7 @@ class Hook:
 
             if is_harmless(self._report["tool"], self._fields.get("tool_input"), self._fields.get("permission_mode")):
                 verdict, reason = "allow", "HiveMesh: this is one of its own tools."
-        has_dialog = (
-            self._agent == CLAUDE
-            and self._report["interactive"] is not False
-            and self._fields.get("permission_mode") != "dontAsk"
-        )
+        has_dialog = self._part.has_dialog(self._report["interactive"], self._report["mode"])
         if verdict != "ask" or has_dialog:
             if verdict != "deny" and (unsaved := self._save((verdict, reason, None), can_ask=has_dialog)):
                 verdict, reason = self._ask_about(unsaved)
@@ -491,16 +494,17 @@ class Hook:
         # A prompt about a claim is for a person, never for evidence or a model.
         if self._report["decision"].get("consult"):
             verdict, reason = self._with_node()
-        # Claude Code had the allow before the call: if it still asks, its own settings or a question demand a person.
-        if verdict == "deny" or (verdict == "allow" and self._agent == CODEX):
+        # If an agent had the allow before the call and still asks, its own settings or a question demand a person.
+        if verdict == "deny" or (verdict == "allow" and not self._part.can(PRE_TOOL_USE, "allow")):
             self._reply(verdict, reason)
         if self._report["interactive"] is False:
             return
-        wait_s = _FOREVER if self._agent == CLAUDE else self._setting("codex_wait_s", 0) + REPLY_S
+        holds_dialog = self._part.answers == "before"
+        wait_s = self._setting(DIALOG_WAIT, 0) + REPLY_S if holds_dialog else _FOREVER
         # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the
         # hook.
         beside_dialog = self._report["interactive"] and not self._report["subagent"]
-        reply = self._ask(wait_s if beside_dialog or self._agent == CODEX else REPLY_S, max(wait_s, GATE_S))
+        reply = self._ask(wait_s if beside_dialog or holds_dialog else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:
             answer = text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input")
             if answer[0] == "allow" and not unsaved:

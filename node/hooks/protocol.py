@@ -39,6 +39,8 @@ EVENTS = {
     CODEX: (*_OF_BOTH, "Interrupt"),
 }
 """Events that are reported, by agent; all others are ignored."""
+DIALOG_WAIT = "codex_wait_s"
+"""Key in the compiled rules for the time that a hook holds a dialog back; released hooks read it by this name."""
 PROBE_SESSION = "hivemesh-doctor"
 """Id of a session whose calls are decided as usual, but neither reported nor remembered."""
 MAIL_SENTENCE = (

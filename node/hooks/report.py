@@ -4,8 +4,9 @@ all agents.
 
 from __future__ import annotations
 
+from node.base.agents.registry import DEFAULT, all_agents
 from node.base.system.fast_json import dumps, loads
-from node.hooks.protocol import CLAUDE, CODEX, TEXT_CHARS_MAX, TOOL_INPUT_BYTES_MAX
+from node.hooks.protocol import TEXT_CHARS_MAX, TOOL_INPUT_BYTES_MAX
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -51,16 +52,7 @@ def recognise_agent(fields: Mapping[str, Any]) -> str:
     """Name the agent that wrote a hook's input; the environment cannot tell, because one agent may have started
     another.
     """
-    name = text_of(fields, "transcript_path").rpartition("/")[2]
-    if "turn_id" in fields or name.startswith("rollout-"):
-        return CODEX
-    return "gemini" if name.startswith("session-") and "timestamp" in fields else CLAUDE
-
-
-def is_interactive(agent: str, environ: Mapping[str, str]) -> bool | None:
-    """Tell from the hook's environment if a person sits in front of the session; None if it does not show."""
-    entrypoint = environ.get("CLAUDE_CODE_ENTRYPOINT", "") if agent == CLAUDE else ""
-    return True if entrypoint == "cli" else False if entrypoint.startswith("sdk-") else None
+    return next((agent.name for agent in all_agents() if agent.hook and agent.hook.recognises(fields)), DEFAULT)
 
 
 def report_fields(fields: Mapping[str, Any]) -> dict[str, Any]:

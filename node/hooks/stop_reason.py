@@ -31,21 +31,8 @@ def take_reason(gate_dir: str, session: str) -> str:
     return str(reason)
 
 
-def find_codex_exec(parents: list[int]) -> int:
-    """Return a hook's nearest Codex process if that is ``codex exec``; else, and without ``/proc``, 0."""
-    for pid in parents:
-        try:
-            with open(f"/proc/{pid}/cmdline", "rb") as file:
-                program, *words = file.read(1 << 16).split(b"\0")
-        except OSError:
-            break
-        if program.rpartition(b"/")[2].startswith(b"codex"):
-            return pid if b"exec" in words or b"e" in words[:1] else 0
-    return 0
-
-
-def tell_codex_exec(pid: int, reason: str) -> None:
-    """Write a refusal to the standard error of ``codex exec``, which itself prints only that a hook has blocked."""
+def tell_silent_run(pid: int, reason: str) -> None:
+    """Write a refusal to the standard error of an agent that itself prints only that a hook has blocked."""
     try:
         with open(os.open(f"/proc/{pid}/fd/2", os.O_WRONLY | os.O_APPEND | os.O_NONBLOCK | os.O_NOCTTY), "wb") as file:
             file.write(f"{reason}\n".encode(errors="replace"))

@@ -12,11 +12,12 @@ from tests.process.limits.test_protections import TABLE
 from tests.process.ways import WAYS
 
 NODE = Path(__file__).parents[2] / "node"
-STARTS = re.compile(r"\b(?:AgentSpec|TerminalSpec|hooks_config|hook_start)\(|\bprogram_(?:of|name)\(context")
+STARTS = re.compile(r"\b(?:AgentSpec|TerminalSpec|hooks_config|starts_of|hook_start)\(|\bprogram_(?:of|name)\(context")
 """Code that orders an agent, finds its program or gives it hooks."""
 WAYS_OF = {
     "hooks/command.py": "by_hand headless",
     "hooks/plugins/content.py": "by_hand headless",
+    "hooks/plugins/install.py": "by_hand headless",
     "jobs/service/job_transfer.py": "job",
     "jobs/work/submit.py": "job",
     "learning/distil/agent.py": "",  # Its agent has no tools.

@@ -15,6 +15,7 @@ from typing import Any
 from unittest import mock
 
 from mesh.base import known_secrets
+from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
 from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
@@ -25,7 +26,6 @@ from node.cli.tui import keys, panes
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, ListPane
 from node.hooks.gate import danger
 from node.hooks.mcp.tools import TOOLS
-from node.hooks.plugins.commands import _COMMANDS as SLASH_COMMANDS
 from node.tasks.state.run_times import RunTimes
 from node.web.metrics.series import SERIES
 from node.web.openapi import openapi_document

@@ -36,6 +36,8 @@ class Agent:
     """The command that starts it."""
     install: str = ""
     """Command that installs it."""
+    update: str = ""
+    """Command that updates it, if that is another."""
     tested: tuple[str, ...] = ()
     """Versions with which the tests ran, oldest first."""
     since: str = "0.4.0"
@@ -73,9 +75,15 @@ class Agent:
         return self._present[part]
 
     def _load(self, part: PartName) -> Any:
-        if part not in self._parts and self.has(part):
-            self._parts[part] = __import__(f"node.base.agents.{self.name}.{part}", fromlist=["PART"]).PART
-        return self._parts.get(part)
+        if part not in self._parts:
+            module = f"node.base.agents.{self.name}.{part}"
+            try:  # Not by `has`: in a sandbox the modules come from a bundle, and are no files.
+                self._parts[part] = __import__(module, fromlist=["PART"]).PART
+            except ModuleNotFoundError as error:
+                if error.name != module:
+                    raise
+                self._parts[part] = None
+        return self._parts[part]
 
     @property
     def hook(self) -> HookPart | None:

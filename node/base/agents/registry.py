@@ -6,6 +6,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Sequence
 
+    from node.base.agents.parts.hook import HookPart
+    from node.base.agents.parts.plugin import PluginPart
     from node.base.agents.record import Agent, PartName
 
 NAMES = ("claude", "codex", "gemini", "opencode", "copilot")
@@ -38,6 +40,25 @@ def get_agent(name: str) -> Agent:
 def find_agent(name: str) -> Agent | None:
     """Return the record for a name from outside, such as from a newer machine; None if there is no such agent."""
     return get_agent(name) if name in NAMES else None
+
+
+def find_hook(name: str) -> HookPart | None:
+    """Return the part ``hook`` for any name; None if there is no such agent, or it has no hook."""
+    return get_agent(name).hook if name in NAMES else None
+
+
+def hook_of(name: str) -> HookPart:
+    """Return the part ``hook`` of an agent that is known to have it, such as that of a hook's event."""
+    part = get_agent(name).hook
+    assert part is not None, name
+    return part
+
+
+def plugin_of(name: str) -> PluginPart:
+    """Return the part ``plugin`` of an agent that is known to have it."""
+    part = get_agent(name).plugin
+    assert part is not None, name
+    return part
 
 
 def all_agents() -> list[Agent]:

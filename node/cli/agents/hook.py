@@ -6,8 +6,8 @@ import argparse
 import os
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import names_with
 from node.cli.console import Console
-from node.hooks.protocol import EVENTS
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -15,7 +15,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument(
         "event", metavar="EVENT", help="such as PreToolUse; the agent's JSON is read from the standard input"
     )
-    parser.add_argument("--agent", choices=list(EVENTS), help="the calling agent (default: recognised from the input)")
+    parser.add_argument(
+        "--agent", choices=names_with("hook"), help="the calling agent (default: recognised from the input)"
+    )
     parser.set_defaults(act=_hook)
 
 

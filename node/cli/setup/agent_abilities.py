@@ -6,13 +6,12 @@ import shutil
 from typing import Any
 
 from node.base.agents.catalog import KNOWN
-from node.base.agents.registry import names_with
+from node.base.agents.registry import get_agent, hook_of, names_with
 from node.base.config.settings import load_settings
 from node.cli.console import Console
 from node.cli.setup.hook_checks import list_missing, plugins_of
 from node.cli.table import print_table
-from node.hooks.protocol import EVENTS, PRE_TOOL_USE
-from node.hooks.replies import REPLIES, TESTED
+from node.hooks.protocol import PRE_TOOL_USE
 from node.tasks.agent.setup import find_executable
 
 _ABOUT = {
@@ -36,13 +35,11 @@ def show_agents(console: Console) -> int:
     missing = {one.agent: one for one in list_missing(console, [plugin for plugin in plugins if plugin.is_installed()])}
     rows = []
     for name in names_with("sessions"):
-        has_hooks, problem = name in EVENTS, missing.get(name) or missing.get(None)
+        has_hooks, problem = get_agent(name).has("hook"), missing.get(name) or missing.get(None)
         is_installed = any(plugin.agent == name and plugin.is_installed() for plugin in plugins)
         can = {"sessions": True, "delegate": name in KNOWN, **dict.fromkeys(_WITH_HOOKS, has_hooks)}
         can["tools"] = has_hooks and settings.tools == "on"
-        can["dialog"] = has_hooks and REPLIES[name, PRE_TOOL_USE, "ask"]("", None) != REPLIES[
-            name, PRE_TOOL_USE, "deny"
-        ]("", None)
+        can["dialog"] = has_hooks and hook_of(name).can(PRE_TOOL_USE, "ask")
         state = None if not has_hooks else "missing" if not is_installed else "broken" if problem else "ready"
         mend = "hivemesh init" if state == "missing" else problem.mend if problem and state == "broken" else ""
         program = (
@@ -55,7 +52,7 @@ def show_agents(console: Console) -> int:
                 "agent": name,
                 "program": program or None,
                 "plugin": state,
-                "tested": list(TESTED.get(name, ())),
+                "tested": list(get_agent(name).tested),
                 "can": can,
                 "mend": console.advice(mend),
             }

@@ -12,23 +12,18 @@ import subprocess
 import tempfile
 from collections.abc import Mapping
 
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.agents.registry import get_agent, names_with
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
-from node.hooks.replies import TESTED
 
 VERSION_S = 20.0
 """Longest wait for an agent's ``--version``; then it counts as broken."""
-_UPDATE = {CLAUDE: "claude update", CODEX: KNOWN[CODEX].install}
 _FOCUSED = {"WezTerm": "WezTerm", "iTerm.app": "iTerm2", "Apple_Terminal": "Terminal"}
 """Terminals whose windows ``open`` can focus, by their ``TERM_PROGRAM``; tmux and kitty have variables of their own."""
 
 
 def _folders(settings: Settings) -> dict[str, list[str]]:
-    return {
-        CLAUDE: list(map(str, settings.agent_folders["claude"])),
-        CODEX: list(map(str, settings.agent_folders["codex"])),
-    }
+    return {name: list(map(str, settings.agent_folders[name])) for name in names_with("plugin")}
 
 
 def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
@@ -46,7 +41,7 @@ def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]
                     if readable
                     else Check(name, "fail", f"{folder} cannot be read", f"chmod u+rx {shlex.quote(folder)}", "folder")
                 )
-            elif key in settings.stated or environ.get(KNOWN[name].folder_variable):
+            elif key in settings.stated or environ.get(get_agent(name).folder_variable):
                 found = f"{folder} does not exist, so no sessions of {name} are shown"
                 checks.append(
                     Check(name, "warn", found, f"if it is elsewhere: hivemesh config set {key} DIR", "folder")
@@ -64,7 +59,7 @@ def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
 
     checks: list[Check] = []
     for name, folders in _folders(settings).items():
-        agent = KNOWN[name]
+        agent = get_agent(name)
         if program := find_executable(settings.programs[name], environ):
             checks.append(_check_version(name, program, environ))
         elif settings.programs[name] != name:
@@ -77,7 +72,8 @@ def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
 
 
 def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check:
-    agent, (oldest, newest) = KNOWN[name], TESTED[name]
+    agent = get_agent(name)
+    oldest, newest = agent.tested[0], agent.tested[-1]
     try:
         with tempfile.TemporaryDirectory() as folder:  # Codex fills its folder at every start.
             own = {**environ, agent.folder_variable: folder}
@@ -96,7 +92,13 @@ def _check_version(name: str, program: str, environ: Mapping[str, str]) -> Check
         return Check("agent", "warn", f"{program} does not tell its version", agent.install, "agent")
     version = found[0].decode()
     if _numbers(version) < _numbers(oldest):
-        return Check("agent", "warn", f"{agent.title} {version} is older than {oldest}", _UPDATE[name], "old agent")
+        return Check(
+            "agent",
+            "warn",
+            f"{agent.title} {version} is older than {oldest}",
+            agent.update or agent.install,
+            "old agent",
+        )
     return Check(
         "agent",
         "ok",

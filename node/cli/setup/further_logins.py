@@ -4,7 +4,6 @@ from __future__ import annotations
 
 from node.base.config.settings import Settings
 from node.cli.console import Console, shown
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
 
@@ -24,13 +23,13 @@ def choose_logins(console: Console, settings: Settings, agent: str | None, *, wa
     console.warn("A login that you add gets the hooks, and your machines list its sessions.")
     if settings.hive_memory != "off":
         console.warn("Its memory is shared as that of your other logins is.")
-    return [one for one in found if console.ask(f"Add the {TITLES[one.agent]} login in {shown(one.folder)}?")]
+    return [one for one in found if console.ask(f"Add the {one.title} login in {shown(one.folder)}?")]
 
 
 def describe_login(login: Plugin) -> str:
     """Say what is missing for a login that the settings do not name."""
     missing = "its sessions are not read" if login.is_installed() else "no rule holds there, and undo saves nothing"
-    return shown(f"{TITLES[login.agent]} has another login in {login.folder}: {missing}")
+    return shown(f"{login.title} has another login in {login.folder}: {missing}")
 
 
 def settings_with(logins: list[Plugin], settings: Settings) -> dict[str, list[str]]:

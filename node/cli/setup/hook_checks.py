@@ -8,6 +8,8 @@ import time
 from typing import NamedTuple
 
 from node import VERSION
+from node.base.agents.parts.plugin import Problem
+from node.base.agents.registry import get_agent
 from node.base.config.settings import Settings, load_settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
@@ -17,12 +19,9 @@ from node.cli.console import Console, age
 from node.cli.setup.further_logins import describe_login
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.last_event import last_heard
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
-from node.hooks.plugins.verify import UPGRADE, Problem, check_consent, check_files, probe_hook, probe_tools
-from node.hooks.protocol import CODEX
-from node.hooks.replies import TESTED
+from node.hooks.plugins.verify import UPGRADE, check_consent, check_files, probe_hook, probe_tools
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
 
@@ -94,13 +93,14 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
             continue
         rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
         consent = check_consent(plugin, console.environ, settings.programs[plugin.agent])
-        if consent or plugin.agent == CODEX:
+        if consent or plugin.part.trust:
             rows.append(_row("trust", plugin, "warn", consent, "the hooks are trusted"))
         rows.append(_heard(console, plugin))
         broken = _check_rules(console) or probe_hook(plugin, console.environ)
         if broken or not consent:
             rows.append(_row("gate", plugin, "fail", broken, "the installed hook stopped a made-up force push"))
-        rows.append(_tools(console, plugin, settings))
+        if plugin.part.servers_file:
+            rows.append(_tools(console, plugin, settings))
     for login in further_logins(console.home, settings, console.environ):
         rows.append(Check("plugin", "warn", describe_login(login), ADD_LOGINS))
     return rows
@@ -125,7 +125,7 @@ def _row(check: str, plugin: Plugin, state: str, problem: Problem | None, good: 
 def _heard(console: Console, plugin: Plugin) -> Check:
     heard = last_heard(console.home).get(plugin.agent)
     if heard is None or heard["at_ms"] < plugin.receipt.since_ms:
-        mend = f"send a prompt in a new session of {TITLES[plugin.agent]} {TESTED[plugin.agent][0]} or newer"
+        mend = f"send a prompt in a new session of {plugin.title} {get_agent(plugin.agent).tested[0]} or newer"
         return Check("hooks", "warn", f"{plugin.agent}: no event heard since the plugin was installed", mend, "unheard")
     return Check(
         "hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago"

@@ -7,6 +7,7 @@ import os
 import time
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import names_with, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings, default_settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
@@ -23,11 +24,8 @@ from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
 from node.hooks.command import hook_argv
 from node.hooks.mcp.command import server_argv
-from node.hooks.plugins.codex_config import registration
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Change, Plugin
 from node.hooks.plugins.verify import check_consent
-from node.hooks.protocol import CLAUDE
 from node.hooks.rules_file import write_rules_file
 
 Plan = dict[Plugin, list[Change]]
@@ -56,7 +54,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)
     switch = argparse.BooleanOptionalAction
     parser.add_argument(
-        "--agent", choices=TITLES, metavar="claude|codex", help="only this agent; default: all that are installed"
+        "--agent", choices=names_with("plugin"), metavar="NAME", help="only this agent; default: all that are installed"
     )
     parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
     parser.add_argument("--all-logins", action=switch, help="add the agents' other logins, such as ~/.claude-work")
@@ -166,7 +164,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         plugins = [*plugins, *(one for one in logins if one.folder.resolve() not in known)]
     plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
     if not plugins:
-        absent = f"{TITLES[arguments.agent]} was not" if arguments.agent else "neither Claude Code nor Codex was"
+        absent = f"{title_of(arguments.agent)} was not" if arguments.agent else "neither Claude Code nor Codex was"
         console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
     if any(plan.values()) and not _confirm_hooks(console, plan, is_agreed=bool(arguments.hooks)):
         plan, logins = {}, []
@@ -199,7 +197,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
 
 def _set_status_line(console: Console, plugins: list[Plugin], plan: Plan, *, wanted: bool) -> None:
     """Edit the status line in each folder of Claude Code that has the plugin, and add the changes to a plan."""
-    installed = [plugin for plugin in plugins if plugin.agent == CLAUDE and plugin.is_installed()]
+    installed = [plugin for plugin in plugins if plugin.part.has_status_line and plugin.is_installed()]
     if wanted and not installed:
         raise Usage("--status-line needs the plugin for Claude Code", hint="hivemesh init --hooks --status-line")
     for plugin in installed:
@@ -369,11 +367,11 @@ def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:
     for plugin, changes in plan.items():
         if not changes:
             continue
-        _print(console, f"{TITLES[plugin.agent]}, in {plugin.folder}:")
+        _print(console, f"{plugin.title}, in {plugin.folder}:")
         for change in changes:
             _print(console, f"  {change.action} {change.path.relative_to(plugin.folder)}")
-            if change.path == plugin.config_file:
-                content = registration(str(plugin.root)) if installing else ""
+            if change.path == plugin.settings_file and (edits := plugin.part.registration):
+                content = edits.registration(str(plugin.root)) if installing else ""
             elif change.path == plugin.settings_file:
                 content = ""  # The person's settings may hold keys.
             else:
@@ -382,6 +380,7 @@ def _show(console: Console, plan: Plan, *, installing: bool = False) -> None:
                 _print(console, f"    + {line}")
         if installing:
             _print(console, f"  each hook runs: {' '.join(hook_argv(console.home, plugin.agent, 'EVENT'))}")
+        if installing and plugin.part.servers_file:
             _print(console, f"  the tools' server: {' '.join(server_argv(console.home))}")
     console.flush()
 
@@ -396,7 +395,7 @@ def _other_hosts(plugin: Plugin) -> str:
 
 
 def _titles(plugins: list[Plugin]) -> str:
-    return " and ".join(dict.fromkeys(TITLES[plugin.agent] for plugin in plugins))
+    return " and ".join(dict.fromkeys(plugin.title for plugin in plugins))
 
 
 def _changes(plan: Plan) -> dict[str, object]:

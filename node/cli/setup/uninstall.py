@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.readonly_db import read_once
+from node.base.agents.registry import names_with, title_of
 from node.base.config.settings import default_settings, load_settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
@@ -24,7 +25,6 @@ from node.cli.node.daemonize import stop_node
 from node.cli.node.service import find_service
 from node.cli.setup.hook_checks import plugins_of, refuse_agents
 from node.hooks.gate.work_tree import working_folder
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.machines.uninstall.inventory import Inventory, take_inventory, task_title
 from node.machines.uninstall.remove import end_processes, exports_of, remove_files
@@ -120,9 +120,9 @@ def _agents(home: Home) -> list[str]:
     """Name the agents that the user has started outside HiveMesh."""
     table, of_tasks = process_table(), _task_processes(home)
     return [
-        f"{TITLES[name]} in {table.command(pid)[1]} (pid {pid}), without your rules"
+        f"{title_of(name)} in {table.command(pid)[1]} (pid {pid}), without your rules"
         for pid in table.pids()
-        if (name := table.name(pid)) in TITLES
+        if (name := table.name(pid)) in names_with("plugin")
         and pid not in of_tasks
         and Path(table.variable(pid, "HOME")) == Path.home()
     ]

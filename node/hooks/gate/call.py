@@ -327,7 +327,7 @@ class Call:
         return " ".join(paths)
 
     def _read_script(self, script: str) -> str:
-        from node.hooks.gate.codex_script import script_calls_untrusted
+        from node.hooks.gate.tool_script import script_calls_untrusted
 
         calls = script_calls_untrusted(script)
         if calls is None or any(name == "exec" for name, _ in calls):

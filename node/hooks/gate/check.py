@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 import time
 
+from node.base.agents.registry import find_hook
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import read_role, read_session_facts
 from node.hooks.gate.decide import Decider, outcome
@@ -74,7 +75,7 @@ def check_call(
     repositories = RulesInForce(gate_dir, remember=remember, built_in=own["tree"])
     repositories.add_session(agent, session, call.trees())
     start = own.get("start") or repositories.start
-    if agent == "codex" and start:  # Codex reports the folder that its model chose for this call.
+    if start and (hook := find_hook(agent)) and hook.reports_call_folder:
         began_in = call.finder.nearest(resolved(start))
         if not call.tree.git_dir or not is_within(call.tree.common_dir, os.path.dirname(began_in.common_dir)):
             call.own_top = call.certain.own_top = began_in.top

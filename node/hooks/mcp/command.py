@@ -6,7 +6,6 @@ import os
 import sys
 
 from node.base.home.paths import Home
-from node.hooks.mcp.tools import SERVER
 
 SCRIPT = os.path.abspath(__file__).rsplit("/", 3)[0] + "/mcp/start.py"
 """Installed plugins name this path, so the script stays where released versions have it."""
@@ -21,7 +20,7 @@ def server_argv(home: Home) -> list[str]:
     return [sys.executable, "-I", "-S", SCRIPT, home.data_dir]
 
 
-def servers_config(argv: list[str], **options: object) -> dict[str, object]:
-    """Build the content of a plugin's ``.mcp.json``."""
+def server_entry(argv: list[str]) -> dict[str, object]:
+    """Describe the server as the agents' settings do."""
     program, *arguments = argv
-    return {"mcpServers": {SERVER: {"command": program, "args": arguments, "env": MARK, **options}}}
+    return {"command": program, "args": arguments, "env": MARK}

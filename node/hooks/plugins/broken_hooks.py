@@ -14,23 +14,20 @@ import subprocess
 import sys
 from collections.abc import Mapping
 from contextlib import suppress
+from pathlib import Path
 from typing import NamedTuple
 
 from mesh.base.errors import MeshError
-from node import VERSION
+from node.base.agents.parts.plugin import Problem, read_file
 from node.hooks.command import SCRIPT
 from node.hooks.last_event import last_heard
-from node.hooks.plugins.codex_config import has_plugin, has_trust, hook_settings
-from node.hooks.plugins.content import HOOKS_FILE, TITLES, loaded_folder
-from node.hooks.plugins.install import Plugin, read_file
+from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.machines import inodes_of
-from node.hooks.plugins.verify import TRUST, UPGRADE, Problem, at, check_switches, check_trust
-from node.hooks.protocol import CODEX, PRE_TOOL_USE
-from node.hooks.report import parse_object_untrusted
+from node.hooks.plugins.verify import UPGRADE
 
 UPGRADE_S = 60.0
 """Seconds that another installation gets to rewrite a plugin."""
-_UNKNOWN = "it is unknown whether Codex trusts the hooks"
+_UNKNOWN = "it is unknown whether"
 
 
 class Target(NamedTuple):
@@ -45,23 +42,15 @@ class Target(NamedTuple):
         return os.access(self.python, os.X_OK) and os.path.isfile(self.script)
 
 
-def _hooks_file(plugin: Plugin) -> str:
-    return f"{loaded_folder(plugin.agent, plugin.receipt.version or VERSION)}/{HOOKS_FILE}"
+def _hooks_file(plugin: Plugin) -> Path:
+    return plugin.installed_path(plugin.part.hooks_file)
 
 
 def _target(plugin: Plugin) -> Target | None:
     """Read what the hook for tool calls starts; None if it is missing, or is not as ``init`` writes it."""
-    command = at(
-        parse_object_untrusted(read_file(plugin.folder / _hooks_file(plugin)) or b""),
-        "hooks",
-        PRE_TOOL_USE,
-        0,
-        "hooks",
-        0,
-        "command",
-    )
+    command = plugin.part.installed_command(read_file(_hooks_file(plugin)) or b"")
     try:
-        words = shlex.split(command) if isinstance(command, str) and "\0" not in command else []
+        words = shlex.split(command) if "\0" not in command else []
     except ValueError:
         return None
     match words:
@@ -78,7 +67,8 @@ def _same(one: str, other: str) -> bool:
 
 
 def _is_enabled(plugin: Plugin) -> bool:
-    return plugin.agent != CODEX or has_plugin(read_file(plugin.config_file) or b"", str(plugin.root))
+    edits = plugin.part.registration
+    return edits is None or edits.has_plugin(read_file(plugin.settings_file) or b"", str(plugin.root))
 
 
 def mend(plugin: Plugin, now_ms: int) -> bool:
@@ -92,7 +82,7 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
     if not plugin.receipt.since_ms or plugin.other_home() or (target := _target(plugin)) is None:
         return False
     if target.runs() and _same(target.home, plugin.home.data_dir):
-        plugin.approve_tools()
+        plugin.renew_outdated()
         machine = plugin.own_machine()
         if _same(target.script, SCRIPT) and (machine is None or machine.inodes != inodes_of(plugin.folder)):
             plugin.register()
@@ -123,7 +113,7 @@ def _upgrade_by_successor(plugin: Plugin) -> None:
 
 def check_reach(plugin: Plugin) -> Problem | None:
     """Check from the files alone that a plugin which was installed is in force."""
-    title, give_up = TITLES[plugin.agent], f"; if that is meant: hivemesh init --remove --agent {plugin.agent}"
+    title, give_up = plugin.title, f"; if that is meant: hivemesh init --remove --agent {plugin.agent}"
     if (other := plugin.other_home()) and plugin.receipt.since_ms:
         return Problem(
             f"the rules of this home do not hold in {title}: its hooks report to {other}",
@@ -149,9 +139,9 @@ def _why_off(plugin: Plugin, target: Target | None) -> Problem | None:
     if target is None and os.path.exists(plugin.dispatch_file) and plugin.own_machine() is None:
         return Problem(f"this machine's file in {plugin.root} was deleted or changed", UPGRADE)
     if target is None:
-        return Problem(f"{plugin.folder / _hooks_file(plugin)} was deleted or changed", UPGRADE)
+        return Problem(f"{_hooks_file(plugin)} was deleted or changed", UPGRADE)
     if not _is_enabled(plugin):
-        return Problem(f"{plugin.config_file} does not enable the plugin", UPGRADE)
+        return Problem(f"{plugin.settings_file} does not enable the plugin", UPGRADE)
     if not target.runs():
         return Problem(
             f"its hooks start {target.script if os.access(target.python, os.X_OK) else target.python}, which is gone",
@@ -159,40 +149,33 @@ def _why_off(plugin: Plugin, target: Target | None) -> Problem | None:
         )
     if not _same(target.home, plugin.home.data_dir):
         return Problem(f"its hooks report to {target.home}, which is no home any more", UPGRADE)
-    if plugin.agent != CODEX:
-        return check_switches(plugin)
-    return (
-        None
-        if has_trust(read_file(plugin.config_file) or b"")
-        else Problem(f"the hooks in {plugin.folder} are not trusted yet", TRUST)
-    )
+    return plugin.part.why_off(plugin.folder)
 
 
 def trust_version(plugin: Plugin) -> object:
-    """Return a value that changes whenever Codex's trust in the hooks may.
+    """Return a value that changes whenever the agent's trust in the hooks may.
 
     Raises:
         MeshError: A file cannot be read.
     """
-    return read_file(plugin.folder / _hooks_file(plugin)), hook_settings(read_file(plugin.config_file) or b"")
+    return read_file(_hooks_file(plugin)), plugin.part.trust_version(plugin.folder)
 
 
 def ask_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
-    """Ask Codex whether it runs the hooks, which takes a second."""
+    """Ask the agent whether it runs the hooks, which takes a second."""
     try:
-        problem = check_trust(plugin, environ, program)
+        problem = plugin.part.check_consent(plugin.folder, environ, program)
     except MeshError as error:
-        return Problem(f"{_UNKNOWN}: {error.message}", TRUST)
-    return problem and Problem(f"rules may not hold in Codex: {problem.found}", problem.mend)
+        return Problem(f"{_UNKNOWN} {plugin.title} trusts the hooks: {error.message}", plugin.part.trust)
+    return problem and Problem(f"rules may not hold in {plugin.title}: {problem.found}", problem.mend)
 
 
 def unless_heard(plugin: Plugin, problem: Problem) -> Problem | None:
-    """Drop the doubt that remains when Codex does not answer, once it has called a hook of the present plugin."""
+    """Drop the doubt that remains when the agent does not answer, once it has called a hook of the present plugin."""
     with suppress(OSError, KeyError):
         if (
             problem.found.startswith(_UNKNOWN)
-            and last_heard(plugin.home)[CODEX]["at_ms"]
-            >= (plugin.folder / _hooks_file(plugin)).stat().st_mtime_ns // 1_000_000
+            and last_heard(plugin.home)[plugin.agent]["at_ms"] >= _hooks_file(plugin).stat().st_mtime_ns // 1_000_000
         ):
             return None
     return problem

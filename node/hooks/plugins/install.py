@@ -15,12 +15,12 @@ from pathlib import Path
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node import VERSION
+from node.base.agents.parts.plugin import FILE_BYTES_MAX, read_file
+from node.base.agents.registry import get_agent, plugin_of, title_of
 from node.base.home.paths import Home
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
-from node.hooks.mcp.command import server_argv
-from node.hooks.plugins.codex_config import FILE_BYTES_MAX, digest_of, with_plugin, without_plugin
-from node.hooks.plugins.content import OWNER_FILE, ROOTS, SERVERS_FILE, codex_servers, loaded_folder, plugin_files
+from node.hooks.plugins.content import OWNER_FILE, plugin_files, saved_input, starts_of
 from node.hooks.plugins.machines import (
     DISPATCH_FILE,
     MACHINES_FOLDER,
@@ -33,8 +33,6 @@ from node.hooks.plugins.machines import (
     this_machine,
 )
 from node.hooks.plugins.receipts import Receipt, encode_receipts, read_receipts, receipts_file
-from node.hooks.plugins.status_line import saved_input, with_status_line
-from node.hooks.protocol import CLAUDE, CODEX
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,18 +63,27 @@ class Plugin:
         self.home = home
         self.receipt = receipt
         self.agent = receipt.agent
+        self.part = plugin_of(self.agent)
+        self.title = title_of(self.agent)
         self.folder = Path(receipt.folder)
-        self.root = self.folder / ROOTS[self.agent][0]
-        self.config_file = self.folder / "config.toml"
-        self.settings_file = self.folder / "settings.json"
+        self.root = self.folder / self.part.roots[0]
+        self.settings_file = self.folder / self.part.settings_file
         self.dispatch_file = self.root / DISPATCH_FILE
         # The receipt keeps the name when the host is renamed or the home is moved.
         named = (Path(name).stem for name in receipt.files if Path(name).parent.name == MACHINES_FOLDER)
         self.machine_name = next(named, "") or new_name(home)
         self._own_file = self._machine_file(self.machine_name)
 
+    def installed_path(self, name: str) -> Path:
+        """Return the path of the part's ``hooks_file`` or ``servers_file`` in the installed version."""
+        return self.folder / name.format(version=self.receipt.version or VERSION)
+
+    def was_used(self) -> bool:
+        """Tell whether the agent has ever had a session with this folder."""
+        return (self.folder / self.part.used_sign).is_dir()
+
     def _machine_file(self, name: str) -> str:
-        return f"{ROOTS[self.agent][0]}/{MACHINES_FOLDER}/{name}.sh"
+        return f"{self.part.roots[0]}/{MACHINES_FOLDER}/{name}.sh"
 
     def own_machine(self) -> Machine | None:
         """Read this machine's file in the plugin; versions before 0.4.0 wrote none."""
@@ -140,10 +147,10 @@ class Plugin:
             raise Refused(
                 f"{self.root} has files that HiveMesh did not write", reason="exists", hint="rename that folder"
             )
-        if self.agent == CODEX:
-            with _errors_of(self.config_file):
-                old = read_file(self.config_file)
-                changes.append(Change(self.config_file, old, with_plugin(old or b"", str(self.root))))
+        if edits := self.part.registration:
+            with _errors_of(self.settings_file):
+                old = read_file(self.settings_file)
+                changes.append(Change(self.settings_file, old, edits.with_plugin(old or b"", str(self.root))))
         gone = map(self._machine_file, read_machines(self.root).keys() - others.keys())
         kept = {*files, self._own_file}
         changes += self._plan(dict.fromkeys(name for name in (*self.receipt.files, *gone) if name not in kept))
@@ -165,12 +172,14 @@ class Plugin:
             return self._plan_leaving()
         machines = map(self._machine_file, read_machines(self.root))
         changes = self._plan(dict.fromkeys([*self._files(), *self.receipt.files, *machines]))
-        if self.agent == CODEX and (old := read_file(self.config_file)) is not None:
-            with _errors_of(self.config_file):
-                new = without_plugin(old, self.receipt.config_digest)
+        if (edits := self.part.registration) and (old := read_file(self.settings_file)) is not None:
+            with _errors_of(self.settings_file):
+                new = edits.without_plugin(old, self.receipt.config_digest)
             changes.append(
                 Change(
-                    self.config_file, old, None if not new and str(self.config_file) in self.receipt.created else new
+                    self.settings_file,
+                    old,
+                    None if not new and str(self.settings_file) in self.receipt.created else new,
                 )
             )
         changes += self.plan_status_line(wanted=False)
@@ -191,12 +200,12 @@ class Plugin:
         Raises:
             Usage: Its settings cannot be edited.
         """
-        if self.agent != CLAUDE:
+        if not self.part.has_status_line:
             return []
         path = self.settings_file
         with _errors_of(path):
             old = read_file(path) if wanted else read_plain(path, FILE_BYTES_MAX + 1, follow=True)
-            new = with_status_line(old, self.home if wanted else None)
+            new = self.part.with_status_line(old, saved_input(self.home) if wanted else None)
         return [Change(path, old, new)] if new != old else []
 
     def set_status_line(self, *, wanted: bool) -> list[Change]:
@@ -205,11 +214,11 @@ class Plugin:
         return changes
 
     def _plan(self, files: Mapping[str, bytes | None]) -> list[Change]:
-        roots = tuple(f"{root}/" for root in ROOTS[self.agent])
+        roots = tuple(f"{root}/" for root in self.part.roots)
         return [
             Change(self.folder / name, read_file(self.folder / name), new)
             for name, new in files.items()
-            if name.startswith(roots)
+            if f"{name}/".startswith(roots)
         ]
 
     def install(self, now_ms: int) -> None:
@@ -217,11 +226,12 @@ class Plugin:
         a question.
         """
         changes, before = self.plan_install(), self.receipt
-        places = [self.config_file] if self.agent == CODEX else []
-        places += [parent for root in ROOTS[self.agent] for parent in (self.folder / root).parents]
+        edits = self.part.registration
+        places = [self.settings_file] if edits else []
+        places += [parent for root in self.part.roots for parent in (self.folder / root).parents]
         created = sorted({*before.created, *(str(path) for path in places if not os.path.lexists(path))})
         digest = before.config_digest or next(
-            (digest_of(one.old or b"") for one in changes if one.path == self.config_file), ""
+            (edits.digest_of(one.old or b"") for one in changes if edits and one.path == self.settings_file), ""
         )
         files = sorted({*before.files, *self._files()})
         self.receipt = replace(
@@ -243,18 +253,11 @@ class Plugin:
             make_folders(self.folder)
         _write(self.folder / self._own_file, this_machine(self.home, self.folder, self.receipt.since_ms).encode())
 
-    def approve_tools(self) -> None:
-        """Give Codex's plugin of version 0.2.0 the approval that its tools had by their hints; hooks and their trust
-        stay.
-        """
-        argv = server_argv(self.home)
-        earlier, present = codex_servers(argv, approved=False), codex_servers(argv)
-        for folder in (
-            (loaded_folder(CODEX, self.receipt.version or VERSION), f"{ROOTS[CODEX][0]}/plugin")
-            if self.agent == CODEX
-            else ()
-        ):
-            if read_file(path := self.folder / folder / SERVERS_FILE) == os.fsencode(earlier):
+    def renew_outdated(self) -> None:
+        """Replace the files that an older version wrote differently; hooks and their trust stay."""
+        starts = starts_of(self.home, self.agent)._replace(version=self.receipt.version or VERSION)
+        for name, (earlier, present) in self.part.outdated_files(starts).items():
+            if read_file(path := self.folder / name) == os.fsencode(earlier):
                 _write(path, os.fsencode(present))
 
     def remove(self) -> None:
@@ -271,10 +274,10 @@ class Plugin:
     def _apply(self, changes: Iterable[Change]) -> None:
         for change in changes:
             # Settings are often a link into a repository of dot files; the link stays.
-            follow = change.path in (self.config_file, self.settings_file) and change.new is not None
+            follow = change.path == self.settings_file and change.new is not None
             _write(change.path.resolve() if follow else change.path, change.new)
         _remove_empty(
-            [folder for root in ROOTS[self.agent] for folder, _, _ in os.walk(self.folder / root, topdown=False)]
+            [folder for root in self.part.roots for folder, _, _ in os.walk(self.folder / root, topdown=False)]
         )
 
     def _store(self, own: list[Receipt]) -> None:
@@ -296,21 +299,10 @@ def find_plugins(home: Home, folders: Mapping[str, Iterable[Path]], environ: Map
     found = {(one.agent, os.path.realpath(one.folder)): one for one in read_receipts(home)}
     for agent, paths in folders.items():
         for path in paths:
-            if os.path.isdir(path) or shutil.which(agent, path=environ.get("PATH")):
-                found.setdefault((agent, os.path.realpath(path)), Receipt(agent, os.path.abspath(path)))
+            if os.path.isdir(path) or shutil.which(get_agent(agent).program, path=environ.get("PATH")):
+                folder = plugin_of(agent).folder(path, {**os.environ, **environ})
+                found.setdefault((agent, os.path.realpath(folder)), Receipt(agent, os.path.abspath(folder)))
     return [Plugin(home, found[key]) for key in sorted(found)]
-
-
-def read_file(path: Path) -> bytes | None:
-    """Read a file in an agent's folder; None if it does not exist.
-
-    Raises:
-        OurFault: It exists and cannot be read.
-    """
-    data = read_plain(path, FILE_BYTES_MAX + 1, follow=True)
-    if data is None and os.path.exists(path):
-        raise OurFault(f"{path} is not a file that can be read", hint="check its type and permissions")
-    return data
 
 
 @contextmanager

@@ -8,12 +8,11 @@ from collections.abc import Iterator, Mapping
 from glob import glob, iglob
 from pathlib import Path
 
-from mesh.base.known_secrets import AGENT_HOMES
+from node.base.agents.registry import get_agent, names_with
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.receipts import Receipt
-from node.hooks.protocol import CLAUDE, CODEX
 
 ADD_LOGINS = "hivemesh init --all-logins"
 _PLACES = (".{}*", ".{}?*/*", ".config/{}*")
@@ -22,7 +21,7 @@ _BACKUP = re.compile(r"(?i)[-_.](bak|backups?|old|orig)(?![a-z])")
 
 def named_folders(settings: Settings) -> dict[str, tuple[Path, ...]]:
     """Return the folders that the settings name for each agent that has a plugin."""
-    return {CLAUDE: settings.agent_folders["claude"], CODEX: settings.agent_folders["codex"]}
+    return {agent: settings.agent_folders[agent] for agent in names_with("plugin")}
 
 
 def further_logins(home: Home, settings: Settings, environ: Mapping[str, str]) -> list[Plugin]:
@@ -49,11 +48,10 @@ def _candidates(agent: str, environ: Mapping[str, str]) -> Iterator[str]:
         for name in sorted(glob(place.format(agent), root_dir=account)):
             if not _BACKUP.search(name):
                 yield os.path.join(account, name)
-    if os.path.isabs(chosen := environ.get(AGENT_HOMES[agent][0], "")):
+    if os.path.isabs(chosen := environ.get(get_agent(agent).folder_variable, "")):
         yield chosen
 
 
 def _is_login(agent: str, folder: str) -> bool:
     """Check for files of the agent itself; many other tools have folders such as ``~/.claude-mem``."""
-    transcripts = "projects/-*/*.jsonl" if agent == CLAUDE else "sessions/*/*/*/rollout-*"
-    return any(any(iglob(pattern, root_dir=folder)) for pattern in (*AGENT_HOMES[agent][1:], transcripts))
+    return any(any(iglob(pattern, root_dir=folder)) for pattern in get_agent(agent).login_signs)

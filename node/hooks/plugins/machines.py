@@ -16,9 +16,8 @@ from typing import NamedTuple
 
 from node.base.home.paths import Home
 from node.base.system.files import read_plain
-from node.hooks.command import hook_argv
+from node.hooks.command import hook_argv, own_command
 from node.hooks.mcp.command import server_argv
-from node.hooks.plugins.commands import own_command
 
 MACHINES_FOLDER = "machines"
 MACHINES_MAX = 200

@@ -11,9 +11,9 @@ from collections.abc import Iterable
 from dataclasses import asdict, dataclass, field
 from pathlib import Path
 
+from node.base.agents.registry import names_with
 from node.base.home.paths import Home
 from node.base.system.files import read_plain
-from node.hooks.protocol import EVENTS
 
 FILE_BYTES_MAX = 1 << 20
 """Bytes of the receipts' file; a larger one counts as damaged."""
@@ -60,7 +60,7 @@ def parse_receipts_untrusted(data: bytes) -> list[Receipt]:
     return [
         one
         for one in typed
-        if one.agent in EVENTS
+        if one.agent in names_with("plugin")
         and os.path.isabs(one.folder)
         and all(map(_is_path, (one.folder, *one.files, *one.created)))
     ]

@@ -18,7 +18,7 @@ from node.inbox.items.choices import Asked, Choice, Spans, answers_to, as_lines
 
 ASKING_TOOL = "AskUserQuestion"
 """Tool with which Claude Code asks a question that is answered with text."""
-CODEX_ASKING_TOOL = "request_user_input"
+USER_INPUT_TOOL = "request_user_input"
 PLAIN_FIELDS = {"command", "description", "timeout"}
 """Fields of a tool call that is shown as its command alone."""
 PLAN_TOOL = "ExitPlanMode"
@@ -71,7 +71,7 @@ def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None)
     """
     action = f"wants to use {tool}"
     try:
-        if tool in (ASKING_TOOL, CODEX_ASKING_TOOL):
+        if tool in (ASKING_TOOL, USER_INPUT_TOOL):
             return questions_text(questions_of(given), _rest(given, "questions"))
         if tool == PLAN_TOOL:
             return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan"))

@@ -9,11 +9,12 @@ from dataclasses import dataclass, replace
 import trio
 
 from mesh.base.ports import Directory, Member
+from node.base.agents.registry import hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.hooks.event import HookEvent, HookReply
-from node.inbox.items.call_text import CODEX_ASKING_TOOL, call_text_untrusted
+from node.inbox.items.call_text import USER_INPUT_TOOL, call_text_untrusted
 from node.inbox.items.dialog import call_key, closes
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
 from node.inbox.sources.session_answers import AnswerHandler
@@ -60,7 +61,7 @@ class SessionInbox:
         watcher: This machine's sessions.
         journal: Gets a row when an item opens and when it ends.
         rights: The live settings.
-        codex_wait_s: Returns the setting ``sessions.codex_wait_s``.
+        dialog_wait_s: Returns the setting ``sessions.codex_wait_s``.
 
     Attributes:
         consider: Returns the gate's opinion about a call that waits for a person; set by the gate.
@@ -73,10 +74,10 @@ class SessionInbox:
         watcher: Watcher,
         journal: Journal,
         rights: Rights,
-        codex_wait_s: Callable[[], int],
+        dialog_wait_s: Callable[[], int],
     ) -> None:
         self._rights = rights
-        self._codex_wait_s = codex_wait_s
+        self._dialog_wait_s = dialog_wait_s
         self._call_ids: dict[int, str] = {}
         self._items = items
         self._answers = AnswerHandler(self._items, directory, watcher, journal, rights)
@@ -113,7 +114,7 @@ class SessionInbox:
 
     def _note_question(self, event: HookEvent) -> None:
         asked, key = self._items.asked, (event.agent, event.session)
-        if event.name == "PreToolUse" and event.tool == CODEX_ASKING_TOOL and event.complete:
+        if event.name == "PreToolUse" and event.tool == USER_INPUT_TOOL and event.complete:
             asked[key] = call_text_untrusted(event.tool, event.tool_input, None)
             if len(asked) > OPEN_MAX:
                 del asked[next(iter(asked))]
@@ -131,9 +132,10 @@ class SessionInbox:
         """
         if event.interactive is False:
             return HookReply()
-        wait_s: float = self._codex_wait_s() if self._rights.session_answerers() else 0
-        may_hold = bool(wait_s and event.agent == "claude" and event.subagent)
-        if event.agent == "claude":
+        wait_s: float = self._dialog_wait_s() if self._rights.session_answerers() else 0
+        is_beside = hook_of(event.agent).answers == "beside"
+        may_hold = bool(wait_s and is_beside and event.subagent)
+        if is_beside:
             wait_s = max(wait_s, APPEAR_S) if event.subagent else math.inf
         deadline = trio.current_time() + wait_s - (self._items.now_ms() - event.at_ms) / 1000
         event = replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), ""))
@@ -150,7 +152,7 @@ class SessionInbox:
         for other in self._items.of(one.session, DIALOG, THERE):
             if other.call is None:
                 self._items.expire(other, "withdrawn")
-            elif event.agent == "claude":
+            elif is_beside:
                 one.shared = other.shared = True
         if self._items.add(one) and mode == DIALOG:
             async with trio.open_nursery() as nursery:
@@ -200,7 +202,7 @@ class SessionInbox:
         except trio.Cancelled:
             if one.reply.on_taken is not None:
                 one.reply.on_taken(False)
-            if one.session[0] == "claude":
+            if hook_of(one.session[0]).answers == "beside":
                 self._items.expire(one, "hook_ended")
             raise
         finally:

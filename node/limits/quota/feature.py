@@ -16,7 +16,7 @@ from node.base.features import Feature, Node
 from node.base.peers.record_readers import make_brake_sealer
 from node.base.supervisor import Supervisor, run_supervised
 from node.base.wakeup import Wakeup
-from node.hooks.plugins.status_line import saved_input
+from node.hooks.plugins.content import saved_input
 from node.inbox.feature import INBOX
 from node.limits.feature import PAUSES
 from node.limits.quota.logins import Logins

@@ -6,27 +6,23 @@ import os
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
-from node.base.agents.catalog import KNOWN
+from node.base.agents.registry import get_agent, names_with
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
-from node.base.system.files import read_plain
 from node.base.system.process_table import process_table
 from node.hooks.gate.work_tree import TreeFinder
-from node.hooks.plugins.codex_config import FILE_BYTES_MAX
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import logins_without_hooks
 from node.hooks.plugins.receipts import installed_since_ms, read_receipts
-from node.hooks.protocol import CODEX, EVENTS
-from node.hooks.report import parse_object_untrusted
+from node.hooks.protocol import CODEX
 from node.limits.everywhere.gaps import BROKEN_HOOKS, NO_HOOKS, OTHER_AGENT, UNGUARDED, gaps_of
 from node.sessions.status.summary import SessionState
 
 
 def _title(plugin: Plugin) -> str:
-    title, folder = TITLES[plugin.agent], plugin.folder.name
-    return title if folder == KNOWN[plugin.agent].folder else folder
+    title, folder = plugin.title, plugin.folder.name
+    return title if folder == os.path.basename(get_agent(plugin.agent).folder) else folder
 
 
 def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
@@ -34,7 +30,7 @@ def _unhooked(home: Home, settings: Settings) -> list[Plugin]:
     without = logins_without_hooks(home, settings, os.environ)
     if not read_receipts(home):
         return without
-    return [one for one in without if (one.folder / ("sessions" if one.agent == CODEX else "projects")).is_dir()]
+    return [one for one in without if one.was_used()]
 
 
 def _began_before(pid: int, at_ms: int) -> bool:
@@ -42,18 +38,23 @@ def _began_before(pid: int, at_ms: int) -> bool:
     return facts is not None and 0 < facts.started_ms < at_ms
 
 
-def switching_files(folders: Iterable[str]) -> list[Path]:
-    """List the settings of Claude Code that switch all hooks off in some folders or their work trees; blocks."""
+def project_switches(plugins: Sequence[Plugin], folders: Iterable[tuple[str, str]]) -> list[tuple[Path, Path, str]]:
+    """List project, file and key of the settings that switch hooks off in some folders or their work trees; blocks.
+
+    Args:
+        plugins: The installed plugins.
+        folders: Pairs of an agent and a folder in which it works.
+    """
     finder, found = TreeFinder(), []
-    for folder in sorted({place for one in set(folders) for place in (one, finder.nearest(one).top) if place}):
-        for name in ("settings.local.json", "settings.json"):  # The first that has the key wins.
-            path = Path(folder, ".claude", name)
-            fields = parse_object_untrusted(read_plain(path, FILE_BYTES_MAX, follow=True) or b"") or {}
-            if fields.get("disableAllHooks") is True:
-                found.append(path)
-            if "disableAllHooks" in fields:
-                break
-    return found
+    parts, logins = {one.agent: one.part for one in plugins}, {one.folder for one in plugins}
+    used = {(agent, folder) for agent, folder in folders if agent in parts}
+    for agent, project in sorted(
+        {(agent, one) for agent, cwd in used for one in (cwd, finder.nearest(cwd).top) if one}
+    ):
+        switch = parts[agent].project_switch(Path(project))
+        if switch and switch[0].parent not in logins:
+            found.append((Path(project), *switch))
+    return list(dict.fromkeys(found))
 
 
 def hook_gaps(
@@ -74,7 +75,7 @@ def hook_gaps(
         heard: Ids of those of which a hook has reported since the node's start.
         outdated: Those that began before their hooks were fixed.
     """
-    installed_ms = {agent: installed_since_ms(home, agent) for agent in EVENTS}
+    installed_ms = {agent: installed_since_ms(home, agent) for agent in names_with("plugin")}
 
     def is_unguarded(state: SessionState) -> bool:
         if "unguarded" in state.body.health or state in outdated:
@@ -88,5 +89,5 @@ def hook_gaps(
         *gaps_of(NO_HOOKS, [_title(one) for one in _unhooked(home, settings)]),
         *gaps_of(BROKEN_HOOKS, [_title(one) for one in broken]),
         *gaps_of(UNGUARDED, sorted(unguarded)),
-        *gaps_of(OTHER_AGENT, sorted({one.body.agent for one in running} - EVENTS.keys())),
+        *gaps_of(OTHER_AGENT, sorted({one.body.agent for one in running} - installed_ms.keys())),
     ]

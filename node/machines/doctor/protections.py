@@ -10,6 +10,7 @@ from contextlib import suppress
 from functools import lru_cache
 
 from mesh.base.errors import MeshError
+from node.base.agents.parts.plugin import Problem
 from node.base.config.gate_rules import masked
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
@@ -17,10 +18,8 @@ from node.hooks.gate.misnamed_rule_files import misnamed_files, rules_in, simila
 from node.hooks.gate.rules.unmatched import find_unmatched
 from node.hooks.gate.work_tree import RULES_FILE, TreeFinder, resolved
 from node.hooks.last_event import last_heard
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin, find_plugins
-from node.hooks.plugins.verify import Problem
-from node.hooks.protocol import CLAUDE, CODEX
+from node.hooks.plugins.logins import named_folders
 from node.inbox.notices.rule_handlers import own_lines
 
 NAMED_MAX = 5
@@ -36,9 +35,7 @@ def sentence(problem: Problem) -> str:
 
 def plugins_here(home: Home, settings: Settings) -> list[Plugin]:
     """List the plugins of the home's receipts, and of the agents' folders that exist."""
-    return find_plugins(
-        home, {CLAUDE: settings.agent_folders["claude"], CODEX: settings.agent_folders["codex"]}, {"PATH": ""}
-    )
+    return find_plugins(home, named_folders(settings), {"PATH": ""})
 
 
 def _is_cautious(line: str) -> bool:
@@ -47,9 +44,7 @@ def _is_cautious(line: str) -> bool:
 
 def unhooked_warnings(home: Home, rules: Iterable[str], plugins: Sequence[Plugin]) -> list[str]:
     """Warn of rules on a machine whose agents are used and have never had hooks, as after a restore."""
-    used = [
-        plugin for plugin in plugins if (plugin.folder / ("sessions" if plugin.agent == CODEX else "projects")).is_dir()
-    ]
+    used = [plugin for plugin in plugins if plugin.was_used()]
     if (
         not used
         or not any(map(_is_cautious, rules))
@@ -57,7 +52,7 @@ def unhooked_warnings(home: Home, rules: Iterable[str], plugins: Sequence[Plugin
         or last_heard(home)
     ):
         return []
-    titles = " and ".join(dict.fromkeys(TITLES[plugin.agent] for plugin in used))
+    titles = " and ".join(dict.fromkeys(plugin.title for plugin in used))
     return [
         f"your rules do not hold in sessions of {titles} that you start yourself: no hooks are installed; to fix: "
         "hivemesh init"

@@ -14,6 +14,8 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.link.ticks import next_tick
+from node.base.agents.parts.plugin import Problem
+from node.base.agents.registry import names_with, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
@@ -21,12 +23,9 @@ from node.base.messages.everywhere import Gap
 from node.base.system.processes import start_time
 from node.base.wakeup import Wakeup
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
-from node.hooks.plugins.content import TITLES
 from node.hooks.plugins.install import Plugin
-from node.hooks.plugins.verify import Problem
-from node.hooks.protocol import CLAUDE, CODEX
 from node.limits.everywhere.gaps import SWITCHED_OFF, UNCHECKED, gaps_of
-from node.machines.doctor.hook_gaps import hook_gaps, switching_files
+from node.machines.doctor.hook_gaps import hook_gaps, project_switches
 from node.machines.doctor.protections import (
     plugins_here,
     repository_warnings,
@@ -75,7 +74,7 @@ class ProtectionWatch:
         self.is_heard: Callable[[SessionState], bool] = lambda state: False
         self.on_look: Callable[[], None] = lambda: None
         self.typed_in: Callable[[], Sequence[str]] = tuple
-        self._folders: list[str] = []
+        self._folders: list[tuple[str, str]] = []
         self._heard: set[str] = set()
         self._found: list[str] = []
         self._wanted, self._done = Wakeup(), trio.Event()
@@ -100,8 +99,8 @@ class ProtectionWatch:
                 await self._wanted.wait()
             done, self._done = self._done, trio.Event()
             running = [state for state in self._sessions() if state.alive]
-            used = (state.cwd for state in self._sessions() if state.cwd and state.body.agent == CLAUDE)
-            self._folders = [*self.typed_in(), *used]
+            self._folders = [(state.body.agent, state.cwd) for state in self._sessions() if state.cwd]
+            self._folders += [(agent, folder) for folder in self.typed_in() for agent in names_with("plugin")]
             self._heard = {state.body.session for state in running if self.is_heard(state)}
             is_checked = False
             try:
@@ -122,12 +121,11 @@ class ProtectionWatch:
         problems = [(plugin, problem) for plugin in plugins if (problem := self._check(plugin, settings, running))]
         outdated = list(filter(self._is_outdated, running))
         gaps = hook_gaps(home, settings, [plugin for plugin, _ in problems], running, self._heard, outdated)
-        logins = {plugin.folder for plugin in plugins if plugin.agent == CLAUDE and plugin.is_installed()}
-        switches = [path for path in switching_files(self._folders if logins else ()) if path.parent not in logins]
-        self.gaps = [*gaps, *gaps_of(SWITCHED_OFF, [path.parents[1].name for path in switches])]
+        switches = project_switches([plugin for plugin in plugins if plugin.is_installed()], self._folders)
+        self.gaps = [*gaps, *gaps_of(SWITCHED_OFF, [project.name for project, _, _ in switches])]
         return [
             *(sentence(problem) for _, problem in problems),
-            *(f"{path} switches off all rules there; to fix: remove its disableAllHooks" for path in switches),
+            *(f"{path} switches off all rules there; to fix: remove its {key}" for _, path, key in switches),
             *self._outdated_sessions(running),
             *unhooked_warnings(home, settings.rules_in_force, plugins),
             *lost_warnings(home),
@@ -142,17 +140,14 @@ class ProtectionWatch:
                 log.warning("the hooks in %s reached nothing, and were written again", plugin.folder)
                 self._running_at_mend[plugin.agent] = {state.pid for state in running}
         problem = check_reach(plugin)
-        if problem or plugin.agent != CODEX or not plugin.is_installed():
+        if problem or not plugin.part.trust or not plugin.is_installed():
             self._trust.pop(plugin.receipt.folder, None)  # Codex may have answered while the plugin was being removed.
             return problem
         with suppress(MeshError):
             version, (asked, problem) = trust_version(plugin), self._trust.get(plugin.receipt.folder, (None, None))
             if version != asked:
-                problem = ask_trust(
-                    plugin,
-                    os.environ,
-                    find_executable(settings.programs[CODEX], os.environ) or settings.programs[CODEX],
-                )
+                program = settings.programs[plugin.agent]
+                problem = ask_trust(plugin, os.environ, find_executable(program, os.environ) or program)
                 self._trust[plugin.receipt.folder] = version, problem
         return problem and unless_heard(plugin, problem)
 
@@ -168,7 +163,7 @@ class ProtectionWatch:
         for agent in self._running_at_mend:
             if count := sum(state.body.agent == agent and self._is_outdated(state) for state in running):
                 found.append(
-                    f"the hooks of {TITLES[agent]} were fixed, but no rule holds in sessions that ran before "
+                    f"the hooks of {title_of(agent)} were fixed, but no rule holds in sessions that ran before "
                     f"({count}); to fix: restart them"
                 )
         return found

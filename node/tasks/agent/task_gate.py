@@ -21,6 +21,7 @@ from typing import Any
 
 from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TOOL_S, TaskTools
+from node.base.agents.registry import all_agents, hook_of
 from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
@@ -30,7 +31,7 @@ from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.projects.owners import is_for_another, read_names
 from node.hooks.mcp.tools import COMMAND_S, SETUP_S
-from node.hooks.protocol import AFTER_CALL, EVENTS, TRIGGERS_FILE
+from node.hooks.protocol import AFTER_CALL, TRIGGERS_FILE
 from node.tasks.launcher.bundle import IMPORTER, collect
 from node.tasks.launcher.bwrap import SYSTEM_FOLDERS
 from node.tasks.launcher.mounts import Bind
@@ -43,7 +44,8 @@ PYTHON = os.path.realpath(sys.executable)
 FINISH_FILE = f"{GATE}/finish.json"
 """File in the home of a job's agent that tells its hook that the budget is used up."""
 _ENTRY, _TOOLS_ENTRY = "node.hooks.task_hook", "node.hooks.mcp.task_server"
-HOOK_MODULES = marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER))
+_AGENT_MODULES = [f"node.base.agents.{one.name}" + (".hook" if one.has("hook") else "") for one in all_agents()]
+HOOK_MODULES = marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER, *_AGENT_MODULES))
 TOOLS_FILE = "tools.py"
 """Script of the MCP server in the gate's folder; a task that has it has a socket to the node."""
 RUN_CODE_FILE = "run_code.py"
@@ -130,7 +132,7 @@ def build_task_gate(
     if (lessons := folder / TRIGGERS_FILE).exists():
         files[f"gate/{TRIGGERS_FILE}"] = lessons.read_bytes()
         lessons.unlink()  # The task's folder outlives its home, and a lesson may be forgotten.
-        after_call = [event for event in AFTER_CALL if event in EVENTS[agent]]
+        after_call = [event for event in AFTER_CALL if event in hook_of(agent).events]
     own = f"{folder}/home/{GATE}"
     python = (
         python_binds(() if task.spec.step and task.spec.step.read_only else settings.sandbox_read, f"{own}/empty")

@@ -18,6 +18,8 @@ from node.tasks.executor.importer import start_code
 ENTRY = "node.tasks.executor.main"
 IMPORTER = "node.tasks.executor.importer"
 FORK_SERVER = "node.tasks.executor.fork_server"
+_LOADERS = ("node.base.agents.record", "node.base.agents.registry")
+"""Modules that import only types, and load agents' parts by name; a bundle lists the parts that it needs."""
 
 CODE = start_code(ENTRY)
 """First code that an executor's interpreter runs."""
@@ -50,7 +52,8 @@ def collect(*entries: str) -> dict[str, tuple[bool, bytes]]:
         code = spec.loader.get_code(name)
         assert code is not None
         found[name] = spec.submodule_search_locations is not None, marshal.dumps(code)
-        rest |= {name.rpartition(".")[0], *_imported(code)} - {"", *found}
+        imported = () if name in _LOADERS else _imported(code)
+        rest |= {name.rpartition(".")[0], *imported} - {"", *found}
     return found
 
 

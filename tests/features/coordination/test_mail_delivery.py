@@ -9,10 +9,10 @@ from typing import Any
 
 import pytest
 
+from node.base.agents.parts.hook import WAKE_EXIT_CODE
 from node.coordination.mail.delivery.deliver import CONTINUED_MAX
 from node.hooks.marks import is_marked
 from node.hooks.protocol import MAIL_SENTENCE
-from node.hooks.replies import WAKE_EXIT_CODE
 from tests.features.fleet import open_fleet
 from tests.process.coordination import Fleet, Session, home_of, operate
 from tests.process.nodes import NEAR_S, repository, until

@@ -54,7 +54,7 @@ GATE = {
         ("hive.shell.shell_syntax.parse_untrusted",),
         near=LINES,
     ),
-    "node.hooks.gate.codex_script.script_calls_untrusted": Target(
+    "node.hooks.gate.tool_script.script_calls_untrusted": Target(
         lambda data: decide("exec", text(data)),
         (b'await tools.exec_command({cmd: "ls \\x61", workdir: `b`}); /* c */',),
     ),

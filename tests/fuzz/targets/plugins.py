@@ -5,9 +5,9 @@ machines.
 from __future__ import annotations
 
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
+from node.base.agents.codex.registration import digest_of, with_plugin, without_plugin
 from node.base.agents.codex.server import parse_reply_untrusted
 from node.base.messages.say import SAY_MESSAGES, MessageState, MessageStates, Say
-from node.hooks.plugins.codex_config import digest_of, with_plugin, without_plugin
 from node.hooks.plugins.receipts import Receipt, encode_receipts, parse_receipts_untrusted
 from tests.fuzz.target import Target
 
@@ -18,7 +18,7 @@ def add_and_remove(data: bytes) -> None:
 
 STATE = MessageState("abc", "claude", "s", "shop", "go on", "mini", 1, "queued", "")
 PLUGINS = {
-    "node.hooks.plugins.codex_config.parse_config_untrusted": Target(
+    "node.base.agents.codex.registration.parse_config_untrusted": Target(
         add_and_remove,
         (b'# mine\nmodel = "x"\nnote = """\n[a]\n"""\n\n[hooks.state]\n\n[plugins."a@b"]\r\nenabled = true',),
     ),

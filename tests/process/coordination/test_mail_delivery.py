@@ -9,8 +9,8 @@ from typing import Any
 
 import pytest
 
+from node.base.agents.parts.hook import WAKE_EXIT_CODE
 from node.hooks.protocol import MAIL_SENTENCE
-from node.hooks.replies import WAKE_EXIT_CODE
 from tests.features.coordination.test_mail_delivery import after_call, record, send, state, wait_marked
 from tests.process.coordination import Fleet, Session, home_of, open_fleet
 from tests.process.nodes import NEAR_S, repository, until

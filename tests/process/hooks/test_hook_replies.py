@@ -7,7 +7,8 @@ from pathlib import Path
 
 import pytest
 
-from node.hooks.replies import REPLIES, WAKE_EXIT_CODE, build_reply
+from node.base.agents.parts.hook import WAKE_EXIT_CODE
+from node.base.agents.registry import hook_of
 from tests.fakes.agents import Agents, needs, open_agents
 
 AGENTS = [pytest.param(agent, marks=needs(agent, "tmux")) for agent in ("claude", "codex")]
@@ -34,7 +35,7 @@ class Script:
 
     def cell(self, name: str, event: str, act: str, tool_input: object = None) -> str:
         self.used.add((self.agent, event, act))
-        return self.raw(name, event, build_reply(self.agent, event, act, f"text of {name}", tool_input))
+        return self.raw(name, event, hook_of(self.agent).reply(event, act, f"text of {name}", tool_input))
 
     def ran(self) -> set[str]:
         """Name the commands that ran; every reply must have been printed."""
@@ -74,20 +75,23 @@ def test_each_reply_of_the_table_has_its_effect(tmp_path: Path, agent: str):
         assert not agents.models.heard("text of advised")
         assert agents.models.heard("text of denied")
         assert agents.models.heard("text of no")
-        assert script.used == {
-            cell for cell in REPLIES if cell[0] == agent and cell[2] not in ("teach", "stop", "end_turn")
+        assert script.used - {("codex", PRE, "ask")} == {
+            (agent, event, act)
+            for event, acts in hook_of(agent).acts.items()
+            for act in acts
+            if act not in ("teach", "stop", "end_turn")
         }, "test_budget_agents, test_curriculum_agents and test_move_agents have the others"
 
 
 @pytest.mark.parametrize("agent", AGENTS)
 def test_replies_beside_the_table(tmp_path: Path, agent: str):
     with open_agents(tmp_path / "user") as agents:
-        script, deny = Script(agents, agent), build_reply(agent, PRE, "deny")
+        script, deny = Script(agents, agent), hook_of(agent).reply(PRE, "deny")
         commands = [
             script.raw("before", PRE, context(PRE)),
             script.raw("after", "PostToolUse", context("PostToolUse")),
             script.raw("old", PRE, {"decision": "deny"}),
-            script.raw("ask", PRE, build_reply("claude", PRE, "ask")),
+            script.raw("ask", PRE, hook_of("claude").reply(PRE, "ask")),
             *([script.raw("both", PRE, deny | {"decision": "deny"})] if agent == "codex" else []),
             script.raw("halt", PRE, deny | {"continue": False}),
             "touch cell-next",

@@ -16,8 +16,8 @@ from pathlib import Path
 
 import pytest
 
+from node.base.agents.registry import get_agent
 from node.cli.setup.troubles import TROUBLES
-from node.hooks.replies import TESTED
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
@@ -414,7 +414,7 @@ def test_an_agent_that_is_missing_hidden_old_or_logged_out(mini: Node):
     (mini.user / ".claude/projects").mkdir(parents=True)
     start(mini)
     (hidden := mini.user / "new").mkdir()
-    oldest = TESTED["claude"][0]
+    oldest = get_agent("claude").tested[0]
     claude = program(mini, "claude", f'[ "$1" = update ] && echo {oldest} >~/version; cat ~/version').rename(
         mini.user / "package"
     )

@@ -8,6 +8,7 @@ class _Claude(Agent):
     title = "Claude Code"
     program = "claude"
     install = "npm install -g @anthropic-ai/claude-code"
+    update = "claude update"
     tested = ("2.1.332", "2.1.357")
     since = "0.1.0"
     marks = ("CLAUDECODE",)

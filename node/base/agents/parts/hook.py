@@ -1,5 +1,128 @@
-"""Interface of an agent's part ``hook``."""
+"""Interface of an agent's part ``hook``, which translates between the agent's words and the inner ones.
+
+The inner words for events, fields and tools are Claude Code's, because users' rules have them. The part is loaded at
+every tool call, so it must import nothing slow: not even ``json``, ``re``, ``typing`` or ``dataclasses``.
+"""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+    from typing import Any, Literal
+
+    Json = dict[str, Any]
+
+WAKE_EXIT_CODE = 2
+"""Exit code with which the hook for ``Idle`` brings a message, which is on its standard error."""
+
+
+class Reply:
+    """What the hook tells the agent to do. Its texts are valid Unicode.
+
+    Attributes:
+        event: The inner name of the event.
+        act: One of the part's ``acts`` for the event, or ``none`` if there is only a context.
+        text: The reason, the lessons or the message; never empty.
+        tool_input: Input that replaces the call's own, with the answers to a question; or None.
+        context: Text for the model, before or after a call; or empty.
+        mode: The permission mode after a plan that is allowed; or empty.
+    """
+
+    def __init__(self, event: str, act: str, text: str, tool_input: object, context: str, mode: str) -> None:
+        self.event, self.act, self.text = event, act, text
+        self.tool_input, self.context, self.mode = tool_input, context, mode
 
 
 class HookPart:
     """Translates the agent's events and tool calls, and the replies to them."""
+
+    events: tuple[str, ...]
+    """Inner names of the events at which the plugin starts the hook; all others are ignored."""
+    acts: Mapping[str, tuple[str, ...]]
+    """What the agent can be told to do, by event. Before a call, a missing ``ask`` or ``end_turn`` becomes ``deny``."""
+    answers: Literal["beside", "before", ""] = ""
+    """The hook for ``PermissionRequest`` waits beside the agent's open dialog, or before the dialog appears."""
+    quotes_at_stop = False
+    """The text of ``continue`` reaches the model as a hook's output. If not, it passes for the user's words."""
+    reports_call_folder = False
+    """An event's ``cwd`` is the folder that the model chose for the call, not the session's."""
+    writes_call_late = False
+    """A call and its cost may reach the transcript only while the hook runs, so a limit must wait for them."""
+    wake_trouble = "The agent did not take the wake-up."
+    """Sentence on why an idle session may not wake up for mail."""
+
+    def encode(self, reply: Reply) -> Json:
+        """Write a reply in the agent's form. An agent that does not understand a reply runs the call.
+
+        The default suits a plugin that HiveMesh writes in JavaScript.
+        """
+        return {"act": reply.act, "text": reply.text, "context": reply.context}
+
+    def is_interactive(self, fields: Json, environ: Mapping[str, str]) -> bool | None:
+        """Tell from the hook's input or environment if a person sits in front of the session; None if unknown."""
+        return None
+
+    def is_headless(self, words: Sequence[str]) -> bool:
+        """Tell from the arguments of the agent's process that it runs without a person."""
+        return False
+
+    def recognises(self, fields: Json) -> bool:
+        """Tell that an input is this agent's, for a hook that was set up by hand without ``--agent``."""
+        return False
+
+    def find_silent_run(self, parents: Sequence[int]) -> int:
+        """Return the hook's parent that is a run without a person and hides why its prompt is refused; else 0."""
+        return 0
+
+    def provider(self, environ: Mapping[str, str], cwd: str, transcript: str) -> object:
+        """Return the facts that identify a session's login and model provider; None if they are unknown.
+
+        Lessons are distilled from a session only by the provider that has seen it already.
+        """
+        return None
+
+    def can(self, event: str, act: str) -> bool:
+        """Check that the agent obeys an act at an event."""
+        return act in self.acts.get(event, ())
+
+    def has_dialog(self, interactive: bool | None, mode: str) -> bool:
+        """Check that the gate can ask in a session's own dialog; else its question waits in the inbox."""
+        return self.can("PreToolUse", "ask") and interactive is not False and mode != "dontAsk"
+
+    def reply(
+        self, event: str, act: str, text: str = "", tool_input: object = None, context: str = "", mode: str = ""
+    ) -> Json | None:
+        """Build the JSON for an act; None if the hook must print nothing."""
+        # Codex ignores a denial whose reason is empty or has half a surrogate pair.
+        text = _encodable(text) or f"HiveMesh: {act}."
+        if not self.can(event, act):
+            act = "deny" if event == "PreToolUse" and act in ("ask", "end_turn") else "none"
+        if event not in ("PreToolUse", "PostToolUse", "PostToolUseFailure"):
+            context = ""
+        if act == "none" and not context:
+            return None
+        return self.encode(Reply(event, act, text, tool_input, _encodable(context), mode))
+
+
+def common_form(reply: Reply) -> Json:
+    """Write a reply in the form that Claude Code introduced, as far as other agents have adopted it."""
+    if reply.act in ("stop", "continue"):
+        return {"decision": "block", "reason": reply.text}
+    fields: Json = {"hookEventName": reply.event}
+    if reply.act == "teach":
+        fields["additionalContext"] = reply.text
+    elif reply.event == "PermissionRequest":
+        fields["decision"] = (
+            {"behavior": "allow"} if reply.act == "allow" else {"behavior": "deny", "message": reply.text}
+        )
+    elif reply.act != "none":
+        verdict = "deny" if reply.act == "end_turn" else reply.act
+        fields.update(permissionDecision=verdict, permissionDecisionReason=reply.text)
+    if reply.context:
+        fields["additionalContext"] = reply.context
+    return {"hookSpecificOutput": fields}
+
+
+def _encodable(text: str) -> str:
+    return text.encode(errors="replace").decode().strip()

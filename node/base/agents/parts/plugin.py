@@ -1,5 +1,187 @@
-"""Interface of an agent's part ``plugin``."""
+"""Interface of an agent's part ``plugin``: the files that make the agent start HiveMesh's hook.
+
+The part only describes files. ``node.hooks.plugins`` installs, checks, repairs and removes them.
+"""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shlex
+from collections.abc import Callable, Mapping
+from pathlib import Path
+from typing import Any, NamedTuple, Protocol
+
+from mesh.base.errors import OurFault
+from node.base.agents.parts.hook import WAKE_EXIT_CODE
+from node.base.system.files import read_plain
+
+FILE_BYTES_MAX = 4 << 20
+"""Bytes of a file in an agent's folder; a larger one is refused."""
+TIMEOUT_S = 30
+"""Seconds after which an agent ends a hook and runs the call unchecked; the hook gives up long before."""
+PROMPT_TIMEOUT_S = 600 + TIMEOUT_S
+"""The same for a hook that holds a dialog back."""
+
+
+class Problem(NamedTuple):
+    """A reason why hooks do not work, and how to fix it."""
+
+    found: str
+    mend: str
+
+
+class Starts(NamedTuple):
+    """How a plugin starts HiveMesh. Nothing in it depends on the settings.
+
+    Attributes:
+        hook_argv: Returns the hook's arguments for the inner name of an event.
+        script: The file that these arguments run.
+        server: ``command``, ``args`` and ``env`` of the MCP server with HiveMesh's tools.
+        program: Shell words that start ``hivemesh``.
+        version: HiveMesh's version.
+    """
+
+    hook_argv: Callable[[str], list[str]]
+    script: str
+    server: Mapping[str, Any] = {}
+    program: str = ""
+    version: str = ""
+
+    def hook(self, event: str, *, wakes: bool = False) -> str:
+        """Return the shell line for an event; for ``Idle``, or with ``wakes``, it passes WAKE_EXIT_CODE on."""
+        # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every
+        # prompt.
+        otherwise, code = "exit 0", WAKE_EXIT_CODE
+        if wakes or event == "Idle":
+            otherwise = f"{{ [ $? = {code} ] && [ -r {shlex.quote(self.script)} ] && exit {code}; exit 0; }}"
+        return f"{shlex.join(self.hook_argv(event))} || {otherwise}"
+
+
+class Registration(Protocol):
+    """Edits of the user's settings, for an agent that loads no plugin without them. All may raise ``Usage``."""
+
+    def registration(self, source: str) -> str:
+        """Return the lines that are added for the plugin in the folder ``source``."""
+
+    def has_plugin(self, data: bytes, source: str) -> bool:
+        """Tell whether the settings enable that plugin."""
+
+    def with_plugin(self, data: bytes, source: str) -> bytes:
+        """Add these lines, and keep every other byte."""
+
+    def without_plugin(self, data: bytes, original_digest: str) -> bytes:
+        """Remove them again."""
+
+    def digest_of(self, data: bytes) -> str:
+        """Return the digest by which the original settings are recognised."""
 
 
 class PluginPart:
-    """Gives the files that make the agent start HiveMesh's hook."""
+    """Gives the files that make the agent start HiveMesh's hook. Paths are relative to :meth:`folder`."""
+
+    roots: tuple[str, ...]
+    """The only folders and files that are written. The first is a folder, where HiveMesh also keeps its own notes."""
+    hooks_file: str
+    """The file with the shell lines of the hooks; ``{version}`` stands for HiveMesh's version."""
+    servers_file = ""
+    """The JSON file with ``mcpServers`` that gives the agent HiveMesh's tools; empty if it gets none."""
+    used_sign = ""
+    """A folder that exists once the agent has had a session; empty if its folder itself is the sign."""
+    settings_file = "settings.json"
+    """The user's own settings."""
+    registration: Registration | None = None
+    """Edits them, if the agent does not find the plugin by itself."""
+    has_status_line = False
+    """:meth:`with_status_line` edits them."""
+    trust = ""
+    """What the user must do before the agent runs new hooks; empty if nothing."""
+
+    def files(self, starts: Starts) -> dict[str, str]:
+        """Build the plugin's files by their paths."""
+        raise NotImplementedError
+
+    def folder(self, sessions_folder: Path, environ: Mapping[str, str]) -> Path:
+        """Return the folder from which the agent loads plugins, given the one with its sessions."""
+        return sessions_folder
+
+    def hooks(self, starts: Starts) -> dict[str, Any]:
+        """Build the content of the hooks' file, for an agent that can also be given it in its arguments."""
+        raise NotImplementedError
+
+    def installed_command(self, data: bytes) -> str:
+        """Find the shell line for ``PreToolUse`` in the hooks' file; by default it is any JSON string there."""
+        found = re.search(rb'"((?:[^"\\\n]|\\.){1,9000} PreToolUse (?:[^"\\\n]|\\.)*+)"', data)
+        return str(parse_json(found[0]) or "") if found else ""
+
+    def why_off(self, folder: Path) -> Problem | None:
+        """Check from files alone that the agent's settings let it run the hooks; may raise ``MeshError``."""
+        return None
+
+    def check_consent(self, folder: Path, environ: Mapping[str, str], program: str) -> Problem | None:
+        """Check the same thoroughly; this may start the agent's program."""
+        return self.why_off(folder)
+
+    def trust_version(self, folder: Path) -> object:
+        """With ``trust``, return a value that changes whenever the agent's trust may."""
+        return None
+
+    def project_switch(self, project: Path) -> tuple[Path, str] | None:
+        """Find the file and key by which a project switches the hooks off."""
+        return None
+
+    def with_status_line(self, data: bytes | None, saved_input: str | None) -> bytes | None:
+        """Make the settings' status line save the quota in a file, or with None no longer; may raise ``Usage``."""
+        return data
+
+    def outdated_files(self, starts: Starts) -> dict[str, tuple[str, str]]:
+        """List files of an older HiveMesh that are replaced unasked, each with its old and its new content."""
+        return {}
+
+
+def read_file(path: Path) -> bytes | None:
+    """Read a file in an agent's folder; None if it does not exist.
+
+    Raises:
+        OurFault: It exists and cannot be read.
+    """
+    data = read_plain(path, FILE_BYTES_MAX + 1, follow=True)
+    if data is None and os.path.exists(path):
+        raise OurFault(f"{path} is not a file that can be read", hint="check its type and permissions")
+    return data
+
+
+def parse_json(data: bytes | None) -> Any:
+    """Parse a file's content; None if it is missing or no JSON."""
+    try:
+        return json.loads((data or b"").decode("utf-8-sig", errors="replace"))
+    except (ValueError, RecursionError):
+        return None
+
+
+def json_text(value: object) -> str:
+    """Write the content of a JSON file."""
+    return json.dumps(value, indent=2) + "\n"
+
+
+def at(value: Any, *keys: str | int) -> Any:
+    """Return a part of a JSON value; None if the value has another shape."""
+    try:
+        for key in keys:
+            value = value[key]
+    except (LookupError, TypeError):
+        return None
+    return value
+
+
+def manifest(version: str) -> dict[str, Any]:
+    """Describe the plugin to the agent."""
+    about = "Status, inbox, rules and tools of HiveMesh"
+    return {"name": "hivemesh", "version": version, "description": about, "author": {"name": "HiveMesh"}}
+
+
+def first_command(data: bytes, event: str) -> str:
+    """Read an event's first shell line from a ``hooks.json`` in the form that Claude Code introduced."""
+    command = at(parse_json(data), "hooks", event, 0, "hooks", 0, "command")
+    return command if isinstance(command, str) else ""

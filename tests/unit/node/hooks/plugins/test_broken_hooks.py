@@ -14,13 +14,14 @@ from types import SimpleNamespace
 
 import pytest
 
+from node.base.agents.parts.plugin import Problem
 from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.last_event import note_heard
 from node.hooks.plugins import broken_hooks
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
 from node.hooks.plugins.install import Plugin, find_plugins
-from node.hooks.plugins.verify import Problem, check_files, probe_tools
+from node.hooks.plugins.verify import check_files, probe_tools
 from node.machines.doctor import watch_protections
 
 TRUST = '\n[hooks.state."hivemesh@hivemesh:hooks/hooks.json:stop:0:0"]\ntrusted_hash = "x"\n'
@@ -38,7 +39,7 @@ def install(top: Path, agent: str, python: str = sys.executable, script: str = c
         other.setattr(command, "SCRIPT", script)
         plugin(top, agent).install(1)
     if agent == "codex":
-        with plugin(top, agent).config_file.open("a") as file:
+        with plugin(top, agent).settings_file.open("a") as file:
             file.write(TRUST)
 
 
@@ -96,7 +97,7 @@ def test_what_a_person_removed_stays_removed(tmp_path: Path, agent: str):
 
 def test_what_a_person_switched_off_stays_off(tmp_path: Path):
     install(tmp_path, "codex", python="/gone")
-    config = plugin(tmp_path, "codex").config_file
+    config = plugin(tmp_path, "codex").settings_file
     config.write_text(config.read_text().replace("enabled = true", "enabled = false"))
     assert "does not enable the plugin" in left_alone(tmp_path, "codex")
     shutil.rmtree(tmp_path / "home")

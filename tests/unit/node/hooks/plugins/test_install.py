@@ -11,10 +11,10 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base.agents.codex.registration import digest_of, has_trust, with_plugin, without_plugin
 from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.plugins import content, install
-from node.hooks.plugins.codex_config import digest_of, has_trust, with_plugin, without_plugin
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.receipts import installed_agents, installed_since_ms
 from node.hooks.plugins.verify import check_consent, check_files
@@ -56,7 +56,7 @@ def test_later_edits_of_codexs_settings_stay(later: bytes):
     ("data", "cause"), [(b"a = ", "TOML"), ("a = 1".encode("utf-16"), "UTF-8"), (b"plugins = {}", "no table")]
 )
 def test_settings_that_cannot_be_edited_stop_the_installation(tmp_path: Path, data: bytes, cause: str):
-    plugin(tmp_path).config_file.write_bytes(data)
+    plugin(tmp_path).settings_file.write_bytes(data)
     with pytest.raises(Usage, match=f"config.toml.*{cause}"):
         plugin(tmp_path).install(1)
     assert [path.name for path in tmp_path.rglob("*")] == ["codex", "config.toml"]
@@ -66,11 +66,11 @@ def test_linked_settings_stay_a_link_and_keep_their_mode(tmp_path: Path):
     real = tmp_path / "dotfile"
     real.touch()
     real.chmod(0o640)
-    plugin(tmp_path).config_file.symlink_to(real)
+    plugin(tmp_path).settings_file.symlink_to(real)
     plugin(tmp_path).install(1)
     assert b"hivemesh" in real.read_bytes()
     plugin(tmp_path).remove()
-    assert (plugin(tmp_path).config_file.readlink(), real.read_bytes(), real.stat().st_mode & 0o777) == (
+    assert (plugin(tmp_path).settings_file.readlink(), real.read_bytes(), real.stat().st_mode & 0o777) == (
         real,
         b"",
         0o640,
@@ -110,7 +110,7 @@ def test_files_of_the_user_and_of_another_home_are_never_replaced_or_deleted(tmp
 def test_an_upgrade_deletes_the_copy_of_the_older_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     with monkeypatch.context() as older:
         older.setattr(install, "VERSION", "0.0.1")
-        older.setattr(content.loaded_folder, "__defaults__", ("0.0.1",))
+        older.setattr(content, "VERSION", "0.0.1")
         plugin(tmp_path).install(1)
     assert "version 0.0.1" in str(check_files(plugin(tmp_path)))
     plugin(tmp_path).install(2)

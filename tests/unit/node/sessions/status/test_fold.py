@@ -7,10 +7,10 @@ from hypothesis import given, settings
 from hypothesis import strategies as st
 
 from node.base.agents.pricing import PRICES
+from node.base.agents.registry import hook_of
 from node.base.journal.store import Entry
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
-from node.hooks.protocol import EVENTS
 from node.sessions.history import SessionHistory
 from node.sessions.status.conflicts_and_unguarded import HEARD_MAX
 from node.sessions.status.hook_state import ACTORS_MAX, MAIN, HookLog
@@ -348,7 +348,7 @@ def test_no_session_is_marked_falsely(cause):
 _TEXT = st.sampled_from(["", "a", "\x1b", "\U0001f41d" * 128])
 _EVENT = st.builds(
     event,
-    st.sampled_from([*EVENTS["claude"], "Interrupt"]),
+    st.sampled_from([*hook_of("claude").events, "Interrupt"]),
     st.integers(0, 50),
     tool=_TEXT,
     call_id=_TEXT,

@@ -15,10 +15,9 @@ from collections.abc import Container, Iterator
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.agents.parts.plugin import FILE_BYTES_MAX
 
 PLUGIN_ID = "hivemesh@hivemesh"
-FILE_BYTES_MAX = 4 << 20
-"""Bytes of the file; a larger one is refused."""
 _REGISTRATION = rb"\[(marketplaces\.hivemesh|plugins\.hivemesh@hivemesh)\]"
 _TRUST = rb"\[hooks\.state\.hivemesh@hivemesh:"
 _OWN_KEYS = "source|source_type|last_updated|last_revision|enabled|trusted_\\w+"

@@ -11,29 +11,23 @@ import re
 import shlex
 
 from mesh.base.errors import Usage
-from node.base.home.paths import Home
 
 _START = """hivemesh_in=$(cat); case $hivemesh_in in *'"rate_limits"'*) printf %s "$hivemesh_in" 2>/dev/null >"""
 _THEN = """;; esac; printf '%s\\n' "$hivemesh_in" | eval """
 _WRAPPED = re.compile(f"{re.escape(_START)}.*?{re.escape(_THEN)}(.*)", re.DOTALL)
 
 
-def saved_input(home: Home) -> str:
-    """Return the file with the latest input of a status line that stated a quota."""
-    return f"{home.gate_dir}/heard-quota"
-
-
-def with_status_line(data: bytes | None, home: Home | None) -> bytes | None:
+def with_status_line(data: bytes | None, saved_input: str | None) -> bytes | None:
     """Edit the content of ``settings.json``; it is returned as it is if nothing changes.
 
     Args:
         data: The content; None if there is no such file.
-        home: The home that the status line reports to; None leaves only the person's own.
+        saved_input: The file in which the status line saves its input; None leaves only the person's own.
 
     Raises:
         Usage: The settings, or their status line, are not as Claude Code expects them.
     """
-    if home is None and b"hivemesh_in=" not in (data or b""):
+    if saved_input is None and b"hivemesh_in=" not in (data or b""):
         return data
     try:
         text = (data or b"").decode("utf-8-sig").strip() or "{}"
@@ -44,7 +38,7 @@ def with_status_line(data: bytes | None, home: Home | None) -> bytes | None:
             [own] = shlex.split(wrapped[1])
     except (ValueError, TypeError, AttributeError, RecursionError):
         raise Usage("it is not JSON with a valid statusLine", hint="correct that file") from None
-    command = f"{_START}{shlex.quote(saved_input(home))}{_THEN}{shlex.quote(own)}" if home else own
+    command = f"{_START}{shlex.quote(saved_input)}{_THEN}{shlex.quote(own)}" if saved_input else own
     if command == before:
         return data
     settings["statusLine"] = line | {"command": command}

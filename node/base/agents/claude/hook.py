@@ -1,0 +1,66 @@
+"""Claude Code's hook events and replies. Every act is tested against the real agent."""
+
+from __future__ import annotations
+
+from node.base.agents.parts.hook import HookPart, Reply, common_form
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from node.base.agents.parts.hook import Json
+
+
+class _Hook(HookPart):
+    events = (
+        "SessionStart", "UserPromptSubmit", "PreToolUse", "PermissionRequest", "PostToolUse", "SubagentStart",
+        "SubagentStop", "PreCompact", "PostCompact", "Stop", "SessionEnd", "PostToolUseFailure", "Notification",
+        "StopFailure", "Idle",
+    )  # fmt: skip
+    acts = {
+        "SessionStart": ("teach", "stop"),
+        "UserPromptSubmit": ("teach", "stop"),
+        "PreToolUse": ("deny", "end_turn", "ask", "allow"),
+        "PermissionRequest": ("deny", "allow"),
+        "Stop": ("continue",),
+    }
+    answers = "beside"
+    quotes_at_stop = True
+    writes_call_late = True
+    wake_trouble = (
+        "Claude Code holds wake-ups back after several in a row, and may be set to refuse messages from outside."
+    )
+
+    def encode(self, reply: Reply) -> Json:
+        if (reply.event, reply.act) == ("SessionStart", "stop"):
+            return {"systemMessage": reply.text}
+        if reply.act == "continue":
+            return {"hookSpecificOutput": {"hookEventName": reply.event, "additionalContext": reply.text}}
+        encoded = common_form(reply)
+        if reply.act == "end_turn":
+            encoded |= {"continue": False, "stopReason": reply.text}
+        if (reply.event, reply.act) == ("PermissionRequest", "allow"):
+            decision = encoded["hookSpecificOutput"]["decision"]
+            if reply.tool_input:
+                decision["updatedInput"] = reply.tool_input
+            if reply.mode:
+                decision["updatedPermissions"] = [{"type": "setMode", "mode": reply.mode, "destination": "session"}]
+        return encoded
+
+    def is_interactive(self, fields: Json, environ: Mapping[str, str]) -> bool | None:
+        entrypoint = environ.get("CLAUDE_CODE_ENTRYPOINT", "")
+        if entrypoint == "cli":
+            return True
+        return False if entrypoint.startswith("sdk-") else None
+
+    def is_headless(self, words: Sequence[str]) -> bool:
+        has_prompt_tool = any(word.startswith("--permission-prompt-tool") for word in words)
+        return ("-p" in words or "--print" in words) and not has_prompt_tool
+
+    def provider(self, environ: Mapping[str, str], cwd: str, transcript: str) -> object:
+        from node.base.agents.claude.provider import provider_facts
+
+        return provider_facts(environ, cwd)
+
+
+PART = _Hook()

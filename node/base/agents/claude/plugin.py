@@ -1,0 +1,144 @@
+"""The plugin for Claude Code, which loads one below ``skills/`` by itself."""
+
+from __future__ import annotations
+
+import json
+import re
+import subprocess
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from node.base.agents.claude.hook import PART as HOOK
+from node.base.agents.claude.status_line import with_status_line
+from node.base.agents.parts.plugin import (
+    FILE_BYTES_MAX,
+    TIMEOUT_S,
+    PluginPart,
+    Problem,
+    Starts,
+    at,
+    first_command,
+    json_text,
+    manifest,
+    parse_json,
+    read_file,
+)
+from node.base.agents.say_label import WAKE_PREFIX, WAKE_SUMMARY
+from node.base.agents.slash_commands import COMMANDS, END, INSTRUCTION, TRIAGE_ABOUT, triage_text
+from node.base.system.files import read_plain
+
+OLDEST = (2, 1, 157)
+"""First version of Claude Code that loads a plugin below ``skills/``."""
+_ROOT = "skills/hivemesh"
+_WAKING = {"asyncRewake": True, "rewakeMessage": WAKE_PREFIX, "rewakeSummary": WAKE_SUMMARY}
+_WEEK_S = 7 * 86_400
+_OLD_NAMES = {"brain": "gate", "brain-stats": "stats", "auto-insights": "insights"}
+"""Names that claudectl has for three of the slash commands."""
+
+
+class _Plugin(PluginPart):
+    roots = (_ROOT,)
+    hooks_file = f"{_ROOT}/hooks/hooks.json"
+    servers_file = f"{_ROOT}/.mcp.json"
+    used_sign = "projects"
+    has_status_line = True
+
+    def files(self, starts: Starts) -> dict[str, str]:
+        return {
+            self.hooks_file: json_text(self.hooks(starts)),
+            self.servers_file: json_text({"mcpServers": {"hivemesh": starts.server}}),
+            **{f"{_ROOT}/{name}": text for name, text in _command_files(starts.program).items()},
+            f"{_ROOT}/.claude-plugin/plugin.json": json_text(manifest(starts.version)),
+        }
+
+    def hooks(self, starts: Starts) -> dict[str, Any]:
+        hooks = {event: [_handler(starts, event)] for event in HOOK.events}
+        waiter = hooks.pop("Idle")
+        # A wake-up uses the waiter up, and no Stop follows a turn that the gate or the user ends.
+        for event in ("SessionStart", "UserPromptSubmit", "Stop"):
+            hooks[event] += waiter
+        return {"hooks": {event: [{"hooks": handlers}] for event, handlers in hooks.items()}}
+
+    def installed_command(self, data: bytes) -> str:
+        return first_command(data, "PreToolUse")
+
+    def why_off(self, folder: Path) -> Problem | None:
+        path = folder / self.settings_file
+        settings = parse_json(read_file(path))
+        if at(settings, "disableAllHooks") is True:
+            return Problem(f"{path} switches all hooks off", "delete disableAllHooks there")
+        if at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
+            return Problem(f"{path} switches the plugin off", "claude plugin enable hivemesh@skills-dir")
+        return None
+
+    def check_consent(self, folder: Path, environ: Mapping[str, str], program: str) -> Problem | None:
+        return self.why_off(folder) or _check_version(environ, program)
+
+    def project_switch(self, project: Path) -> tuple[Path, str] | None:
+        for name in ("settings.local.json", "settings.json"):  # The first that has the key wins.
+            path = project / ".claude" / name
+            value = at(parse_json(read_plain(path, FILE_BYTES_MAX, follow=True)), "disableAllHooks")
+            if value is not None:
+                return (path, "disableAllHooks") if value is True else None
+        return None
+
+    def with_status_line(self, data: bytes | None, saved_input: str | None) -> bytes | None:
+        return with_status_line(data, saved_input)
+
+
+def _handler(starts: Starts, event: str) -> dict[str, Any]:
+    command = starts.hook(event, wakes=event == "SessionEnd")  # See node.hooks.stop_reason.
+    timeout_s = _WEEK_S if event in ("PermissionRequest", "Idle") else TIMEOUT_S
+    handler = {"type": "command", "command": command, "timeout": timeout_s}
+    return {**handler, **_WAKING} if event == "Idle" else handler
+
+
+def _command_files(program: str) -> dict[str, str]:
+    files = {
+        f"commands/{name}.md": _slash_command(f"{program} slash {name}", hint, about)
+        for name, (hint, about) in COMMANDS.items()
+    }
+    files |= {f"commands/{old}.md": files[f"commands/{name}.md"] for old, name in _OLD_NAMES.items()}
+    triage = triage_text(program, "Run these commands:")
+    return files | {"agents/triage.md": f"---\nname: triage\ndescription: {TRIAGE_ABOUT}\ntools: Bash\n---\n{triage}"}
+
+
+def _slash_command(command: str, hint: str, about: str) -> str:
+    """Write a command of Claude Code, which puts the arguments in as they are; in a quoted here-document no shell reads
+    them.
+    """
+    head = {
+        "description": about,
+        **({"argument-hint": hint} if hint else {}),
+        "disable-model-invocation": True,
+        "allowed-tools": [f"Bash({command}:*)"],
+    }
+    lines = "".join(f"{key}: {json.dumps(value, ensure_ascii=False)}\n" for key, value in head.items())
+    run = f"```!\n{command} <<'{END}'\n$ARGUMENTS\n{END}\n```" if hint else f"!`{command} </dev/null`"
+    return f"---\n{lines}---\n{INSTRUCTION}\n{run}\n"
+
+
+def _check_version(environ: Mapping[str, str], program: str) -> Problem | None:
+    """Check Claude Code's program, if there is one, by ``--version``, which writes nothing into its folder."""
+    try:
+        done = subprocess.run(
+            [program, "--version"],
+            stdin=subprocess.DEVNULL,
+            env=environ,
+            cwd="/",
+            capture_output=True,
+            timeout=TIMEOUT_S,
+            check=False,
+        )
+    except (OSError, subprocess.SubprocessError):
+        return None
+    found = re.match(rb"(\d{1,9})\.(\d{1,9})\.(\d{1,9})", done.stdout)
+    if found and tuple(map(int, found.groups())) < OLDEST:
+        return Problem(
+            f"Claude Code {found[0].decode()} is too old to load the plugin, so no rule holds", "claude update"
+        )
+    return None
+
+
+PART = _Plugin()

@@ -1,0 +1,61 @@
+"""Codex's hook events and replies. Every act is tested against the real agent.
+
+Codex ignores ``ask``, and a denial with any further field; then it runs the call.
+"""
+
+from __future__ import annotations
+
+from node.base.agents.parts.hook import HookPart, Reply, common_form
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping, Sequence
+
+    from node.base.agents.parts.hook import Json
+
+
+class _Hook(HookPart):
+    events = (
+        "SessionStart", "UserPromptSubmit", "PreToolUse", "PermissionRequest", "PostToolUse", "SubagentStart",
+        "SubagentStop", "PreCompact", "PostCompact", "Stop", "SessionEnd", "Interrupt",
+    )  # fmt: skip
+    acts = {
+        "SessionStart": ("teach",),
+        "UserPromptSubmit": ("teach", "stop"),
+        "PreToolUse": ("deny",),
+        "PermissionRequest": ("deny", "allow", "advise"),
+        "Stop": ("continue",),
+    }
+    answers = "before"
+    reports_call_folder = True
+    wake_trouble = (
+        "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."
+    )
+
+    def encode(self, reply: Reply) -> Json:
+        return {"systemMessage": reply.text} if reply.act == "advise" else common_form(reply)
+
+    def is_headless(self, words: Sequence[str]) -> bool:
+        return "exec" in words or "e" in words[:1]
+
+    def recognises(self, fields: Json) -> bool:
+        return "turn_id" in fields or str(fields.get("transcript_path")).rpartition("/")[2].startswith("rollout-")
+
+    def find_silent_run(self, parents: Sequence[int]) -> int:
+        for pid in parents:
+            try:
+                with open(f"/proc/{pid}/cmdline", "rb") as file:
+                    program, *words = file.read(1 << 16).decode(errors="replace").split("\0")
+            except OSError:
+                break
+            if program.rpartition("/")[2].startswith("codex"):
+                return pid if self.is_headless(words) else 0
+        return 0
+
+    def provider(self, environ: Mapping[str, str], cwd: str, transcript: str) -> object:
+        from node.base.agents.codex.provider import provider_facts
+
+        return provider_facts(environ, transcript)
+
+
+PART = _Hook()

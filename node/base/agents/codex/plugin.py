@@ -1,0 +1,130 @@
+"""The plugin for Codex: a local marketplace and the copy in its cache, as ``codex plugin add`` would leave them.
+
+That command is not used, because it also leaves files that cannot be told from Codex's own. Codex stops trusting a hook
+that has changed.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Mapping
+from pathlib import Path
+from typing import Any
+
+from node.base.agents.codex import registration as config
+from node.base.agents.codex.hook import PART as HOOK
+from node.base.agents.parts.plugin import (
+    PROMPT_TIMEOUT_S,
+    TIMEOUT_S,
+    PluginPart,
+    Problem,
+    Starts,
+    at,
+    first_command,
+    json_text,
+    manifest,
+    read_file,
+)
+from node.base.agents.slash_commands import COMMANDS, END, INSTRUCTION, TRIAGE_ABOUT, triage_text
+
+CALL_S = 660
+"""Seconds that Codex waits for one of the tools; then it cancels the call."""
+_SOURCE, _LOADED = "hivemesh/plugin", "plugins/cache/hivemesh/hivemesh/{version}"
+# Codex warns about a longer time for the last two.
+_TIMEOUTS_S = {"PermissionRequest": PROMPT_TIMEOUT_S, "SessionEnd": 3, "Interrupt": 3}
+_OUTSIDE = "It needs a local socket, so ask to run it outside the sandbox."
+
+
+class _Plugin(PluginPart):
+    roots = ("hivemesh", "plugins/cache/hivemesh")
+    hooks_file = f"{_LOADED}/hooks/hooks.json"
+    servers_file = f"{_LOADED}/.mcp.json"
+    used_sign = "sessions"
+    settings_file = "config.toml"
+    registration = config
+    trust = "in Codex, run /hooks once and trust them"
+
+    def files(self, starts: Starts) -> dict[str, str]:
+        plugin = {
+            "hooks/hooks.json": json_text(self.hooks(starts)),
+            ".mcp.json": _servers(starts),
+            **_skills(starts.program),
+            ".codex-plugin/plugin.json": json_text(manifest(starts.version)),
+        }
+        entry = {"name": "hivemesh", "source": {"source": "local", "path": "./plugin"}}
+        files = {"hivemesh/.agents/plugins/marketplace.json": json_text({"name": "hivemesh", "plugins": [entry]})}
+        return files | {f"{folder}/{name}": text for folder in _copies(starts) for name, text in plugin.items()}
+
+    def hooks(self, starts: Starts) -> dict[str, Any]:
+        def handler(event: str) -> dict[str, Any]:
+            return {"type": "command", "command": starts.hook(event), "timeout": _TIMEOUTS_S.get(event, TIMEOUT_S)}
+
+        return {"hooks": {event: [{"hooks": [handler(event)]}] for event in HOOK.events}}
+
+    def installed_command(self, data: bytes) -> str:
+        return first_command(data, "PreToolUse")
+
+    def why_off(self, folder: Path) -> Problem | None:
+        if config.has_trust(read_file(folder / self.settings_file) or b""):
+            return None
+        return Problem(f"the hooks in {folder} are not trusted yet", self.trust)
+
+    def check_consent(self, folder: Path, environ: Mapping[str, str], program: str) -> Problem | None:
+        # Codex fills its folder at every start, so it is asked only where it has run.
+        if problem := self.why_off(folder):
+            return Problem(f"{problem.found}, so Codex skips them", problem.mend)
+        import trio
+
+        from node.base.agents.codex.server import ask_new_server
+
+        answer = trio.run(ask_new_server, folder, environ, "hooks/list", {"cwds": [str(folder)]}, program)
+        listed = at(answer, "data", 0, "hooks")
+        ours = [hook for hook in listed if at(hook, "pluginId") == config.PLUGIN_ID] if isinstance(listed, list) else []
+        if not ours:
+            mend = f"switch on `hooks` and `plugins` under [features] in {folder / self.settings_file}"
+            return Problem("Codex does not load the hooks", mend)
+        running = sum(one.get("enabled") is True and one.get("trustStatus") in ("trusted", "managed") for one in ours)
+        if running < (wanted := len(HOOK.events)):
+            return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {folder}", self.trust)
+        return None
+
+    def trust_version(self, folder: Path) -> object:
+        return config.hook_settings(read_file(folder / self.settings_file) or b"")
+
+    def outdated_files(self, starts: Starts) -> dict[str, tuple[str, str]]:
+        """Give the plugin of version 0.2.0 the approval that its tools had by their hints."""
+        change = _servers(starts, approved=False), _servers(starts)
+        return {f"{folder}/.mcp.json": change for folder in _copies(starts)}
+
+
+def _copies(starts: Starts) -> tuple[str, str]:
+    return _SOURCE, _LOADED.format(version=starts.version)
+
+
+def _servers(starts: Starts, *, approved: bool = True) -> str:
+    # Codex would give up a call after a minute, but one may queue for a claim.
+    server = {**starts.server, "tool_timeout_sec": CALL_S}
+    # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
+    if approved:
+        server["default_tools_approval_mode"] = "approve"
+    return json_text({"mcpServers": {"hivemesh": server}})
+
+
+def _skills(program: str) -> dict[str, str]:
+    files: dict[str, str] = {}
+    for name, (hint, about) in COMMANDS.items():
+        command = f"{program} slash {name}"
+        run = f"{command} <<'{END}'\n{END}" if hint else f"{command} </dev/null"
+        between = f" Put the user's arguments, if any ({hint}), unchanged on a line between the two." if hint else ""
+        files |= _skill(name, about, f"Run this command. {_OUTSIDE}{between}\n\n```\n{run}\n```\n\n{INSTRUCTION}")
+    return files | _skill("triage", TRIAGE_ABOUT, triage_text(program, f"Run each of these. {_OUTSIDE}"))
+
+
+def _skill(name: str, about: str, text: str) -> dict[str, str]:
+    """Write a skill of Codex that is in no context until the user names it."""
+    return {
+        f"skills/{name}/SKILL.md": f"---\nname: {name}\ndescription: {about} (HiveMesh)\n---\n{text}",
+        f"skills/{name}/agents/openai.yaml": "policy:\n  allow_implicit_invocation: false\n",
+    }
+
+
+PART = _Plugin()

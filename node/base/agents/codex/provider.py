@@ -1,0 +1,36 @@
+"""The facts that identify the login and provider of a session of Codex."""
+
+from __future__ import annotations
+
+import os
+
+from node.base.agents.json_settings import FILE_BYTES_MAX, read_json
+from node.base.system.disk import read_start
+from node.base.system.fast_json import loads
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Mapping
+
+
+def provider_facts(environ: Mapping[str, str], transcript: str) -> object:
+    """List folder, keys, addresses and account; a transcript names a provider that an option chose."""
+    import tomllib  # slow to import
+
+    folder = environ.get("CODEX_HOME") or f"{environ.get('HOME', '')}/.codex"
+    config = tomllib.loads((read_start(f"{folder}/config.toml", FILE_BYTES_MAX) or b"").decode("utf-8-sig"))
+    config |= config.get("profiles", {}).get(config.get("profile"), {})
+    name = config.get("model_provider", "openai")
+    if transcript:
+        first_line = (read_start(transcript, 1 << 20) or b"").partition(b"\n")[0]
+        name = loads(first_line)["payload"]["model_provider"]
+    provider = config.get("model_providers", {}).get(name, {})
+    variables = [provider.get("env_key", ""), *provider.get("env_http_headers", {}).values()]
+    facts = [os.path.realpath(folder), name, provider, [environ.get(one) for one in variables]]
+    if name == "openai":
+        facts += [environ.get("OPENAI_BASE_URL") or config.get("openai_base_url"), config.get("chatgpt_base_url")]
+    if name == "openai" or provider.get("requires_openai_auth"):
+        login = read_json(f"{folder}/auth.json")
+        account = (login.get("tokens") or {}).get("account_id")
+        facts.append(environ.get("CODEX_API_KEY") or account or login.get("OPENAI_API_KEY"))
+    return facts
