@@ -13,7 +13,8 @@ from typing import Any
 
 from node.cli.client import NodeError, call
 from node.cli.console import Console, columns_of, shown
-from node.cli.tasks.inbox import ANSWER_BYTES_MAX, quoted_text
+from node.cli.tasks.inbox import ANSWER_BYTES_MAX
+from node.cli.tasks.item_text import quoted_text
 
 SETTLE_S = 0.5
 """Time for which a prompt is on the screen before keys count, since earlier ones were meant for something else."""

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import re
 import sys
 from collections.abc import Mapping
 from datetime import UTC, datetime
@@ -17,16 +18,16 @@ from node.cli.lists import Listing, fields, filters_of
 from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.table import machine, print_table
+from node.cli.tasks.item_text import has_choices, item_notes, quoted_text, ready_words
 from node.cli.tasks.task_report import answer_command
-from node.cli.text_width import width_of
 from node.cli.unheard import empty_note
 from node.cli.watch import watch
+from node.inbox.items.offers import action_of, answer_arguments, offered
 
 ANSWER_BYTES_MAX = 4096
 """Bytes of an answer; a longer one is a usage error."""
 LISTED_BYTES_MAX = 4096
 """Bytes of an item that the table shows in full; of a longer one it shows the start, and ``inbox ID`` all."""
-START_LINES = 12
 ITEMS_NAMED_MAX = 5
 _ALL_BYTES = 1 << 31
 ITEMS = Listing(
@@ -52,6 +53,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument("answer", metavar="allow|deny|TEXT", help="the answer; a text answers a question")
         parser.add_argument(
             "more", metavar="TEXT", nargs="*", default=[], help="the answers to the item's further questions"
+        )
+        parser.add_argument(
+            "--pick", action="store_true", help="numbers such as 2 or 1,3 always mean choices, and never your own words"
         )
     parser.add_argument(
         "--always",
@@ -101,16 +105,18 @@ def _print_listing(console: Console, found: Any, arguments: argparse.Namespace) 
 def _print_inbox(console: Console, found: list[dict[str, Any]], arguments: argparse.Namespace) -> None:
     empty = "no such items" if filters_of(arguments) else "nothing waits for you"
     now = datetime.now(UTC)
+    found = sorted(map(offered, found), key=lambda row: not row["actionable"])
+    ready = [] if arguments.id or arguments.limit or filters_of(arguments) else _ready(console)
     rows = [
         (
             str(row["id"])[:12],
             row["kind"],
             machine(row),
-            age((now - datetime.fromisoformat(row["since"])).total_seconds()),
+            age((now - datetime.fromisoformat(row["since"])).total_seconds() if row["since"] else None),
         )
-        for row in found
+        for row in (*found, *ready)
     ]
-    below = [item_lines(console, row, now) for row in found]
+    below = [item_lines(console, row, now) for row in found] + [_ready_lines(console, row) for row in ready]
     print_table(
         console,
         ("ID", "KIND", "MACHINE", "SINCE"),
@@ -118,6 +124,21 @@ def _print_inbox(console: Console, found: list[dict[str, Any]], arguments: argpa
         empty="" if rows else empty_note(console, "prompts", empty),
         below=below,
     )
+
+
+def _ready(console: Console) -> Any:
+    """List the finished work that waits; an agent and a node of an older version get none."""
+    try:
+        return call(console.home, "ready")
+    except NodeError:
+        return []
+
+
+def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
+    short = row["id"][:12]
+    take = f"hivemesh job accept {short}" if row["kind"] == "job" else f"hivemesh apply {short}"
+    title = quoted_text({"command": row["title"].partition("\n")[0], "form": "text", "complete": True}, console.columns)
+    return [ready_words(row), *title, console.advice(f"hivemesh diff {short}, then {take}")]
 
 
 def _print_hooks(console: Console) -> None:
@@ -146,60 +167,32 @@ def item_lines(console: Console, row: Mapping[str, Any], now: datetime) -> list[
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
     lines = [str(row["what"]), *quoted_text(row, console.columns), *item_notes(row, now)]
     if row.get("can_answer") is False and not row.get("how"):
-        return [*lines, answer_elsewhere(row)]
+        return [*lines, _why_not(row)]
+    if has_choices(row) and row["can_answer"] and row["mode"] not in ("decision", "screen"):
+        numbers = " ".join("NUMBER" if one["choices"] else '"TEXT"' for one in row["asked"])
+        lines.append(console.advice(f"to choose: hivemesh inbox answer {row['id'][:12]} --pick {numbers}"))
     return [*lines, console.advice(row.get("how") or answer_command(row))]
 
 
-def answer_elsewhere(row: Mapping[str, Any]) -> str:
-    """Return the advice for an item that cannot be allowed on this machine."""
-    return str(row.get("how") or f"answer on {row['name']} or on another machine; this one requested the task")
+def _why_not(row: Mapping[str, Any]) -> str:
+    return str(row.get("how") or offered(row)["actions"][0]["refused"])
 
 
-def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
-    """Return the gate's reason, the hive's advice and the deadline of an item, not escaped."""
-    lines = []
-    if names := sorted({one["name"] for one in row.get("covers") or ()} - {row.get("name")}):
-        lines.append(f"agents wait for this on {', '.join(names)} too")
-    if row.get("why"):
-        lines.append(f"gate: {row['why']}")
-    if advice := row.get("advice"):
-        opening = "hive: " if advice["advice"] == "none" else f"advice: {advice['advice']}; "
-        reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]
-        lines.append(opening + "; ".join(reason["text"] for reason in reasons))
-    if row.get("until") and row["mode"] != "there":
-        left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
-        lines.append("denied for now; allow lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
-    return lines
-
-
-def quoted_text(row: Mapping[str, Any], columns: int | None) -> list[str]:
-    """Format an item's text. Each line of a session's text has a mark in front, so that none can pass for HiveMesh's
-    own.
-    """
-    text, form = str(row["command"]), row.get("form")
-    if not text or not form:
-        return [text if row["kind"] == "question" else f"$ {text}"] if text else []
-    lines = text.expandtabs(4).split("\n")
-    if not row["complete"] and len(lines) > START_LINES:
-        lines[START_LINES:] = ["..."]
-    quoted = []
-    for line in lines:
-        first, *further = _pieces(shown(line), max(8, columns - 6), between_words=form == "text") if columns else [line]
-        quoted += [f"{'$' if form == 'command' else '|'} {first}", *(f"> {piece}" for piece in further)]
-    return quoted
-
-
-def _pieces(line: str, columns: int, *, between_words: bool) -> list[str]:
-    """Break a line into pieces of a width, without dropping a character."""
-    pieces, used = [""], 0
-    for char in line:
-        used += width_of(char)
-        if used > columns:
-            head, space, word = pieces[-1].rpartition(" ")
-            pieces[-1:] = [head + space, word] if between_words and head.strip() else [pieces[-1], ""]
-            used = width_of(pieces[-1] + char)
-        pieces[-1] += char
-    return pieces
+def _picked(item: Mapping[str, Any], texts: list[str]) -> dict[str, Any]:
+    """Build the arguments for answers of which the numbers are choices."""
+    action = action_of(item, "answer")
+    if action is None:
+        raise Usage("that item has no choices", hint=item.get("how") or answer_command(item))
+    if action["refused"] or not item["asked"]:
+        raise Refused("that item cannot be answered yet", hint=_why_not(item))
+    if len(texts) != len(item["asked"]):
+        raise Usage(f"that item takes {counted(len(item['asked']), 'answer')}, not {len(texts)}")
+    choices, words = [], []
+    for question, text in zip(item["asked"], texts, strict=True):
+        is_choice = question["choices"] and re.fullmatch("[0-9, ]+", text)
+        choices.append(",".join(re.findall("[0-9]+", text)) if is_choice else "")
+        words.append("" if is_choice else text)
+    return answer_arguments(item, action, {"choices": choices, "words": words})
 
 
 def _answer(arguments: argparse.Namespace, console: Console) -> int:
@@ -211,7 +204,7 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
             hint=f"hivemesh inbox answer {shown(arguments.id)} allow",
         )
     item = _find(console, arguments.id, text)
-    if len(texts) not in (1, wanted := item.get("questions") or 1):
+    if len(texts) not in (1, wanted := item.get("questions") or len(item.get("asked", ())) or 1):
         raise Usage(
             f"that item takes {counted(wanted, 'answer')}, not {len(texts)}",
             hint="put an answer of several words in quotes",
@@ -226,6 +219,9 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     args = {"id": item["id"], "answer": text, "digest": item["digest"]} | {
         name: value for name, value in more.items() if value
     }
+    if getattr(arguments, "pick", False):
+        args |= _picked(offered(item), texts)
+        text = args["answer"]
     try:
         found: Any = call(console.home, "answer", args)
     except NodeError as refused:
@@ -287,7 +283,7 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
         return item
     if item.get("can_answer") is False:
         way = f"; or enter it: hivemesh open {target.short_name}" if target.kind == "terminal" else ""
-        raise Refused(f"{target.label} waits, but cannot be answered from here", hint=answer_elsewhere(item) + way)
+        raise Refused(f"{target.label} waits, but cannot be answered from here", hint=_why_not(item) + way)
     if not console.may_ask() or console.yes:
         raise Refused(
             f"{target.label} waits with the item {item['id'][:12]}, which you must see before you allow it by name",

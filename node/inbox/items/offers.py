@@ -43,7 +43,16 @@ def with_offers(row: Row, spans: Spans = (), *, may_deny: bool = True, yes_label
 
 def offered(row: Row) -> dict[str, Any]:
     """Return a row with its offers, which a node that still runs an older version leaves out."""
-    return dict(row) if "asked" in row else with_offers(row)
+    return dict(row) if "asked" in row else with_offers(row) | {"of_older_node": True}
+
+
+def answer_arguments(row: Row, action: Row, given: Row) -> dict[str, Any]:
+    """Build the arguments of the operation ``answer`` from an item's action and what the person gave for it."""
+    args = {"id": row["id"], "digest": row["digest"], **action["send"], **given}
+    if row.get("of_older_node") and "choices" in args:  # It would pass the word "choose" on as the answer.
+        text = read_picks(row, args.pop("choices"), args.pop("words"))[1]
+        args["answer"] = f"{text} " if text in ("allow", "deny") else text
+    return args
 
 
 def action_of(row: Row, do: str) -> Row | None:

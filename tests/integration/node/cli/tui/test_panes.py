@@ -12,7 +12,7 @@ from node.cli.console import shown
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.conversation import ConversationPane
 from node.cli.tui.panes.diff import DIFF_LINES_MAX, diff_lines
-from node.cli.tui.panes.inbox import InboxPane, numbered_options
+from node.cli.tui.panes.inbox import InboxPane
 from node.cli.tui.panes.knowledge import lesson_nodes
 from node.cli.tui.panes.line_view import Line, _rows
 from node.cli.tui.panes.settings import SettingsPane
@@ -81,19 +81,6 @@ def test_a_long_diff_is_cut_and_says_so():
     )
     assert [line.text for line in lines[:3]] == ["x", "@@ -1 +1 @@", "--- kept"]
     assert (len(lines) <= DIFF_LINES_MAX + 1, lines[-1].text[-26:]) == (True, "hivemesh diff tttttttttttt")
-
-
-@pytest.mark.parametrize(
-    ("text", "count", "answers"),
-    [
-        ("Which?\n  - A: fast\n  - B", 1, [["A", "B"]]),
-        ("Which?\n  - Plan: A\n  - Plan: B", 1, [["Plan: A", "Plan: B"]]),
-        ("1. Port?\n2. Which?\n  - A", 2, [[], ["A"]]),
-    ],
-)
-def test_choices_are_numbered_for_each_question(text, count, answers):
-    found = numbered_options({"kind": "question", "form": "text", "command": text, "questions": count})
-    assert [[*options.values()] for options in found] == answers
 
 
 @in_asyncio
@@ -251,8 +238,8 @@ async def test_a_setting_is_found_by_its_name_or_value(tmp_path):
 @pytest.mark.parametrize(
     ("more", "texts"),
     [
-        ({"kind": "proposal", "session": None}, ["y allow  N deny  Space more"]),
-        ({"kind": "question", "form": "text", "command": "make\n  - 1. Yes"}, ["[1] Yes", " 1 choose"]),
+        ({"kind": "proposal", "session": None}, ["y accept  N deny  Space more"]),
+        ({"kind": "question", "mode": "screen", "command": "make\n  - 1. Yes"}, ["[1] | Yes", " 1 choose"]),
     ],
 )
 @in_asyncio
@@ -301,7 +288,7 @@ async def test_choosing_changes_for_a_plan_asks_for_them(tmp_path):
     home = find_home(str(tmp_path), {})
     with FakeDaemon(home, {"inbox": inbox, "answer": {"line": None, "note": None}}) as daemon:
         async with hosting(InboxPane(NodeClient(home))) as host:
-            await host.sees("[2] changes")
+            await host.sees("[2] | changes")
             await host.press("2", "enter", "2", *"less", "enter", late_s=60)
             await host.told("answered")
         assert [args["answer"] for verb, args in daemon.asked if verb == "answer"] == ["changes: less"]

@@ -1,0 +1,96 @@
+"""The text of an inbox item, for the command line and the TUI."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator, Mapping
+from datetime import datetime
+from typing import Any
+
+from node.cli.console import age, shown
+from node.cli.text_width import width_of
+
+START_LINES = 12
+
+
+def has_choices(row: Mapping[str, Any]) -> bool:
+    """Return whether an item has a question with choices."""
+    return any(question["choices"] for question in row.get("asked", ()))
+
+
+def text_lines(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+    """Yield the lines of an item's text, not escaped. Each has a mark, so that none can pass for HiveMesh's own."""
+    if not has_choices(row):
+        is_command = row.get("form") in ("command", None) and row.get("kind") != "question"
+        yield from _marked("$ " if is_command else "| ", row["command"])
+        return
+    for question in row["asked"]:
+        yield from _marked("| ", question["text"] + (" (one or more)" if question["several"] else ""))
+        for number, choice in enumerate(question["choices"], 1):
+            # The number stands before the mark, where no text of the agent can.
+            first, _, further = choice["label"].partition("\n")
+            yield f"[{number}] | ", first
+            yield from _marked("    | ", further)
+            yield from _marked("    |   ", choice["about"])
+    yield from _marked("| ", row["rest"])
+
+
+def _marked(mark: str, text: str | None) -> list[tuple[str, str]]:
+    return [(mark, line) for line in text.split("\n")] if text else []
+
+
+def hanging(mark: str) -> str:
+    """Return the mark for the further rows of a line that is broken."""
+    return (" " * max(0, mark.find("|")) + ">").ljust(len(mark))
+
+
+def ready_words(ready: Mapping[str, Any]) -> str:
+    """Say what a piece of finished work waits for."""
+    return "a job is ready to accept" if ready["kind"] == "job" else "a task's result is ready to apply"
+
+
+def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
+    """Return the gate's reason, the hive's advice and the deadline of an item, not escaped."""
+    lines = []
+    if names := sorted({one["name"] for one in row.get("covers") or ()} - {row.get("name")}):
+        lines.append(f"agents wait for this on {', '.join(names)} too")
+    if row.get("why"):
+        lines.append(f"gate: {row['why']}")
+    if advice := row.get("advice"):
+        opening = "hive: " if advice["advice"] == "none" else f"advice: {advice['advice']}; "
+        reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]
+        lines.append(opening + "; ".join(reason["text"] for reason in reasons))
+    if row.get("until") and row["mode"] != "there":
+        left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
+        lines.append("denied for now; allow lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
+    return lines
+
+
+def quoted_text(row: Mapping[str, Any], columns: int | None) -> list[str]:
+    """Format an item's text for a width."""
+    text, form = str(row["command"]), row.get("form")
+    if not form and not has_choices(row):
+        return [text if row["kind"] == "question" else f"$ {text}"] if text else []
+    # The options of a decision are words, which the command below the item names.
+    lines = _marked("| ", text) if row.get("mode") == "decision" else list(text_lines(row))
+    if not row["complete"] and len(lines) > START_LINES:
+        lines[START_LINES:] = [(lines[0][0], "...")]
+    quoted = []
+    for mark, line in lines:
+        pieces = [line.expandtabs(4)]
+        if columns:
+            pieces = _pieces(shown(pieces[0]), max(8, columns - 4 - len(mark)), between_words=form in ("text", None))
+        quoted += [mark + pieces[0], *(hanging(mark) + piece for piece in pieces[1:])]
+    return quoted
+
+
+def _pieces(line: str, columns: int, *, between_words: bool) -> list[str]:
+    """Break a line into pieces of a width, without dropping a character."""
+    pieces, used = [""], 0
+    for char in line:
+        used += width_of(char)
+        if used > columns:
+            head, space, word = pieces[-1].rpartition(" ")
+            pieces[-1:] = [head + space, word] if between_words and head.strip() else [pieces[-1], ""]
+            used = width_of(pieces[-1] + char)
+        pieces[-1] += char
+    return pieces
