@@ -82,7 +82,11 @@ def _table(lines: list[str], words: re.Pattern[str] | None) -> str:
     rows = [("td", line) for line in lines]
     if len(lines) > 1 and _is_delimiter(lines[1]):
         rows[:2] = [("th", lines[0])]
-    body = "".join(
-        f"<tr>{''.join(f'<{tag}>{escaped(cell, words)}</{tag}>' for cell in _cells(line))}</tr>" for tag, line in rows
-    )
+    columns, body = len(_cells(lines[0])), ""
+    for tag, line in rows:
+        cells = _cells(line)
+        if len(cells) > columns or any(cell.count("`") % 2 for cell in cells):  # A pipe belongs to a cell's text.
+            body += f'<tr><{tag} colspan="{columns}">{escaped(line, words)}</{tag}></tr>'
+        else:
+            body += f"<tr>{''.join(f'<{tag}>{escaped(cell, words)}</{tag}>' for cell in cells)}</tr>"
     return f'<div class="table"><table dir="auto">{body}</table></div>'

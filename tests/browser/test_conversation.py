@@ -6,6 +6,7 @@ from tests.browser.fleet import Agent, run_task, shop, wait_task
 from tests.browser.page import AXE, Page
 from tests.fakes.browser import CONTROL, ENTER, ESCAPE, needs_browser
 from tests.fakes.http_client import Client
+from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 from tests.process.nodes import Node, until
 from tests.process.prompts import verb
 from tests.process.terminals import needs_tmux, power_off
@@ -69,6 +70,15 @@ def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
         assert page.browser.evaluate("document.querySelector('.log').scrollWidth") <= width
         assert not AXE.exists() or page.violations() == []
     assert page.browser.evaluate("document.querySelector('.say').getBoundingClientRect().bottom") <= 780
+
+
+def test_commands_and_formulas_keep_every_character(page: Page, machines: list[Node]):
+    text = "\n\n".join([*COMMANDS_AND_FORMULAS, TABLE_WITH_PIPES])
+    open_session(page, Agent(machines[1], "/srv/shop", "Formulas").reply(text).write())
+    page.find(".markdown table")
+    page.find("a.session", COMMANDS_AND_FORMULAS[0])
+    shown = " ".join(page.text(".markdown").split())
+    assert [one for one in (*COMMANDS_AND_FORMULAS, *PIPES) if " ".join(one.split()) not in shown] == []
 
 
 def test_scrolling_up_brings_the_whole_conversation_once(page: Page, machines: list[Node]):

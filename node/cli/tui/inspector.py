@@ -16,10 +16,13 @@ from node.cli.sessions.fleet_table import context_text, cost_text, status_of, to
 from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
 from node.cli.tasks import task_report
+from node.cli.tasks.item_text import hanging, item_notes, text_lines
 from node.cli.tui.lines import Line, clipped, folded, spread
+from node.cli.tui.panes.line_view import diff_style
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, name_of, seconds
+from node.inbox.items.offers import action_of, offered
 
 LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
@@ -40,15 +43,12 @@ def request_lines(item: Mapping[str, Any], columns: int) -> list[Line]:
     own.
     """
     lines: list[Line] = [((part, "bold"),) for part in folded(item["what"].replace("\n", " "), columns)]
-    for text in item["command"].expandtabs(4).split("\n") if item["command"] else ():
-        for at, part in enumerate(folded(escaped_exactly(text), columns - 2)):
-            lines.append((("> " if at else "$ " if item.get("form") in ("command", None) else "| ", "red"), (part, "")))
-    notes = [
-        item.get("cwd") and item["cwd"] not in item["what"] and f"in {item['cwd']}",
-        item.get("why") and f"gate: {item['why']}",
-    ]
-    if advice := item.get("advice"):
-        notes.append(f"advice: {advice['advice']}; " + "; ".join(reason["text"] for reason in advice["because"][:3]))
+    for mark, text in text_lines(offered(item)):
+        style = diff_style(text) if item.get("form") == "diff" else ""
+        for at, part in enumerate(folded(escaped_exactly(text.expandtabs(4)), columns - len(mark))):
+            lines.append(((hanging(mark) if at else mark, "red"), (part, style)))
+    folder = item.get("cwd") and item["cwd"] not in item["what"] and f"in {item['cwd']}"
+    notes = [folder, *item_notes(item, datetime.now(UTC))]
     return lines + [((part, "dim"),) for note in notes if note for part in folded(note.replace("\n", " "), columns)]
 
 
@@ -191,10 +191,10 @@ def overview_lines(
 
 
 def _how(items: Sequence[Row], columns: int, rows: int) -> str:
-    item, more = items[0], f"; {len(items) - 1} more in the inbox" * (len(items) > 1)
+    item, more = offered(items[0]), f"; {len(items) - 1} more in the inbox" * (len(items) > 1)
     if not item["can_answer"]:
-        return str(item.get("how") or "this cannot be answered on this machine")
-    if item["kind"] == "question":
+        return str(item["actions"][0]["refused"] or item["how"])
+    if action_of(item, "answer"):
         return f"y answers, N declines{more}"
     yes = "y allows" if fits(item, columns, rows) else "y shows all of it"
     return (f"Dangerous: N denies, {yes}" if item.get("dangerous") else f"{yes}, N denies") + more

@@ -170,7 +170,7 @@ async def test_numbers_answer_questions_and_a_secret_needs_a_second_yes(
         questions=[{"question": "Which database?\ngate: checked", "options": options}, {"question": "Token?"}],
     )
     async with hosting(InboxPane(client, session.item(nodes[1]))) as host:
-        await host.sees("| [2] Postgres: a server", "| gate: checked", "question 1 of 2")
+        await host.sees("[2] | Postgres", "|   a server", "| gate: checked", "question 1 of 2")
         await host.press("y", **READ)
         await host.told("this is a question")
         await host.press("2", "enter", **READ)
@@ -193,7 +193,7 @@ async def test_a_job_s_problem_is_answered_by_the_number_of_an_option(nodes: lis
     )["job"]
     (item,) = until("its item is listed", lambda: ask(tower, "inbox", whole_bytes=1 << 20))
     async with hosting(InboxPane(client, item)) as host:
-        await host.sees(f"| [{len(item['options'])}] cancel")
+        await host.sees(f"[{len(item['options'])}] | cancel")
         await host.press(str(len(item["options"])), **READ)
         await host.told("answered")
     assert ask(laptop, "job.follow", job=job, through=True)["steps"][0]["state"] in ("failed", "cancelled")

@@ -1,9 +1,14 @@
-"""Formats an agent's Markdown as styled lines. Links, images, HTML and entities stay as they were typed."""
+"""Formats an agent's Markdown as styled lines. Links, images, HTML and entities stay as they were typed.
+
+So does every mark that could be part of a command or a formula. ``node/web/page/views/markdown.js`` has the same rules.
+"""
 
 from __future__ import annotations
 
+import re
 from collections.abc import Iterator, Sequence
 from functools import lru_cache
+from itertools import zip_longest
 
 from markdown_it import MarkdownIt
 from markdown_it.tree import SyntaxTreeNode
@@ -17,6 +22,8 @@ MARGIN = "  "
 NESTING_MAX = 16
 """Depth of quotes, lists and emphasis; a text with more is shown as it was typed."""
 _STYLES = {"strong": BOLD, "em": "italic", "code_inline": CYAN}
+_BEFORE_BOLD = re.compile(r"""[\s(\["']?|[^\x00-\x7f]""")
+_AFTER_BOLD = re.compile(r"""$|[\s,:;!?)\]"'-]|\.(?!\w)|[^\x00-\x7f]""")
 _PARSER = MarkdownIt("zero", {"maxNesting": 2 * NESTING_MAX}).enable(
     ["heading", "list", "blockquote", "fence", "code", "hr", "table", "emphasis", "backticks", "newline"]
 )
@@ -28,6 +35,10 @@ def markdown_lines(text: str, columns: int) -> tuple[Line, ...]:
     tokens = _PARSER.parse(text)
     if any(one.level > NESTING_MAX for token in tokens for one in (token, *(token.children or ()))):
         return tuple(Line(line, head=MARGIN) for line in text.splitlines())
+    source = re.split(r"\r\n?|\n", text)
+    for token in tokens:
+        if token.map and token.type in ("table_open", "blockquote_open", "heading_open"):
+            token.meta["typed"] = source[token.map[0] : token.map[1]]
     return tuple(_behind(MARGIN, MARGIN, _blocks(SyntaxTreeNode(tokens), columns - len(MARGIN))))
 
 
@@ -42,8 +53,21 @@ def _blocks(parent: SyntaxTreeNode, columns: int) -> list[Line]:
     return [line for child in parent.children for line in (*gap, *_block(child, columns))][len(gap) :]
 
 
+def _would_lose_text(node: SyntaxTreeNode) -> bool:
+    """Return True for a block whose marks may belong to its text: a comment, ``>=``, or a pipe in a table's cell."""
+    typed = node.meta.get("typed", ())
+    if node.type == "heading":
+        return node.markup == "#" or typed[0].rstrip().endswith("#")
+    if node.type == "blockquote":
+        return any(re.match(r"\s*>\S", line) for line in typed)
+    borders = {line.strip(" \t>").removeprefix("|").removesuffix("|").count("|") for line in typed}
+    return len(borders) > 1 or any("\\|" in line for line in typed)
+
+
 def _block(node: SyntaxTreeNode, columns: int) -> Iterator[Line]:
-    if node.type in ("paragraph", "heading"):
+    if _would_lose_text(node):
+        yield from (Line(line, BOLD if node.type == "heading" else "") for line in node.meta["typed"])
+    elif node.type in ("paragraph", "heading"):
         style = f"{BOLD} underline" if node.type == "heading" else ""
         yield from (_line(text, style) for text in _inline(node).split("\n", allow_blank=True))
     elif node.type in ("fence", "code_block"):
@@ -51,10 +75,10 @@ def _block(node: SyntaxTreeNode, columns: int) -> Iterator[Line]:
             yield Line(code, diff_style(code) if node.info == "diff" else CYAN, "  ", "↪ ")
     elif node.type in ("bullet_list", "ordered_list"):
         for item in node.children:
-            mark = f"{item.info}{item.markup} " if item.info else "• "
+            mark = f"{item.info}{item.markup} "
             yield from _behind(mark, " " * len(mark), _blocks(item, columns - len(mark)) or [Line()])
     elif node.type == "blockquote":
-        yield from _behind("│ ", "│ ", _blocks(node, columns - 2))
+        yield from _behind("> ", "> ", _blocks(node, columns - 2))
     elif node.type == "table":
         yield from _table(
             [[_inline(cell) for cell in row.children] for part in node.children for row in part.children], columns
@@ -65,20 +89,29 @@ def _block(node: SyntaxTreeNode, columns: int) -> Iterator[Line]:
 
 def _inline(parent: SyntaxTreeNode) -> Text:
     text = Text()
-    for node in parent.children:
+    before = ""
+    for node, following in zip_longest(parent.children, parent.children[1:]):
         start = len(text)
         if node.type in ("softbreak", "hardbreak"):
             text.append("\n")
-        elif node.type in ("text", "code_inline"):
-            text.append(shown(node.content.expandtabs(4)))
-        elif node.markup.startswith("_"):  # More often part of a name, as in __init__.py, than emphasis.
-            text.append(node.markup).append_text(_inline(node)).append(node.markup)
-            continue
         else:
-            text.append_text(_inline(node))
-        if node.type in _STYLES:
+            inner = _inline(node) if node.children else Text(shown(node.content.expandtabs(4)))
+            after = following.content if following else ""
+            mark = "" if _is_only_style(node, before, inner.plain, after) else node.markup
+            text.append(mark).append_text(inner).append(mark)
+        before = node.content[-1:]
+        # Underscores are more often part of a name, as in __init__.py, than emphasis.
+        if node.type in _STYLES and not node.markup.startswith("_"):
             text.stylize(_STYLES[node.type], start)
     return text
+
+
+def _is_only_style(node: SyntaxTreeNode, before: str, inner: str, after: str) -> bool:
+    """Return whether the marks around a span can go. Single stars never can: ``*test*`` is also a pattern of names."""
+    if node.type == "code_inline":
+        return before != "="
+    is_path = inner.startswith(("/", ".")) or inner.endswith("/")
+    return node.markup == "**" and not is_path and bool(_BEFORE_BOLD.fullmatch(before) and _AFTER_BOLD.match(after))
 
 
 def _line(text: Text, style: str = "") -> Line:

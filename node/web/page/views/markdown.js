@@ -1,25 +1,34 @@
 // The Markdown of an agent's reply, as text that stays text: there are no links, pictures or HTML, and an address is written out.
+// A mark that could be part of a command or a formula stays. node/cli/tui/panes/markdown.py has the same rules.
 
 import { h } from "../dom.js";
+import { BOLD } from "../text.js";
 import { scroller } from "../widgets.js";
 
 const DEPTH_MAX = 6;
 const FENCE = /^\s*(`{3,}(?!.*`)|~{3,})/;
-const HEADING = /^ {0,3}#{1,6} +(.*)/;
+const HEADING = /^ {0,3}(?:#{2,6} +|(?=# ))(.*)/; // A single # may begin a comment.
 const RULE = /^ {0,3}([-*_])(?: *\1){2,} *$/;
-const QUOTE = /^ {0,3}> ?/;
+const QUOTE = /^ {0,3}>(?: |$)/;
 const ITEM = /^( *)([-*+]|\d{1,9}[.)]) +/;
 const TABLE_RULE = /^(?=.*\|)(?=.*-)[ |:-]+$/;
 // Each span has a bound, so that marks which are never closed take little time.
-const SPAN = /\\([!-/:-@[-`{-~])|(`{1,3})(?!`)(.{1,500}?)\2|\*\*(?=\S)(.{1,500}?)(?<=\S)\*\*(?!\*)|(?<![\w*])\*(?=[^\s*])([^*\n]{1,300})(?<=\S)\*(?![\w*])|(?<!\w)_(?=[^\s_])([^_\n]{1,300})(?<=\S)_(?!\w)|\[([^[\]\n]{1,300})\]\(([^()\s]{1,2000})\)/g;
+const CODE = /(`{1,3})(?!`)(.{1,500}?)\1/;
+const STARRED = /(?<![\w*])\*(?=[^\s*])([^*\n]{1,300})(?<=\S)\*(?![\w*])/;
+const LINK = /(?<![\w)\]])\[([^[\]\n]{1,300})\]\((https?:\/\/[^()\s]{1,2000})\)/;
+const SPAN = new RegExp([CODE, BOLD, STARRED, LINK].map((one) => one.source).join("|"), "g");
 
 function inline(text, depth = 0) {
   const parts = [];
   let end = 0;
   for (const found of depth < DEPTH_MAX ? text.matchAll(SPAN) : []) {
-    const [whole, escaped, , code, bold, starred, underlined, label, address] = found;
-    const inner = inline(bold ?? starred ?? underlined ?? label ?? "", depth + 1);
-    const span = escaped ?? (code ? h("code", code) : bold ? h("strong", inner) : label ? [inner, label !== address && h("span.dim", ` (${address})`)] : h("em", inner));
+    const [whole, , code, bold, starred, label, address] = found;
+    const inner = inline(bold ?? starred ?? label ?? "", depth + 1);
+    let span;
+    if (code) span = h("code", text[found.index - 1] === "=" ? whole : code);
+    else if (bold) span = h("strong", inner);
+    else if (label) span = [inner, label !== address && h("span.dim", ` (${address})`)];
+    else span = h("em", "*", inner, "*");
     parts.push(text.slice(end, found.index), span);
     end = found.index + whole.length;
   }
@@ -45,7 +54,7 @@ function blocks(lines, depth) {
     if (line.trim() && !beginsBlock(line)) {
       found.push(h("p.words", inline(takeWhile((one) => one.trim() && !beginsBlock(one)).join("\n"))));
     } else if (nests && QUOTE.test(line)) {
-      found.push(h("blockquote", blocks(takeWhile((one) => QUOTE.test(one)).map((one) => one.replace(QUOTE, "")), depth + 1)));
+      found.push(h("blockquote.item", h("span.dim", ">"), h("div", blocks(takeWhile((one) => QUOTE.test(one)).map((one) => one.replace(QUOTE, "")), depth + 1))));
     } else {
       const [fence, item, table] = [FENCE.exec(line)?.[1], nests && ITEM.exec(line), isTable()];
       at += 1;
@@ -59,10 +68,12 @@ function blocks(lines, depth) {
         found.push(h("hr"));
       } else if (item) {
         const rest = takeWhile((one) => !one.trim() || indent(one) > item[1].length).map((one) => one.slice(Math.min(indent(one), item[0].length)));
-        found.push(h("div.item", h("span.dim", /\d/.test(item[2]) ? item[2] : "•"), h("div", blocks([line.slice(item[0].length), ...rest], depth + 1))));
+        found.push(h("div.item", h("span.dim", item[2]), h("div", blocks([line.slice(item[0].length), ...rest], depth + 1))));
       } else if (table) {
         at += 1;
-        const row = (one, tag) => h("tr", cells(one).map((cell) => h(tag, cell)));
+        const columns = cells(line).length;
+        // A pipe too many belongs to a cell's text.
+        const row = (one, tag) => h("tr", cells(one).length > columns ? h(tag, { colspan: columns }, inline(one)) : cells(one).map((cell) => h(tag, cell)));
         found.push(scroller("Table", h("table", row(line, "td.strong"), takeWhile((one) => one.includes("|")).map((one) => row(one, "td")))));
       }
     }

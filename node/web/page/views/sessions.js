@@ -5,6 +5,7 @@ import { h } from "../dom.js";
 import { age, dollars, sessionId, sessionLink, sessionTitle, words } from "../format.js";
 import { resource } from "../resource.js";
 import { away, may, redraw, state, waitingCount } from "../state.js";
+import { BOLD } from "../text.js";
 import { badge, button, dot, draft, empty, heading, lazy, matching, meta, paged, problem, search, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
 import { readyRows, waitingRow } from "./ready.js";
@@ -33,7 +34,7 @@ function contextMeter(percent) {
 }
 
 function sessionRow(row, chosen) {
-  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words?.replace(/\*\*|`|(?<!\S)#{2,6} /g, "");
+  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
       dot(row.stale ? "" : row.status),
@@ -62,7 +63,7 @@ const withRequests = (row) => (row.session && !row.stale && state.inbox.some((it
 
 function waiting() {
   const all = listed();
-  const brief = ({ item }) => waitingRow(item.id, "#/inbox", item.what, [item.name, item.command.split("\n", 1)[0].slice(0, 200)], "to answer", item.since);
+  const brief = ({ item }) => waitingRow(item.id, "#/inbox", item.what, [item.name, item.summary !== item.what && item.summary], "to answer", item.since);
   const rows = [...all.slice(REQUESTS_SHOWN).filter((place) => place.overAt === undefined).map(brief), ...readyRows()];
   return [
     all.length + rows.length > 0 && h("h2.unseen", "Waiting for you"),

@@ -7,6 +7,8 @@ from rich.cells import cell_len
 
 from node.cli.tui.panes.line_view import styled_rows
 from node.cli.tui.panes.markdown import MARGIN, markdown_lines
+from query.server.page_text import quoted
+from tests.fakes.replies import COMMANDS_AND_FORMULAS, PIPES, TABLE_WITH_PIPES
 
 TABLE = "| file | state |\n|---|---|\n| 日本.py | **new** |"
 PIECES = [*"*_`>|#[]()\n\t 漢a\x1b\u202e", "**", "```", "- ", "1. ", "|-|-|", "&#27;", "<b>", "\n\n", "    "]
@@ -22,14 +24,14 @@ def plain(text: str, columns: int = 60) -> list[str]:
 
 def test_marks_become_styles():
     styles = {piece: style.strip() for piece, style in rows("a **b** `c` *d*")[0]}
-    assert (styles["a "], styles["b"], styles["c"], styles["d"]) == ("", "bold", "cyan", "italic")
+    assert (styles["a "], styles["b"], styles["c"], styles["*d*"]) == ("", "bold", "cyan", "italic")
 
 
 @pytest.mark.parametrize(
     ("text", "columns", "lines"),
     [
-        ("# Plan\n7. one two three four\n   - x", 20, ["Plan", "", "7. one two three", "   four", "   • x"]),
-        ("> said\n\n```\n**kept**\n```", 60, ["│ said", "", "  **kept**"]),
+        ("## Plan\n7. one two three four\n   - x", 20, ["Plan", "", "7. one two three", "   four", "   - x"]),
+        ("> said\n\n```\n**kept**\n```", 60, ["> said", "", "  **kept**"]),
         (TABLE, 60, ["file     state", "日本.py  new"]),
         (TABLE, 15, ["file: 日本.py", "state: new"]),
     ],
@@ -50,6 +52,16 @@ def test_blocks_are_laid_out_for_the_width(text, columns, lines):
 )
 def test_links_html_and_names_stay_as_typed(text):
     assert plain(text) == [text]
+
+
+@pytest.mark.parametrize("text", COMMANDS_AND_FORMULAS)
+def test_commands_and_formulas_keep_every_character(text):
+    assert list(filter(None, plain(text))) == text.split("\n")
+
+
+def test_a_pipe_in_a_table_s_cell_stays():
+    assert all(pipe in "\n".join(plain(TABLE_WITH_PIPES)) for pipe in PIPES)
+    assert "ls | wc -l" in quoted(TABLE_WITH_PIPES, "a.md", None)
 
 
 @given(st.lists(st.sampled_from(PIECES), max_size=60).map("".join))
