@@ -53,5 +53,6 @@ def read_page(folder: Path = FOLDER) -> dict[str, PageFile]:
                 files["/" if name == "index.html" else f"/{path.stem}"] = file
             else:
                 file = _file(content_type, body)
-            files[f"/page/{name}"] = file
+            # A service worker reaches only the pages at or below its own folder.
+            files["/worker.js" if name == "worker.js" else f"/page/{name}"] = file
     return files

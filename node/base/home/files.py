@@ -350,6 +350,7 @@ PARTS = (
             "tokens/",
             DataFile("tokens/tokens.json", "json", RENEW, "the tokens of dashboards, phones and watch links"),
             DataFile("tokens/devices.json", "json", RENEW, "when and from where phones were last seen"),
+            DataFile("tokens/push.json", "checksum", RENEW, "the phones' subscriptions to notifications"),
         ),
     ),
     Part(

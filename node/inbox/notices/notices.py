@@ -86,6 +86,13 @@ class Notices:
         self._changed = Wakeup()
         self._acts: list[Callable[[Notice], Awaitable[None]]] = []
         self._has_act = trio.Event()
+        self._pushed: Sequence[Trigger] = ()
+        self._push: Callable[[Notice], None] = lambda notice: None
+
+    def push_by(self, triggers: Sequence[Trigger], push: Callable[[Notice], None]) -> None:
+        """Set the conditions of Web Push, which are not among the rules, and the function that takes their notices."""
+        self._pushed, self._push = triggers, push
+        self._changed.set()
 
     def act_by(self, act: Callable[[Notice], Awaitable[None]]) -> None:
         """Set the function that carries out the lines which act on a session; they wait for it. It raises
@@ -187,15 +194,19 @@ class Notices:
                 if due := self._look():
                     self._save()
                 for notice in due:
-                    self._queue(notice, nursery)
+                    if notice.trigger in self._pushed:
+                        self._push(notice)
+                    else:
+                        self._queue(notice, nursery)
                 await trio.sleep(PAUSE_S)
                 await self._changed.wait(
                     max(0.0, min(self._schedule.next_s, self._item_schedule.next_s) - self._clock().steady_s)
                 )
 
     def _look(self) -> list[Notice]:
-        of_items = [trigger for _, trigger in self._triggers.values() if "inbox" in trigger.pairs]
-        of_sessions = [trigger for _, trigger in self._triggers.values() if "inbox" not in trigger.pairs]
+        triggers = [*(trigger for _, trigger in self._triggers.values()), *self._pushed]
+        of_items = [trigger for trigger in triggers if "inbox" in trigger.pairs]
+        of_sessions = [trigger for trigger in triggers if "inbox" not in trigger.pairs]
         items, now = self._items() if of_items else (), self._clock()
         rows = self._rows() if of_sessions or items else ()
         return self._schedule.look(of_sessions, rows, now) + self._item_schedule.look(
@@ -205,7 +216,7 @@ class Notices:
     async def _run_waking(self, source: Changes) -> None:
         with source() as changes:
             async for _ in changes:
-                if self._triggers:
+                if self._triggers or self._pushed:
                     self._changed.set()
 
     def _save(self) -> None:

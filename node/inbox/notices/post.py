@@ -9,8 +9,8 @@ import os
 import re
 import socket
 import ssl
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
 from urllib.parse import SplitResult, quote, unquote_to_bytes, urlsplit
 
 import trio
@@ -59,9 +59,11 @@ def status_untrusted(reply: bytes) -> int:
 
 @asynccontextmanager
 async def open_request(
-    url: str, headers: list[str], body: bytes | None, method: str = "POST"
+    url: str, headers: list[str], body: bytes | None, method: str = "POST", *, addresses: Sequence[str] = ()
 ) -> AsyncIterator[trio.abc.ReceiveStream]:
     """Send a body, or without a body a GET, past any proxy; yields the stream of the reply.
+
+    With ``addresses`` the host's name is not resolved again, so that it cannot lead elsewhere after a check.
 
     Raises:
         OurFault: The connection failed, also during the block.
@@ -72,7 +74,7 @@ async def open_request(
             raise ValueError("no host")
         request = _request(parts, headers, body, method)
         context = await trio.to_thread.run_sync(client_context) if parts.scheme == "https" else None
-        async with await trio.open_tcp_stream(parts.hostname, parts.port or (443 if context else 80)) as plain:
+        async with await _connect(addresses or [parts.hostname], parts.port or (443 if context else 80)) as plain:
             stream = (
                 trio.SSLStream(plain, context, server_hostname=parts.hostname, https_compatible=True)
                 if context
@@ -84,6 +86,14 @@ async def open_request(
         raise OurFault(_cause(error)) from None
     except ValueError:
         raise OurFault("the URL has an invalid host or port") from None
+
+
+async def _connect(hosts: Sequence[str], port: int) -> trio.SocketStream:
+    """Try the first host briefly, and then the last, which is of the other address family if there are two."""
+    if len(hosts) > 1:
+        with suppress(OSError), trio.move_on_after(POST_S / 3):
+            return await trio.open_tcp_stream(hosts[0], port)
+    return await trio.open_tcp_stream(hosts[-1], port)
 
 
 def _request(url: SplitResult, headers: list[str], body: bytes | None, method: str) -> bytes:

@@ -1,6 +1,7 @@
 // Keeps the state equal to the node's by its stream of events, and connects again when that breaks.
 
 import { get, path, request } from "./api.js";
+import { tabWish } from "./notify.js";
 import { now, redraw, state } from "./state.js";
 
 const LISTS = ["sessions", "inbox", "tasks", "peers"];
@@ -96,12 +97,13 @@ async function follow(stop) {
   }
 }
 
-// A browser has six connections to a host for all its tabs. So a hidden tab gives up its stream, and asks only for its title's count.
+// A browser has six connections to a host for all its tabs. So a hidden tab gives up its stream, and asks only for what its title and its notifications need.
 async function poll(stop) {
   while (!stop.aborted && state.connection !== "out") {
     const inbox = await get(path("inbox")).catch(() => null);
+    const sessions = tabWish() === "finished" ? await get(path("sessions")).catch(() => null) : null;
     if (stop.aborted || state.connection === "out") return;
-    Object.assign(state, { inbox: inbox ?? state.inbox, connection: inbox ? "starting" : "lost" });
+    Object.assign(state, { inbox: inbox ?? state.inbox, sessions: sessions ?? state.sessions, connection: inbox ? "starting" : "lost" });
     redraw();
     await pause(POLL_MS);
   }

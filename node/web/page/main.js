@@ -6,6 +6,7 @@ import { age, clock, counted } from "./format.js";
 import { guarded } from "./guard.js";
 import { help, onKey, showHelp } from "./keys.js";
 import { connect } from "./live.js";
+import { notifyOfChanges } from "./notify.js";
 import { onRedraw, redraw, redrawNow, state, waitingCount } from "./state.js";
 import { inboxView } from "./views/inbox.js";
 import { sessionsView } from "./views/sessions.js";
@@ -70,14 +71,20 @@ function banners() {
   const holds = state.hold?.holds ?? [];
   const banner = (colour, label, text) => h("p.banner", { class: colour }, h("strong", label), text);
   const since = state.heardAt ? ` This is the state of ${clock(state.heardAt)}.` : "";
+  const asleep = state.me?.kind === "device" && !state.refusal ? `${state.status?.node.name ?? "The machine"} is asleep or out of reach. ` : "";
   const found = [
-    state.connection === "lost" && banner("red", "Connection lost", `Reconnecting…${since} ${state.refusal?.message ?? ""}`),
+    state.connection === "lost" && banner("red", "Connection lost", `${asleep}Reconnecting…${since} ${state.refusal?.message ?? ""}`),
     action("logout").error && banner("red", "Not logged out", action("logout").error.message),
     stopOutcome(),
     holdBanner(holds),
     ...[...new Set(state.status?.warnings)].map((text) => !(holds.length && text.includes("is on hold")) && banner("amber", "Warning", text)),
   ].filter(Boolean);
   return h("div.banners", { role: "group", "aria-label": "Notices", tabindex: found.length > 0 && 0 }, found);
+}
+
+function followLink({ target }) {
+  location.hash = `#code=${target.value.trim().split("#code=").at(-1)}`;
+  target.value = "";
 }
 
 function loggedOut() {
@@ -88,7 +95,9 @@ function loggedOut() {
     problem(state.refusal),
     keptToken() && h("p", h("a", { href: "/" }, "Continue with this browser's login")),
     h("p.dim", "For a new link, run this on the machine:"),
-    h("pre", onPhone ? "hivemesh dashboard phone" : "hivemesh dashboard"));
+    h("pre", onPhone ? "hivemesh dashboard phone" : "hivemesh dashboard"),
+    // An installed page has no address bar, and on an iPhone not the login of the browser either.
+    onPhone && h("input", { type: "url", placeholder: "Or paste the link here", "aria-label": "Link for pairing", autocomplete: "off", onchange: followLink }));
 }
 
 // A view that fails must not leave an old state on the screen.
@@ -116,6 +125,7 @@ function draw() {
       h("p.unseen", { role: "status" }, state.connection === "lost" ? "Connection lost" : waiting > 0 && `${waiting} waiting`),
       help());
   guarded(() => patch(document.getElementById("page"), [state.connection === "out" ? loggedOut() : frame()]));
+  notifyOfChanges();
 }
 
 function readRoute() {

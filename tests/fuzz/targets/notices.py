@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import json
 from contextlib import suppress
+from urllib.parse import urlsplit
 
 from hypothesis import strategies as st
 
@@ -14,6 +15,9 @@ from node.hooks.gate.rules.claudectl_file import parse_lines_untrusted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 from node.inbox.notices.notices import sent_untrusted
 from node.inbox.notices.post import status_untrusted
+from node.web.push.send import RETRY_AFTER_S_MAX, reply_untrusted
+from node.web.push.subscription import subscription_untrusted
+from tests.fakes.push_service import KEYS
 from tests.fuzz.target import Target
 
 _KEYS = st.sampled_from(
@@ -65,7 +69,25 @@ def take_lines(data: bytes) -> None:
         convert_untrusted(keys)
 
 
+def take_push_reply(data: bytes) -> None:
+    with suppress(OurFault):
+        assert 0 <= reply_untrusted(data, 1.8e9).retry_after_s <= RETRY_AFTER_S_MAX
+
+
+def take_subscription(data: bytes) -> None:
+    with suppress(Usage):
+        found = subscription_untrusted(*[*data.decode(errors="replace").split(" ", 2), "", ""][:3])
+        url = urlsplit(found.endpoint)
+        assert (url.scheme, url.hostname, url.port or 443, url.username) == ("https", found.host, 443, None)
+
+
 NOTICES = {
+    "node.web.push.send.reply_untrusted": Target(
+        take_push_reply, (b"HTTP/1.1 429 Wait\r\nRetry-After: Fri, 15 Jan 2027 08:01:00 GMT\r\n\r\n",)
+    ),
+    "node.web.push.subscription.subscription_untrusted": Target(
+        take_subscription, (f"https://push.example.test/a {KEYS['p256dh']} {KEYS['auth']}".encode(),)
+    ),
     "node.hooks.gate.rules.claudectl_file.parse_lines_untrusted": Target(
         take_lines,
         (

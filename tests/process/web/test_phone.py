@@ -98,6 +98,7 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
     assert passed(outer(), colleague.token, routes) == watch | me | logout
     looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
     looks -= {("GET", "/api/terminals/{terminal}/view"), ("GET", "/api/terminals/{terminal}/scrollback")}
+    looks |= {("POST", "/api/push"), ("POST", "/api/push/off")}  # They tell a phone only what it may read.
     writer = world.phone(name="writer", say=True)
     answers = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/stop"), ("POST", "/api/stop")}
     writes = {*answers, ("POST", "/api/sessions/{session}/say")}

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
 import { away, drafts, may, now, redraw, state, waitingCount } from "../state.js";
-import { action, badge, button, diffLines, dot, draft, empty, field, heading, meta, paged, problem, unheard } from "../widgets.js";
+import { action, badge, button, diffLines, dot, draft, empty, field, heading, lazy, meta, paged, problem, unheard } from "../widgets.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
@@ -157,10 +157,16 @@ export function request({ item, overAt }, level = "h3") {
     over && h("p.outcome", { role: "status" }, outcome(answering)));
 }
 
-export function inboxView() {
-  const all = listed();
-  return h("div.pane.narrow",
-    heading("Inbox", meta(waitingCount() > 0 && `${waitingCount()} waiting`)),
+const notificationsView = lazy("notifications", "notificationsView");
+
+/** The inbox. The request that the address names, as after a notification, comes first. */
+export function inboxView(id) {
+  if (id === "notifications") return notificationsView();
+  const isNamed = ({ item }) => [item, ...(item.covers ?? [])].some((one) => one.id === id);
+  const all = listed().sort((one, other) => isNamed(other) - isNamed(one));
+  return h("div.pane.narrow", { key: id },
+    heading("Inbox", meta(waitingCount() > 0 && `${waitingCount()} waiting`), h("a.button.quiet", { href: link("inbox", "notifications") }, "Notifications")),
+    id && !all.some(isNamed) && h("p.hint", "The request that you opened no longer waits."),
     all.length ? paged("inbox", all, (shown) => h("div.requests", shown.map((place) => request(place, "h2"))))
       : unheard(away(), "prompts") || (!state.ready.length && empty("Nothing waits for you", "Prompts, questions, plans and finished work appear here, from all your machines.")),
     state.ready.length > 0 && h("ul.panel.list", readyRows()));

@@ -1,0 +1,119 @@
+"""Encrypts one message and posts it to a push service. No error contains the secret part of an address."""
+
+from __future__ import annotations
+
+import base64
+import re
+import socket
+import time
+from email.utils import mktime_tz, parsedate_tz
+from typing import NamedTuple
+
+import http_ece
+import trio
+from cryptography.hazmat.primitives import serialization
+from cryptography.hazmat.primitives.asymmetric import ec
+from py_vapid import Vapid02
+
+from mesh.base.errors import OurFault, Refused
+from node.base.config.egress_rules import is_public
+from node.inbox.notices.post import POST_S, open_request, status_untrusted
+from node.web.push.subscription import Subscription, decode_key
+
+HEAD_BYTES_MAX = 16_384
+"""Bytes of a reply that are read; the body never counts."""
+RETRY_AFTER_S_MAX = 86_400
+SIGNATURE_S = 12 * 3_600
+"""Life of a signature: half of what RFC 8292 allows, in case the clocks differ."""
+CONTACT = "mailto:hivemesh@example.com"
+"""Services require a contact, and Apple's refuses local and invalid domains. This one names nobody."""
+
+
+class Reply(NamedTuple):
+    """The status of a push service's reply, and the pause that it asks for."""
+
+    status: int
+    retry_after_s: float = 0.0
+
+
+def new_key() -> str:
+    """Make the key by which push services recognise this machine, in PEM."""
+    return str(Vapid02(ec.generate_private_key(ec.SECP256R1())).private_pem().decode())
+
+
+def public_key(key: str) -> str:
+    """Return the ``applicationServerKey`` with which a browser subscribes."""
+    point = Vapid02.from_pem(key.encode()).public_key.public_bytes(
+        serialization.Encoding.X962, serialization.PublicFormat.UncompressedPoint
+    )
+    return base64.urlsafe_b64encode(point).decode().rstrip("=")
+
+
+async def public_addresses(host: str) -> list[str]:
+    """Resolve the name of a push service.
+
+    Raises:
+        OurFault: The name was not found.
+        Refused: One of its addresses is not public.
+    """
+    try:
+        with trio.fail_after(POST_S):
+            found = await trio.socket.getaddrinfo(host, 443, type=socket.SOCK_STREAM)
+    except (OSError, trio.TooSlowError):
+        found = []
+    addresses = [str(entry[4][0]) for entry in found]
+    if not addresses:
+        raise OurFault(f"the name of the push service {host} was not found")
+    if not all(map(is_public, addresses)):
+        raise Refused(f"the push service {host} has an address that is not public", reason="address")
+    return addresses
+
+
+async def send(subscription: Subscription, key: str, message: bytes, life_s: int) -> Reply:
+    """Post a message, which the service may keep for ``life_s``.
+
+    Raises:
+        OurFault, Refused: There is no reply.
+    """
+    addresses = await public_addresses(subscription.host)
+    body = http_ece.encrypt(
+        message,
+        private_key=ec.generate_private_key(ec.SECP256R1()),
+        dh=decode_key(subscription.p256dh),
+        auth_secret=decode_key(subscription.auth),
+        version="aes128gcm",
+    )
+    # The same for a whole hour, so that it does not betray this machine's clock.
+    expires_s = int(time.time()) // 3_600 * 3_600 + SIGNATURE_S
+    claims = {"aud": f"https://{subscription.host}", "sub": CONTACT, "exp": expires_s}
+    headers = [
+        f"Authorization: {Vapid02.from_pem(key.encode()).sign(claims)['Authorization']}",
+        "Content-Type: application/octet-stream",
+        "Content-Encoding: aes128gcm",
+        f"TTL: {life_s}",
+        "Urgency: high",
+    ]
+    head = b""
+    with trio.move_on_after(POST_S):
+        async with open_request(subscription.endpoint, headers, body, addresses=addresses) as stream:
+            while b"\r\n\r\n" not in head and len(head) < HEAD_BYTES_MAX and (piece := await stream.receive_some(4096)):
+                head += piece
+    if not head:
+        raise OurFault("the push service did not answer")
+    return reply_untrusted(head, time.time())
+
+
+def reply_untrusted(data: bytes, now_s: float) -> Reply:
+    """Read the start of a reply; ``Retry-After`` can be seconds or a date.
+
+    Raises:
+        OurFault: It is not HTTP.
+    """
+    found = re.search(rb"(?im)^retry-after:([^\r\n]{1,64})", data.partition(b"\r\n\r\n")[0])
+    value = found[1].decode("ascii", "replace").strip() if found else "0"
+    try:
+        date = parsedate_tz(value)
+        pause_s = mktime_tz(date) - now_s if date else int(value)
+    except (ValueError, OverflowError):
+        pause_s = 0
+    return Reply(status_untrusted(data), max(0, min(pause_s, RETRY_AFTER_S_MAX)))

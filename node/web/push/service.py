@@ -1,0 +1,193 @@
+"""Keeps the phones' subscriptions, and sends each phone its notifications in order."""
+
+from __future__ import annotations
+
+from collections import deque
+from collections.abc import Callable, Mapping
+from dataclasses import asdict, dataclass, field
+from typing import Any
+
+import trio
+
+from mesh.base.errors import OurFault, Refused
+from node.base.config.gate_rules import Rule
+from node.base.features import Node
+from node.base.storage.state_file import StateFile
+from node.base.supervisor import Supervisor
+from node.inbox.feature import INBOX
+from node.inbox.notices.feature import NOTICES
+from node.inbox.notices.triggers import Notice, Trigger
+from node.web.feature import WEB
+from node.web.push.feature import FILE_NAME, WEB_PUSH
+from node.web.push.message import CONFIRMATION, Message, message_of
+from node.web.push.send import new_key, public_addresses, public_key, send
+from node.web.push.subscription import Subscription, subscription_untrusted
+from node.web.route import Request
+
+LIFE_S = 3_600
+"""Time in which a notification must reach its phone; then this machine or the push service drops it."""
+WAITING_MAX = 16
+"""Notifications that wait for one phone; a further one replaces the oldest."""
+GAP_S = 1.0
+"""Shortest time between two posts for one phone. It doubles after each failure."""
+GAP_S_MAX = 300.0
+
+
+def _trigger(condition: str, value: str) -> Trigger:
+    # In the two seconds, a rule may answer a prompt, and the items of several machines for one limit become one.
+    return Trigger(Rule("when", {condition: value, "for": "2s", "then": "push"}, ""))
+
+
+_NEEDS_YOU = (_trigger("inbox", "any"),)
+_FINISHED = (_trigger("status", "your_turn"), _trigger("status", "ended"))
+
+
+@dataclass(frozen=True, slots=True)
+class _Stored:
+    """This machine's private key, and the subscriptions by the id of their phone's token."""
+
+    key: str = field(repr=False)
+    phones: Mapping[str, Subscription]
+
+
+def _decode(fields: dict[str, Any]) -> _Stored:
+    return _Stored(fields["key"], {id_: Subscription(**one) for id_, one in fields["phones"].items()})
+
+
+@dataclass(slots=True)
+class _Outbox:
+    """The messages that wait for one phone, each with the end of its life, and the time of the next post."""
+
+    messages: deque[tuple[Message, float]] = field(default_factory=lambda: deque(maxlen=WAITING_MAX))
+    next_s: float = 0.0
+    is_sending: bool = False
+    failure: str | None = None
+
+
+class WebPush:
+    """Handles the routes below ``/api/push``, and takes the notices for phones."""
+
+    def __init__(self, node: Node, nursery: Supervisor) -> None:
+        self._nursery = nursery
+        self._tokens = node.get(WEB).handlers.tokens
+        self._notices = node.get(NOTICES)
+        self._items = node.get(INBOX).handlers.listed
+        self._outboxes: dict[str, _Outbox] = {}
+        path = str(node.home.tokens_dir / FILE_NAME)
+        self._file = StateFile(path, _Stored(new_key(), {}), _decode, lambda new: asdict(new) if new.phones else None)
+
+    async def run(self) -> None:
+        """Forget the subscription of each phone that is removed, until cancelled."""
+        while True:
+            changed = self._tokens.changed.next()
+            await self._keep(lambda id_, _: id_ in self._names())
+            self._outboxes = {id_: self._outboxes[id_] for id_ in self._names() if id_ in self._outboxes}
+            await changed.wait()
+
+    def warnings(self) -> list[str]:
+        """Name the phones whose last notification failed."""
+        return [
+            f"the last notification to the phone {name} failed: {outbox.failure}"
+            for id_, name in self._names().items()
+            if (outbox := self._outboxes.get(id_)) and outbox.failure
+        ]
+
+    async def show(self, request: Request) -> object:
+        """Describe a phone's subscription, without its secrets."""
+        found = self._file.state.phones.get(request.token.id)
+        return {
+            "key": public_key(self._file.state.key),
+            "service": found.host if found else None,
+            "finished": found is not None and found.finished,
+        }
+
+    async def subscribe(self, request: Request) -> object:
+        """Store a phone's subscription, and confirm a new one by a notification."""
+        id_, new = request.token.id, subscription_untrusted(**request.args)
+        await public_addresses(new.host)
+        old = self._file.state.phones.get(id_)
+        # A browser that was paired twice must not be notified twice.
+        await self._keep(lambda _, one: one.endpoint != new.endpoint, {id_: new})
+        if old is None or old.endpoint != new.endpoint:
+            self._queue(id_, CONFIRMATION)
+        return await self.show(request)
+
+    async def unsubscribe(self, request: Request) -> object:
+        """End a phone's subscription."""
+        await self._keep(lambda id_, _: id_ != request.token.id)
+        if outbox := self._outboxes.get(request.token.id):
+            outbox.failure = None
+        return await self.show(request)
+
+    def _names(self) -> dict[str, str]:
+        return {token.id: token.name for token in self._tokens.listed("device")}
+
+    async def _keep(
+        self, stays: Callable[[str, Subscription], bool], added: Mapping[str, Subscription] | None = None
+    ) -> None:
+        def change(old: _Stored) -> _Stored:
+            return _Stored(
+                old.key, {id_: one for id_, one in old.phones.items() if stays(id_, one)} | dict(added or {})
+            )
+
+        await self._file.change(change, if_changed=True)
+        phones = self._file.state.phones.values()
+        finished = _FINISHED if any(one.finished for one in phones) else ()
+        self._notices.push_by((*_NEEDS_YOU, *finished) if phones else (), self._take)
+
+    def _take(self, notice: Notice) -> None:
+        if message := message_of(notice):
+            for id_, subscription in self._file.state.phones.items():
+                if message.items or subscription.finished:
+                    self._queue(id_, message)
+
+    def _queue(self, id_: str, message: Message) -> None:
+        outbox = self._outboxes.setdefault(id_, _Outbox())
+        outbox.messages.append((message, trio.current_time() + LIFE_S))
+        if not outbox.is_sending:
+            outbox.is_sending = True
+            self._nursery.start_soon(self._drain, id_, outbox)
+
+    async def _drain(self, id_: str, outbox: _Outbox) -> None:
+        try:
+            while outbox.messages:
+                await self._deliver(id_, outbox, *outbox.messages.popleft())
+        finally:
+            outbox.is_sending = False
+
+    async def _deliver(self, id_: str, outbox: _Outbox, message: Message, until_s: float) -> None:
+        """Post a message until the service takes or refuses it, or it is no longer news."""
+        short, gap_s = False, GAP_S
+        while True:
+            await trio.sleep_until(outbox.next_s)
+            subscription, life_s = self._file.state.phones.get(id_), round(until_s - trio.current_time())
+            is_answered = message.items and message.items.isdisjoint(item["id"] for item in self._items())
+            if subscription is None or id_ not in self._names() or life_s <= 0 or is_answered:
+                return
+            status, pause_s = None, 0.0
+            try:
+                status, pause_s = await send(subscription, self._file.state.key, message.encode(short=short), life_s)
+                outbox.failure = None if 200 <= status < 300 else f"{subscription.host} answered with status {status}"
+            except (OurFault, Refused) as error:
+                outbox.failure = error.message
+            outbox.next_s = trio.current_time() + max(gap_s, pause_s)
+            gap_s = min(2 * gap_s, GAP_S_MAX)
+            if status in (404, 410):
+                outbox.failure = "its subscription has ended; on the phone, open Inbox and then Notifications"
+                await self._forget(subscription.endpoint)
+                return
+            if status == 413 and not short:
+                short = True
+            elif status is not None and status != 429 and status < 500:
+                return
+
+    async def _forget(self, endpoint: str) -> None:
+        await self._keep(lambda _, one: one.endpoint != endpoint)
+
+
+def open_push(node: Node, nursery: Supervisor) -> WebPush:
+    """Start to send the notifications of phones."""
+    push = WebPush(node, nursery)
+    node.warnings.append(push.warnings)
+    nursery.keep_running(WEB_PUSH.name, push.run)
+    return push
