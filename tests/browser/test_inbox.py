@@ -242,3 +242,21 @@ def test_a_message_reaches_a_session(page: Page, machines: list[Node]):
     agent.event("SessionEnd").wait()
     page.find(".detail .badge", "ended")
     page.find(".detail", "The message was dropped: the session ended.")
+
+
+def test_a_tab_in_the_background_notifies_once_and_opens_the_request(page: Page, machines: list[Node]):
+    browser = page.browser
+    browser.devtools("Browser.grantPermissions", permissions=["notifications"])
+    page.go("inbox/notifications")
+    page.click("button", "When an agent needs me")
+    page.find("[aria-pressed=true]", "When an agent needs me")
+    browser.evaluate(
+        "void (document.hasFocus = () => false, window.shown = [], window.Notification = "
+        "class extends Notification { constructor(...given) { super(...given); shown.push(this); } })"
+    )
+    session(machines[1]).prompt(command="make news")
+    until("it notifies", lambda: browser.evaluate("shown.length"))
+    browser.evaluate("shown[0].dispatchEvent(new Event('click'))")
+    page.find(".request", "make news")
+    assert browser.evaluate("shown.map(one => one.title)") == ["Waiting for you on mini"]
+    assert browser.evaluate("navigator.serviceWorker.getRegistrations()") == []
