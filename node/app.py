@@ -35,7 +35,7 @@ from node.coordination.roles.feature import ROLE_COMMANDS, ROLES
 from node.coordination.tools.feature import AGENT_TOOLS, MAIL_FOR_TASKS, QUESTIONS, WORK
 from node.hooks.feature import HOOKS, RULES_FILE
 from node.hooks.gate.always_allow import keep_rule
-from node.inbox.feature import INBOX
+from node.inbox.feature import ANSWERS_WITHOUT_HOOKS, INBOX
 from node.inbox.notices.feature import NOTICES, RULES
 from node.jobs.feature import JOBS, SUPERVISOR_MAIL
 from node.learning.distil.feature import DISTILLER
@@ -89,7 +89,7 @@ from node.web.phone_access.feature import PHONE_FORWARDER, PHONE_SETUP, PHONES
 
 FEATURES: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
-    INBOX, NOTIFIER, TASKS, DELIVERY, SAY, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
+    INBOX, NOTIFIER, TASKS, DELIVERY, ANSWERS_WITHOUT_HOOKS, SAY, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,

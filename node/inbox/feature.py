@@ -8,8 +8,11 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
+from node.hooks.undo.snapshots.background import BackgroundSnapshots
 from node.inbox.service import InboxService, open_inbox
-from node.sessions.feature import WATCHER
+from node.inbox.sources.served_prompts import ServedPrompts
+from node.inbox.sources.side_questions import SideQuestions
+from node.sessions.feature import DELIVERY, WATCHER
 
 
 def _open(node: Node, nursery: Supervisor) -> AbstractAsyncContextManager[InboxService]:
@@ -37,3 +40,19 @@ INBOX: Feature[InboxService] = Feature(
         Operation("answer", "handlers.answer", agents="refused", shows_presence=True),
     ),
 )
+
+
+def _open_without_hooks(node: Node, nursery: Supervisor) -> None:
+    items, watcher, delivery = node.get(INBOX).items, node.get(WATCHER), node.get(DELIVERY)
+    items.before_yes = BackgroundSnapshots(node.home.undo_dir, nursery).renew_now
+    served = ServedPrompts(items, watcher, node.live.current.agent_folders, node.home.gate_dir)
+    watcher.extensions.append(served.with_prompt)
+    nursery.keep_running("the inbox", served.run)
+
+    async def tell(session: tuple[str, str], text: str) -> bool:
+        return await delivery.wake_directly(session, text)  # The terminals replace that function later.
+
+    node.get(HOOKS).observe(SideQuestions(items, nursery, tell).observe)
+
+
+ANSWERS_WITHOUT_HOOKS: Feature[None] = Feature("the inbox", _open_without_hooks)

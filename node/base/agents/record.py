@@ -15,11 +15,12 @@ if TYPE_CHECKING:
     from node.base.agents.parts.extras import ExtrasPart
     from node.base.agents.parts.hook import HookPart
     from node.base.agents.parts.plugin import PluginPart
+    from node.base.agents.parts.prompts import PromptsPart
     from node.base.agents.parts.sessions import SessionsPart
     from node.base.agents.parts.task import TaskPart
     from node.base.agents.parts.terminal import TerminalPart
 
-    PartName = Literal["hook", "plugin", "sessions", "task", "terminal", "extras"]
+    PartName = Literal["hook", "plugin", "prompts", "sessions", "task", "terminal", "extras"]
 
 
 class Agent:
@@ -95,6 +96,12 @@ class Agent:
     def plugin(self) -> PluginPart | None:
         """Gives the files that make the agent start HiveMesh's hook."""
         part: PluginPart | None = self._load("plugin")
+        return part
+
+    @property
+    def prompts(self) -> PromptsPart | None:
+        """Answers the dialogs for which the agent's hook cannot wait."""
+        part: PromptsPart | None = self._load("prompts")
         return part
 
     @property

@@ -11,6 +11,8 @@ from typing import NamedTuple
 LABEL = "(hivemesh say):"
 WAKE_PREFIX, WAKE_SUMMARY = "HiveMesh:", "Message through HiveMesh"
 """Texts with which Claude Code passes on the output of the hook that wakes it."""
+DENIED = "A person denied this call in the HiveMesh inbox."
+"""Start of the text of a denial, which comes as a prompt where no hook waits for it."""
 _WAKE_START = (
     f"<task-notification>\n<summary>{WAKE_SUMMARY}</summary>\n</task-notification>\n<system-reminder>\n{WAKE_PREFIX} "
 )
@@ -48,5 +50,7 @@ def messages_in(prompt: str) -> list[Said]:
 
 def without_labels(prompt: str) -> str:
     """Return a person's words in the messages that a prompt consists of; any other prompt is returned as it is."""
+    if prompt.startswith(DENIED):  # Its reason was counted with the answer.
+        return ""
     messages = messages_in(prompt)
     return "\n\n".join(one.text for one in messages if one.by_person) if messages else prompt

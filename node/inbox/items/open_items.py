@@ -14,6 +14,8 @@ from mesh.base.clock import Now
 from mesh.base.errors import Damaged, OurFault
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
+from node.base.agents.parts.prompts import SendDecision
+from node.base.agents.registry import get_agent
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, PERMISSION, PROPOSAL, QUESTION, THERE, ItemAdvice, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -60,8 +62,13 @@ class OpenItem:
         settle_remote: Applies it instead if it comes from another machine.
         decide: Applies the answer to a decision, with its machine and its words.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
+        send: Passes the answer on where no hook waits for it: to the agent's server, or as keys.
+        is_left: Its hook has ended, and left the answer to the agent's dialog.
+        routed: Set as soon as it is known whether such an item gets a ``send``.
+        is_aside: The agent does not wait for the answer, so the item says nothing about its dialogs.
+        ended_as: The reason for which it expires, if the answer that is being sent fails.
         barred: A machine that may not answer that decision.
-        settling: One of these two runs.
+        settling: An answer is being applied.
         published: Other machines list it.
         on_close: Called when it closes.
         appeared: Claude Code has reported a dialog since the prompt began.
@@ -81,6 +88,11 @@ class OpenItem:
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None
+    send: SendDecision | None = None
+    is_left: bool = False
+    routed: trio.Event = field(default_factory=trio.Event)
+    is_aside: bool = False
+    ended_as: str = ""
     barred: NodeId | None = None
     passes_words: bool = False
     settling: bool = False
@@ -104,6 +116,16 @@ class OpenItem:
     def mode(self) -> str:
         """The way in which an answer takes effect."""
         return self.item.request.mode
+
+    @property
+    def has_hook(self) -> bool:
+        """True while a hook waits for its answer."""
+        return self.mode == DIALOG and not self.is_left and self.send is None
+
+    @property
+    def awaits_route(self) -> bool:
+        """True between the end of its hook and the news of its dialog."""
+        return self.is_left and not self.routed.is_set()
 
     @property
     def is_question(self) -> bool:
@@ -130,7 +152,8 @@ class OpenItems:
         changed: Set at each change; its one reader replaces it.
         on_room: Called after an item has closed.
         own_terminal: Finds the terminal of a session; set by the terminals.
-        asked: The text of the open question of each session of Codex, whose hook cannot answer it.
+        before_yes: Saves a call's files again, where no hook is left to do that.
+        asked: The text of the open question of each session, if its hook cannot answer it.
     """
 
     def __init__(
@@ -145,6 +168,7 @@ class OpenItems:
         self.changed = trio.Event()
         self.on_room: list[Callable[[], None]] = []
         self.own_terminal: Callable[[SessionKey], OwnTerminal | None] = lambda session: None
+        self.before_yes: Callable[[HookEvent], Awaitable[None]] = lambda call: trio.lowlevel.checkpoint()
         self.asked: dict[SessionKey, CallText] = {}
 
     def __iter__(self) -> Iterator[OpenItem]:
@@ -203,8 +227,41 @@ class OpenItems:
         return self._clock().wall_ms
 
     def of(self, session: SessionKey, *modes: str) -> list[OpenItem]:
-        """List a session's items that have one of some modes."""
-        return [one for one in self._open if one.session == session and one.mode in modes]
+        """List a session's items that have one of some modes, without those for which the agent does not wait."""
+        return [one for one in self._open if one.session == session and one.mode in modes and not one.is_aside]
+
+    def left_to_dialog(self, session: SessionKey) -> list[OpenItem]:
+        """List a session's items whose answer has no way to the agent so far."""
+        return [one for one in self.of(session, DIALOG, THERE) if one.mode == THERE or one.awaits_route]
+
+    def is_served(self, session: SessionKey) -> bool:
+        """Check that a session works in its agent's background server."""
+        process = self._watcher.process_of(*session)
+        return process is not None and process.served
+
+    def expects_route(self, session: SessionKey) -> bool:
+        """Check that a session's dialogs can be answered without a hook: through its server, or its terminal."""
+        return get_agent(session[0]).has("prompts") and bool(self.own_terminal(session) or self.is_served(session))
+
+    def leave(self, one: OpenItem) -> None:
+        """Note that an item's hook waits no longer. It stays answerable if another way to its dialog is expected."""
+        if self.expects_route(one.session):
+            one.is_left, one.shown_ms = True, self.now_ms()
+            one.change(until_ms=0)
+            self.wake()
+        else:
+            self.connect(one, None)
+
+    def connect(self, one: OpenItem, send: SendDecision | None) -> None:
+        """Give an item the way to its dialog; without one, it says where to answer."""
+        one.send, one.is_left, one.shown_ms = send, True, self.now_ms()
+        one.routed.set()
+        if send is None:
+            one.change(mode=THERE)
+            self.locate(one)
+        else:
+            one.change(mode=DIALOG, until_ms=0, opener="", terminal="")
+        self.wake()
 
     def add(self, one: OpenItem) -> bool:
         """Open an item; returns False if there is no room."""
@@ -248,7 +305,9 @@ class OpenItems:
 
     def expire(self, one: OpenItem, reason: str) -> None:
         """Close an item without an answer, unless it is closed already."""
-        if not one.closed.is_set():
+        if one.settling and not one.is_question:  # The answer itself may have closed the dialog.
+            one.ended_as = reason
+        elif not one.closed.is_set():
             self._journal.record("inbox.expired", **item_fields(one.item.published()), reason=reason)
             self.close(one)
 

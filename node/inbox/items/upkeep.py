@@ -37,6 +37,10 @@ SETTLE_MS = 1_500
 """Time for which a session's status must disagree with its items before they follow it, since the two have different
 sources.
 """
+ROUTE_MS = 6_000
+"""Time after its hook's end in which a prompt must show up in the agent's server or terminal; then its item says where
+to answer.
+"""
 REFRESH_MS = 300_000
 """Interval at which an open item is published again; a third of the record's life."""
 UNGUARDED = "A tool call came without its hook event, so rules do not hold in this session."
@@ -82,6 +86,8 @@ class Upkeep:
                 self._items.expire(one, "withdrawn")
             elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
                 self._items.expire(one, "dialog_closed")
+            elif one.awaits_route and (now_ms - one.shown_ms >= ROUTE_MS or (settled and one.session not in needy)):
+                self._items.connect(one, None)
             elif settled:
                 self._items.locate(one)
         # Without a process, a prompt that only its hook reported has ended with that hook.
@@ -147,12 +153,12 @@ class Upkeep:
         small file.
         """
         unsettled = self._unlisted_since or any(
-            self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items
+            one.awaits_route or self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items
         )
         rest_s = min((REFRESH_MS / 1000 if one.is_question else REST_S for one in self._items), default=math.inf)
         with trio.move_on_after(LOOK_S if unsettled else rest_s):
             while not self._items.changed.is_set():
-                with trio.move_on_after(LOOK_S if any(one.mode == DIALOG for one in self._items) else math.inf):
+                with trio.move_on_after(LOOK_S if any(one.has_hook for one in self._items) else math.inf):
                     await self._items.changed.wait()
                 self._items.close_ended()
 

@@ -13,6 +13,8 @@ import trio
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
 from mesh.base.ports import Directory, Member
 from mesh.base.printable import escaped_exactly
+from node.base.agents.parts.prompts import Decision, SendDecision
+from node.base.agents.say_label import DENIED
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, PROPOSAL, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -27,9 +29,10 @@ from node.inbox.items.open_items import LIFE_MS, OpenItem, OpenItems
 from node.inbox.sources.who_may_answer import Rights, check_session_answer
 from node.sessions.watcher import Watcher
 
-DENIED = "A person denied this call in the HiveMesh inbox."
 PASS_MS = 10 * 60_000
 """Time after an answer in which the agent can repeat the call and get that answer, once."""
+ROUTE_S = 4.0
+"""Time for which an answer waits between the end of a prompt's hook and the appearance of its dialog."""
 TAKEN_S = 6.0
 """Time in which a hook must have taken an answer; else the person is told that it came too late."""
 
@@ -85,18 +88,16 @@ class AnswerHandler:
         self._check(one, answer, answerer)
         line = _always(one, allowed) if answer.always else one.line if allowed else ""
         written, folder = line if answerer.node == me.node else "", one.call.cwd if one.call else one.folder
-        if allowed:
-            await self._check_files(one)
-        self._items.close_ended()
-        if one.closed.is_set():
+        await self._prepare(one, allowed)
+        if one.closed.is_set() or one.settling:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
         if written and one.mode != DIALOG:
             await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
-        if not await self._deliver(one, allowed, answer.reason if speaks else "", answer):
+        if (notes := await self._deliver(one, allowed, answer.reason if speaks else "", answer)) is None:
             return None
         self._tell(one.call, allowed, answer.reason if speaks else "")
-        notes = await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
+        notes += await self._items.record_answer(one, answer, answerer) + _notes(one, allowed, answer.mode)
         if written and one.mode == DIALOG:
             try:
                 await self._rights.add_rule(written, folder)
@@ -111,6 +112,19 @@ class AnswerHandler:
         if line and not written:
             notes.append(self._propose(one, line, answerer))
         return Answered(True, "", written, "; ".join(notes))
+
+    async def _prepare(self, one: OpenItem, allowed: bool) -> None:
+        """Bring an item up to date for its answer."""
+        if allowed:
+            if one.is_left and one.call is not None:
+                await self._items.before_yes(one.call)
+            await self._check_files(one)
+        if one.awaits_route:
+            with trio.move_on_after(ROUTE_S):
+                await one.routed.wait()
+            if not one.routed.is_set():
+                self._items.connect(one, None)
+        self._items.close_ended()
 
     def _tell(self, call: HookEvent | None, allowed: bool, words: str) -> None:
         if call is not None:
@@ -137,8 +151,33 @@ class AnswerHandler:
             f"a file has changed since this was shown; look again: hivemesh inbox {one.short_id}", reason="changed"
         )
 
-    async def _deliver(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> bool:
-        """Close an answered item and pass the answer on; returns False if its hook left without it."""
+    async def _deliver(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> list[str] | None:
+        """Close an answered item and pass the answer on; returns notes for the person, or None if it is too late."""
+        if one.send is None or one.call is None:
+            return [] if await self._reply(one, allowed, words, answer) else None
+        reply = _hook_reply(one.item, one.call, allowed, words, answer)
+        answers = (reply.tool_input or {}).get("answers", {})
+        return await self._send(one, one.send, Decision(allowed, reply.text, bool(words) and not allowed, answers))
+
+    async def _send(self, one: OpenItem, send: SendDecision, decision: Decision) -> list[str] | None:
+        one.settling = True
+        try:
+            with trio.CancelScope(shield=True):  # An answer that the agent has must get its row.
+                note = await send(decision)
+            if note is None:
+                one.ended_as = one.ended_as or "dialog_closed"
+                return None
+            self._items.close(one)
+        finally:
+            one.settling = False
+            if one.ended_as:
+                self._items.expire(one, one.ended_as)
+        if not self._items.of(one.session, DIALOG, THERE):
+            self._watcher.prompt_answered(*one.session)
+        return [note] if note else []
+
+    async def _reply(self, one: OpenItem, allowed: bool, words: str, answer: AnswerBody) -> bool:
+        """Give an answer to the hook that waits, or keep it as a pass; returns False if the hook left without it."""
         if not one.closed.is_set():  # It may have expired while its rule was written; the answer came before.
             self._items.close(one)
         if one.call is None:

@@ -125,8 +125,8 @@ class SessionInbox:
         """Show a permission prompt or question, and wait for the answer as long as the agent allows.
 
         Codex, and Claude Code for a sub-agent in the background, show their dialog only after the hook. These wait
-        ``sessions.codex_wait_s``, the sub-agent also until somebody is at its terminal, and then the item points to the
-        dialog.
+        ``sessions.codex_wait_s``, the sub-agent also until somebody is at its terminal, and then the item is left to the
+        dialog: see :meth:`OpenItems.leave`.
 
         If cancelled: Claude Code's item is closed; that of Codex stays, since its dialog may follow.
         """
@@ -144,8 +144,10 @@ class SessionInbox:
             return self._answered_by_gate(event, opinion.reply)
         if opinion.later is not None and wait_s < LATER_S:
             deadline, wait_s = deadline + LATER_S - wait_s, LATER_S
-        mode = DIALOG if wait_s and event.complete else THERE
-        one = await self._items.read(event, mode, event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf else 0)
+        has_route = self._items.expects_route((event.agent, event.session))
+        mode = DIALOG if (wait_s or has_route) and event.complete else THERE
+        until_ms = event.at_ms + int(wait_s * 1000) if 0 < wait_s < math.inf and not has_route else 0
+        one = await self._items.read(event, mode, until_ms)
         one.advise(opinion.advice)
         one.on_close = opinion.on_close
         self._items.close_ended()
@@ -207,10 +209,7 @@ class SessionInbox:
             raise
         finally:
             if not one.closed.is_set():
-                one.change(mode=THERE)
-                one.shown_ms = self._items.now_ms()
-                self._items.locate(one)
-                self._items.wake()
+                self._items.leave(one)
 
     async def _wait_attended(self, one: OpenItem) -> None:
         """Wait until somebody is at the terminal of an item, or it closes."""

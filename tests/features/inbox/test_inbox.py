@@ -7,8 +7,8 @@ from typing import Any
 
 import pytest
 
+from node.base.agents.say_label import DENIED
 from node.cli.client import NodeError
-from node.inbox.sources.session_answers import DENIED
 from tests.features.fleet import open_network
 from tests.process.nodes import Network, Node, repository, until
 from tests.process.prompts import Session, answer, name_answerers, relayed, reply, verb

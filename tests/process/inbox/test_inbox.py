@@ -11,9 +11,9 @@ from unittest.mock import Mock
 
 import pytest
 
+from node.base.agents.say_label import DENIED
 from node.base.home.paths import find_home
 from node.cli.setup.right_questions import settle_answer_from
-from node.inbox.sources.session_answers import DENIED
 from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
 from tests.process.nodes import Node, open_network, repository, until

@@ -11,13 +11,13 @@ import os
 import shutil
 import signal
 import subprocess
-from collections.abc import Awaitable, Callable, Mapping
-from contextlib import suppress
+from collections.abc import AsyncIterator, Awaitable, Callable, Mapping, Sequence
+from contextlib import asynccontextmanager, suppress
 from pathlib import Path
 from typing import Any
 
 import trio
-from trio_websocket import ConnectionClosed, HandshakeError, wrap_client_stream
+from trio_websocket import ConnectionClosed, HandshakeError, WebSocketConnection, wrap_client_stream
 
 from mesh.base.errors import Refused
 from node import VERSION
@@ -28,10 +28,11 @@ EXIT_S = 2.0
 """Seconds that a server started here has to end by itself; then it is killed."""
 MESSAGE_BYTES_MAX = 4 << 20
 """Bytes of one message from Codex; after a longer one the request fails."""
-_HELLO = {"clientInfo": {"name": "hivemesh", "version": VERSION}, "capabilities": {"experimentalApi": True}}
 _BROKEN = (OSError, ConnectionClosed, HandshakeError, trio.BrokenResourceError, trio.TooSlowError)
 
 Json = dict[str, Any]
+_Send = Callable[[str], Awaitable[None]]
+_Receive = Callable[[], Awaitable[bytes | str]]
 
 
 def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
@@ -51,42 +52,60 @@ def parse_reply_untrusted(data: bytes | str, number: int) -> Json | None:
     return result
 
 
-async def _converse(
-    send: Callable[[str], Awaitable[None]], receive: Callable[[], Awaitable[bytes | str]], method: str, params: Json
-) -> Json:
-    async def request(number: int, name: str, given: Json) -> Json:
-        await send(json.dumps({"id": number, "method": name, "params": given}))
-        while (result := parse_reply_untrusted(await receive(), number)) is None:
-            continue
-        return result
+async def _request(send: _Send, receive: _Receive, number: int, method: str, params: Json) -> Json:
+    await send(json.dumps({"id": number, "method": method, "params": params}))
+    while (result := parse_reply_untrusted(await receive(), number)) is None:
+        continue
+    return result
 
-    await request(1, "initialize", _HELLO)
+
+async def _greet(send: _Send, receive: _Receive, unwanted: Sequence[str] = ()) -> None:
+    hello = {
+        "clientInfo": {"name": "hivemesh", "version": VERSION},
+        "capabilities": {"experimentalApi": True, "optOutNotificationMethods": unwanted},
+    }
+    await _request(send, receive, 1, "initialize", hello)
     await send(json.dumps({"method": "initialized"}))
-    return await request(2, method, params)
 
 
-async def ask_background_server(folder: Path, method: str, params: Json) -> Json:
-    """Make a request of the server in which the sessions of a Codex folder work.
+async def _converse(send: _Send, receive: _Receive, method: str, params: Json) -> Json:
+    await _greet(send, receive)
+    return await _request(send, receive, 2, method, params)
+
+
+@asynccontextmanager
+async def open_background_server(folder: Path, unwanted: Sequence[str] = ()) -> AsyncIterator[WebSocketConnection]:
+    """Connect to the server in which the sessions of a Codex folder work, without the ``unwanted`` notifications.
 
     Raises:
-        Refused: It does not run, does not reply, or refuses.
+        Refused: It does not run, does not reply, or refuses, or the connection breaks.
     """
     address = await trio.to_thread.run_sync(os.path.realpath, folder / "app-server-control/app-server-control.sock")
     why = "Codex's background server does not answer"
     try:
+        if os.stat(address).st_uid != os.getuid():
+            raise Refused("the socket of Codex's background server belongs to another user")
         with trio.fail_after(REPLY_S):
-            if os.stat(address).st_uid != os.getuid():
-                raise Refused("the socket of Codex's background server belongs to another user")
-            async with await trio.open_unix_socket(address) as stream, trio.open_nursery() as nursery:
+            stream = await trio.open_unix_socket(address)
+        async with stream, trio.open_nursery() as nursery:
+            with trio.fail_after(REPLY_S):
                 socket = await wrap_client_stream(nursery, stream, "localhost", "/", max_message_size=MESSAGE_BYTES_MAX)
-                result = await _converse(socket.send_message, socket.get_message, method, params)
-                nursery.cancel_scope.cancel()
-        return result
+                await _greet(socket.send_message, socket.get_message, unwanted)
+            yield socket
+            nursery.cancel_scope.cancel()
+        return
     except* Refused as group:
         why = str(group.exceptions[0])
     except* _BROKEN:
         pass
     raise Refused(why)
+
+
+async def ask_background_server(folder: Path, method: str, params: Json) -> Json:
+    """Make one request of that server; raises Refused in the same cases."""
+    async with open_background_server(folder) as socket:
+        with trio.fail_after(REPLY_S):
+            return await _request(socket.send_message, socket.get_message, 2, method, params)
 
 
 async def ask_new_server(

@@ -19,6 +19,8 @@ from node.hooks.undo.snapshots.tree_store import UNPROTECTED, names_in
 
 RENEW_S = 1.0
 """Seconds between two snapshots while a prompt waits; in a large project, ten times the processor time of one."""
+BEFORE_YES_S = 2.0
+"""Seconds for which a yes waits for that snapshot, as it does in a hook."""
 BUILD_S = 60.0
 """Seconds for one of the node's scans."""
 WARNED_S = 86_400
@@ -40,13 +42,22 @@ class BackgroundSnapshots:
     def observe(self, event: HookEvent) -> None:
         """Start the work that an event calls for."""
         if event.name == PERMISSION_REQUEST:
-            report = {name: getattr(event, name) for name in ("session", "subagent", "tool", "tool_input", "call_id")}
-            if (marker := find_marker(self._store, report)) and marker not in self._renewed:
+            if (marker := self._marker_of(event)) and marker not in self._renewed:
                 self._renewed.add(marker)
                 self._supervisor.start_soon(self._keep_current, marker, event)
         elif event.name == PRE_TOOL_USE and time.monotonic() >= self._build_at and self._notes():
             self._build_at = float("inf")
             self._supervisor.start_soon(self._build)
+
+    async def renew_now(self, event: HookEvent) -> None:
+        """Renew the snapshot of a call that is about to be allowed."""
+        if (marker := self._marker_of(event)) and (fields := read_object(marker)):
+            with trio.move_on_after(BEFORE_YES_S), suppress(OSError):
+                await trio.to_thread.run_sync(self._renew, marker, fields["tops"], abandon_on_cancel=True)
+
+    def _marker_of(self, event: HookEvent) -> str:
+        names = ("session", "subagent", "tool", "tool_input", "call_id")
+        return find_marker(self._store, {name: getattr(event, name) for name in names})
 
     def warnings(self) -> tuple[str, ...]:
         """Name the projects that are not protected."""

@@ -1,0 +1,63 @@
+"""The dialogs of Codex, which appear only after its hook has ended."""
+
+from __future__ import annotations
+
+import posixpath
+import re
+from collections.abc import Mapping, Sequence
+from pathlib import Path
+from typing import Any
+
+from node.base.agents.calls import edited_paths
+from node.base.agents.codex.server_dialogs import follow_dialogs
+from node.base.agents.parts.prompts import OnScreen, PromptListener, PromptsPart
+
+_COMMAND = "Would you like to run the following command?"
+_EDITS = "Would you like to make the following edits?"
+_MCP_TOOL = re.compile(r'Allow the (\S+) MCP server to run tool "([^"]+)"\?')
+_CUT = re.compile(r"\n *\[\u2026 [0-9]+ lines?\][^\n]*\Z")
+"""Last line of a dialog that is higher than the window."""
+
+
+class _Prompts(PromptsPart):
+    async def follow(self, folder: Path, listener: PromptListener) -> None:
+        await follow_dialogs(folder, listener)
+
+    def on_screen(self, text: str, choices: Sequence[str], tool: str, given: Mapping[str, Any]) -> OnScreen | None:
+        first = choices[0] if choices else ""
+        if first.startswith("Allow: ") and (asked := _MCP_TOOL.search(" ".join(text.split()))):
+            is_same = f"mcp__{asked[1]}__{asked[2]}".replace("-", "_") == tool.replace("-", "_")
+            return OnScreen(0, is_whole=False, no_ends_turn=False) if is_same else None
+        # A second title is text that the model wrote.
+        if not first.startswith("Yes, proceed") or text.count(_COMMAND) + text.count(_EDITS) != 1:
+            return None
+        text, is_cut = _CUT.subn("", text)
+        if tool == "Bash":
+            head, _, shown = text.partition(_COMMAND)[2].partition("$ ")
+            shown, command = _unwrapped(shown), _unwrapped(str(given.get("command", "")))
+            fits = command.startswith(shown) if is_cut else command == shown
+            if shown and fits and "Permission rule:" not in head:
+                return OnScreen(0, is_whole=not is_cut, no_ends_turn=True)
+        elif tool == "apply_patch":
+            shown = _unwrapped(text.partition(_EDITS)[2])
+            named = [_unwrapped(posixpath.basename(path)) in shown for path in edited_paths(tool, dict(given))]
+            if any(named) and (is_cut or all(named)):
+                return OnScreen(0, is_whole=False, no_ends_turn=True)
+        return None
+
+    def side_questions(self, tool: str, given: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        if tool != "request_user_input_async":
+            return None
+        try:
+            asked = [(one["title"], one.get("options") or ()) for one in given["questions"]]
+            questions = [{"question": text, "options": [{"label": one} for one in labels]} for text, labels in asked]
+        except (KeyError, TypeError, AttributeError):
+            return None
+        return {"questions": questions}
+
+
+def _unwrapped(text: str) -> str:
+    return "".join(text.split())
+
+
+PART = _Prompts()

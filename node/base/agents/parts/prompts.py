@@ -1,0 +1,90 @@
+"""Interface of an agent's part ``prompts``, which answers the dialogs for which no hook can wait."""
+
+from __future__ import annotations
+
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, NamedTuple, Protocol
+
+
+@dataclass(frozen=True, slots=True)
+class Decision:
+    """A person's answer to a prompt. A yes is for this call only, and after a no the agent goes on without the call.
+
+    Attributes:
+        text: What the agent is told about a no.
+        has_reason: That text has the person's own words.
+        answers: The answer to each question, by the question's text.
+    """
+
+    allowed: bool
+    text: str = ""
+    has_reason: bool = False
+    answers: Mapping[str, str] = field(default_factory=dict)
+
+
+SendDecision = Callable[[Decision], Awaitable[str | None]]
+"""Passes a decision to the agent. Returns a note for the person, which may be empty, or None if the dialog has closed.
+Raises Refused if the dialog stays open.
+"""
+
+
+@dataclass(frozen=True, slots=True, eq=False)
+class ServedPrompt:
+    """An open dialog as the agent's server states it, in the words of a hook's event.
+
+    Attributes:
+        call_id: Empty if the server does not name the call.
+        tool_input: None if the server cannot tell it; then only the hook's event with that id shows the call.
+        send: None if only the agent's own dialog takes the answer.
+    """
+
+    session: str
+    subagent: str
+    cwd: str
+    call_id: str
+    tool: str
+    tool_input: Mapping[str, Any] | None
+    send: SendDecision | None
+
+
+class PromptListener(Protocol):
+    """Is told about the dialogs of a server."""
+
+    async def opened(self, prompt: ServedPrompt) -> None:
+        """Take a dialog that is open."""
+
+    def closed(self, prompt: ServedPrompt) -> None:
+        """Take the end of a dialog, whoever answered it."""
+
+
+class OnScreen(NamedTuple):
+    """The way to answer a call's dialog by keys; Escape is the no.
+
+    Attributes:
+        yes: Index of the choice that allows the call once.
+        is_whole: The screen shows all of the call, so no other call can be meant.
+        no_ends_turn: Escape also ends the turn, so the agent must be told to go on.
+    """
+
+    yes: int
+    is_whole: bool
+    no_ends_turn: bool
+
+
+class PromptsPart(Protocol):
+    """Answers the agent's dialogs through its server, or by keys in a HiveMesh terminal."""
+
+    async def follow(self, folder: Path, listener: PromptListener) -> None:
+        """Report the dialogs of the server of one of the agent's folders, until cancelled.
+
+        Raises:
+            Refused: The server does not run, or the connection broke. The dialogs may still be open.
+        """
+
+    def on_screen(self, text: str, choices: Sequence[str], tool: str, given: Mapping[str, Any]) -> OnScreen | None:
+        """Recognise a dialog as the prompt for a call; None if it asks for something else, or for more."""
+
+    def side_questions(self, tool: str, given: Mapping[str, Any]) -> Mapping[str, Any] | None:
+        """Return the questions of a call that does not wait for the answers, as ``AskUserQuestion`` has them."""
