@@ -86,6 +86,7 @@ from node.terminals.screen.feature import SCREEN
 from node.web.feature import MACHINE_VIEWS, READY, WEB, WORK_VIEWS, remove_api_files
 from node.web.metrics.feature import METRICS
 from node.web.phone_access.feature import PHONE_FORWARDER, PHONE_SETUP, PHONES
+from node.web.push.feature import WEB_PUSH
 
 FEATURES: tuple[Feature[Any], ...] = (
     SHARE_TABLE, HIVE, WATCHER, RULES_FILE, HOOKS,
@@ -102,7 +103,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     PROMOTION, PIPES, SSH_ROUTES, DOCTOR,
     PORT_MAPPING, PROTECTIONS, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
-    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, PHONE_SETUP, PHONE_FORWARDER,
+    METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip
 """In the order of opening: each stands after those that it gets."""
