@@ -7,14 +7,15 @@ from __future__ import annotations
 
 import math
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mesh.base.codec import Malformed
+from node.base.agents.mcp_forms import shown_form
 from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
 from node.hooks.protocol import CONSULT, COUNT, LINE_BYTES_MAX, PARENTS_MAX, TEXT_CHARS_MAX, TRIGGERED
-from node.hooks.report import TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
+from node.hooks.report import FORM_FIELDS, TEXT_FIELDS, WAKE_UP_CHARS_MAX, WAKE_UPS_MAX, parse_object_untrusted, text_of
 
 DEPTH_MAX = 32
 """Levels of a tool's input; deeper ones become null, and the input counts as incomplete."""
@@ -151,6 +152,8 @@ def parse_report_untrusted(line: bytes, now_ms: int) -> Report:
         window_tokens=max(0, min(typed("window_tokens", int, 0), 1 << 31)),
         **texts,
     )
+    if name == "Elicitation":
+        event = replace(event, tool="AskUserQuestion", tool_input=shown_form(*map(tool_input.get, FORM_FIELDS)))
     parents = tuple(pid for pid in typed("parents", list, [])[:PARENTS_MAX] if type(pid) is int and 1 < pid < 1 << 31)
     return Report(event, parents, typed("waits", bool, False))
 

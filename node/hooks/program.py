@@ -237,7 +237,10 @@ class Hook:
         if self._event == PRE_TOOL_USE and act == "deny" and self._report.get("decision", {}).get("ends_turn"):
             act = "end_turn"
         try:
-            if reply := self._part.reply(self._event, act, text, tool_input, self._context, mode):
+            reply = self._part.reply(self._event, act, text, tool_input, self._context, mode) or {}
+            if self._event == USER_PROMPT:
+                reply |= self._part.show_prompt(self._report.get("text", ""))
+            if reply:
                 _write(1, dumps(reply) + "\n")
             if act == "end_turn" and self._report["interactive"] is False and not self._dry:
                 from node.hooks.stop_reason import keep_reason
@@ -282,8 +285,7 @@ class Hook:
             self._note_provider()
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
             lessons = f"{self._notice}\n\n{lessons}".strip()
-        if lessons:
-            self._reply("teach", lessons)
+        self._reply("teach" if lessons else "none", lessons)
 
     def _note_provider(self) -> None:
         from node.hooks.provider import note_provider, provider_hash

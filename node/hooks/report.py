@@ -32,6 +32,8 @@ _SOURCES = {
     "reason": ("source", "reason", "notification_type", "trigger", "error"),
 }
 TEXT_FIELDS = tuple(_SOURCES)
+FORM_FIELDS = ("mcp_server_name", "message", "requested_schema", "url")
+"""Fields of an MCP server's question to the user, which are reported in place of a tool's input."""
 
 
 def parse_object_untrusted(data: bytes) -> dict[str, Any] | None:
@@ -75,6 +77,8 @@ def report_fields(fields: Mapping[str, Any]) -> dict[str, Any]:
         report["wake_ups"] = [
             text_of(one, "prompt")[:WAKE_UP_CHARS_MAX] for one in crons[:WAKE_UPS_MAX] if isinstance(one, dict)
         ]
+    if "mcp_server_name" in fields and not tool_input:
+        tool_input = {name: fields.get(name) for name in FORM_FIELDS}
     if not isinstance(tool_input, dict):
         tool_input = {"input": tool_input}
     texts = [(name, value) for name, value in tool_input.items() if isinstance(value, str)]

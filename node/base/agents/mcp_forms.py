@@ -38,7 +38,7 @@ def read_form_untrusted(server: object, message: object, schema: Any) -> list[Fo
             about = ": ".join(one[key] for key in ("title", "description") if one.get(key))
             question = f"{name} ({about})" if about else name
             if not fields:
-                question = f"{form_message(server, message)}\n{question}"
+                question = f"{_asked_by(server, message)}\n{question}"
             if one["type"] not in ("string", "number", "integer", "boolean", "array"):
                 return None
             fields.append(FormField(name, question, one["type"], _values(one), name in (schema.get("required") or ())))
@@ -47,7 +47,14 @@ def read_form_untrusted(server: object, message: object, schema: Any) -> list[Fo
     return fields
 
 
-def form_message(server: object, message: object) -> str:
+def shown_form(server: object, message: object, schema: object, url: object) -> dict[str, Any]:
+    """Write any request of a server as the input of ``AskUserQuestion``, also one that only leads to a web page."""
+    if fields := read_form_untrusted(server, message, schema):
+        return {"questions": [one.as_question() for one in fields]}
+    return {"questions": [{"question": f"{_asked_by(server, message)}\n{url or ''}".rstrip()}]}
+
+
+def _asked_by(server: object, message: object) -> str:
     """Name the server that asks, since its question is not the agent's."""
     return f"{message} (asked by the MCP server {server})"
 

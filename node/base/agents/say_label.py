@@ -13,6 +13,8 @@ WAKE_PREFIX, WAKE_SUMMARY = "HiveMesh:", "Message through HiveMesh"
 """Texts with which Claude Code passes on the output of the hook that wakes it."""
 DENIED = "A person denied this call in the HiveMesh inbox."
 """Start of the text of a denial, which comes as a prompt where no hook waits for it."""
+SHOWN_CHARS_MAX = 200
+"""Characters of a message's first line that the agent's window shows."""
 _WAKE_START = (
     f"<task-notification>\n<summary>{WAKE_SUMMARY}</summary>\n</task-notification>\n<system-reminder>\n{WAKE_PREFIX} "
 )
@@ -46,6 +48,14 @@ def messages_in(prompt: str) -> list[Said]:
     """Return the messages that a prompt consists of; none if it is something else."""
     parts = _LINE.split(labelled_part(prompt))[1:]
     return [Said(text, source != _RULE) for source, text in zip(parts[::2], parts[1::2], strict=True)]
+
+
+def first_line(prompt: str) -> str:
+    """Return the start of a prompt's messages for a terminal, with an ellipsis if there is more; else empty."""
+    text = "\n".join(one.text for one in messages_in(prompt)).strip()
+    line = text.partition("\n")[0][:SHOWN_CHARS_MAX]
+    shown = "".join(char if char.isprintable() else " " for char in line)
+    return shown if line == text else f"{shown} \u2026"
 
 
 def without_labels(prompt: str) -> str:

@@ -168,7 +168,7 @@ class OpenItems:
         self.changed = trio.Event()
         self.on_room: list[Callable[[], None]] = []
         self.own_terminal: Callable[[SessionKey], OwnTerminal | None] = lambda session: None
-        self.before_yes: Callable[[HookEvent], Awaitable[None]] = lambda call: trio.lowlevel.checkpoint()
+        self.before_yes: Callable[[HookEvent], Awaitable[None]] | None = None
         self.asked: dict[SessionKey, CallText] = {}
 
     def __iter__(self) -> Iterator[OpenItem]:

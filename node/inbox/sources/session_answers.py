@@ -116,7 +116,7 @@ class AnswerHandler:
     async def _prepare(self, one: OpenItem, allowed: bool) -> None:
         """Bring an item up to date for its answer."""
         if allowed:
-            if one.is_left and one.call is not None:
+            if one.is_left and one.call is not None and self._items.before_yes is not None:
                 await self._items.before_yes(one.call)
             await self._check_files(one)
         if one.awaits_route:

@@ -114,19 +114,20 @@ class SessionInbox:
 
     def _note_question(self, event: HookEvent) -> None:
         asked, key = self._items.asked, (event.agent, event.session)
-        if event.name == "PreToolUse" and event.tool == USER_INPUT_TOOL and event.complete:
+        asks = event.name == "Elicitation" or (event.name, event.tool) == ("PreToolUse", USER_INPUT_TOOL)
+        if asks and event.complete:
             asked[key] = call_text_untrusted(event.tool, event.tool_input, None)
             if len(asked) > OPEN_MAX:
                 del asked[next(iter(asked))]
-        elif not event.subagent and event.name != "Notification":
+        elif event.name == "ElicitationResult" or (not event.subagent and event.name != "Notification"):
             asked.pop(key, None)
 
     async def permission_request(self, event: HookEvent) -> HookReply:
         """Show a permission prompt or question, and wait for the answer as long as the agent allows.
 
         Codex, and Claude Code for a sub-agent in the background, show their dialog only after the hook. These wait
-        ``sessions.codex_wait_s``, the sub-agent also until somebody is at its terminal, and then the item is left to the
-        dialog: see :meth:`OpenItems.leave`.
+        ``sessions.codex_wait_s``, the sub-agent also until somebody is at its terminal, and then the item is left to
+        the dialog: see :meth:`OpenItems.leave`.
 
         If cancelled: Claude Code's item is closed; that of Codex stays, since its dialog may follow.
         """

@@ -140,7 +140,8 @@ class ProtectionWatch:
                 log.warning("the hooks in %s reached nothing, and were written again", plugin.folder)
                 self._running_at_mend[plugin.agent] = {state.pid for state in running}
         problem = check_reach(plugin)
-        if problem or not plugin.part.trust or not plugin.is_installed():
+        # An agent that has never run asks for that trust at its first start.
+        if problem or not plugin.part.trust or not plugin.is_installed() or not plugin.was_used():
             self._trust.pop(plugin.receipt.folder, None)  # Codex may have answered while the plugin was being removed.
             return problem
         with suppress(MeshError):

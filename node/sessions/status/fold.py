@@ -147,7 +147,8 @@ def _after_turn(status: Status, evidence: Evidence, now_ms: int) -> Status:
     life, stop = evidence.life, evidence.hooks.last_stop
     command = stop.command if stop else ""
     # The status file also knows of a command that the user has ended since.
-    if life.background or MAIN in life.commands or (command and life.word is None):
+    actors = {MAIN, *evidence.hooks.actors, *(sub.id for sub in evidence.subagents)}
+    if life.background or not actors.isdisjoint(life.commands) or (command and life.word is None):
         return replace(status, word="working", doing=f"in the background: {command or 'a command'}", background=True)
     script = (stop and stop.script) or (evidence.seen.person is False and evidence.seen.turns)
     if script and life.state == "alive" and 0 <= now_ms - (status.since_ms or 0) < SCRIPT_END_MS:

@@ -136,6 +136,13 @@ class HookState:
         return self.stop if self.stop and main and not main.working and main.last_ms == self.stop.at_ms else None
 
     @property
+    def left_running(self) -> str:
+        """What ran on after the last turn; empty if nothing did."""
+        if self.stop and self.stop.command:
+            return self.stop.command
+        return "a sub-agent" if any(one.working and one.role for one in self.actors.values()) else ""
+
+    @property
     def last_ms(self) -> int:
         """Time of the latest event of any actor."""
         return max((actor.last_ms for actor in self.actors.values()), default=0)
@@ -236,7 +243,7 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
         prompted=event.process is not None and (part.starts_with_prompt or event.interactive is False),
         edits=tuple(fit(posixpath.normpath(posixpath.join(event.cwd, path)), 1_024) for path in edited),
         wake_ups=tuple(map(redact, event.wake_ups)),
-        stop=_stop_of(event, redact) if event.name == "Stop" else None,
+        stop=_stop_of(event, redact) if event.name == "Stop" or event.background_command else None,
     )
 
 
@@ -285,7 +292,7 @@ def _start(state: HookState, signal: Signal) -> HookState:
         failure=None,
         background=False,
         wake_ups=(),
-        stop=None,
+        stop=signal.stop,
     )
     return _moved(anew, signal, working=signal.prompted)
 
@@ -381,6 +388,15 @@ def _stop(state: HookState, signal: Signal) -> HookState:
     return _rest(state, signal)
 
 
+def _compaction(state: HookState, signal: Signal) -> HookState:
+    """Count ``/compact`` as work, which leaves the commands in the background running. Any other is part of a turn."""
+    if signal.reason != "manual" or signal.actor != MAIN:
+        return state
+    if signal.name == "PreCompact":
+        return _moved(state, signal, working=True)
+    return _rest(replace(state, stop=state.stop and replace(state.stop, at_ms=signal.at_ms)), signal)
+
+
 def _subagent_starts(state: HookState, signal: Signal) -> HookState:
     return _moved(state, signal, working=True) if signal.actor != MAIN else state
 
@@ -419,6 +435,10 @@ _STEPS: Mapping[str, Callable[[HookState, Signal], HookState]] = {
     "StopFailure": _stop,
     "SubagentStart": _subagent_starts,
     "SubagentStop": _subagent_stops,
+    "PreCompact": _compaction,
+    "PostCompact": _compaction,
+    "Elicitation": _call_asks,
+    "ElicitationResult": _answered,
     "Notification": _notification,
     ANSWERED: _answered,
     CLOSED: lambda state, _: replace(state, end_reason=state.end_reason or CLOSED),

@@ -234,6 +234,8 @@ class Listing:
         key = event.agent, event.session
         session = self._sessions.get(key) or self._add(key, TranscriptState(), event.at_ms)
         session.log = session.log or HookLog()
+        if event.name == "SessionStart" and event.reason in ("clear", "resume") and event.process is not None:
+            event = replace(event, background_command=self._left_running(event))
         session.log.observe(event, self._redact)
         session.settled = False
         self.resting.discard(key)
@@ -246,6 +248,12 @@ class Listing:
             session.life = Life("alive", f"process {event.process.pid}", pid=event.process.pid)
         elif session.life.state == "gone" and event.name in ("SessionStart", "UserPromptSubmit"):
             session.life = _NO_LIFE
+
+    def _left_running(self, start: HookEvent) -> str:
+        """Name what a session takes over from the one that its process has just left by a slash command."""
+        states = [one.hooks for one in self._sessions.values() if one.log and one.log.process == start.process]
+        last = max(states, key=lambda state: state.ended_ms or 0, default=None)
+        return last.left_running if last is not None and last.end_reason == start.reason else ""
 
     def knows(self, key: Key) -> bool:
         """Return whether a session is in memory."""

@@ -29,7 +29,7 @@ class PromptWatch:
 
     def observe(self, event: HookEvent) -> None:
         """Take an event when it arrives."""
-        asks = event.name == PERMISSION_REQUEST or (
+        asks = event.name in (PERMISSION_REQUEST, "Elicitation") or (
             event.name == "Notification" and event.reason == "elicitation_dialog"
         )
         if (

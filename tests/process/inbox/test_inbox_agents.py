@@ -6,6 +6,7 @@ import json
 import os
 import re
 import shlex
+import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -13,6 +14,7 @@ from typing import Any
 
 import pytest
 
+from tests.fakes import asking_server
 from tests.fakes.agents import DIALOG, Agents, Terminal, needs, open_agents
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
@@ -168,17 +170,96 @@ def test_a_headless_agent_gets_one_pass(desk: Desk, agent: str) -> None:
     assert (shop / "log").read_text() == "ran\n", ran
 
 
-@pytest.mark.parametrize("options", [("--no-daemon",), ()], ids=["alone", "served"])
-def test_after_its_wait_the_item_of_codex_has_a_command_that_opens_the_dialog(
-    desk: Desk, options: tuple[str, ...]
-) -> None:
-    shop = repository(desk.laptop, f"waited{len(options)}")
-    codex = desk.agents.terminal("codex", shop, *options)
+def test_codex_is_answered_through_its_server_while_its_dialogs_are_open(desk: Desk, tmp_path: Path) -> None:
+    shop, models = repository(desk.laptop, "served"), desk.agents.models
+    config = desk.laptop.user / ".codex/config.toml"
+    server = f'[mcp_servers.db]\ncommand = "{sys.executable}"\nargs = ["-I", "{asking_server.__file__}"]\n'
+    config.write_text(f"{config.read_text()}\n{server}")
+    (outside := tmp_path / "outside.txt").write_text("one\n")
+    codex = desk.agents.terminal("codex", shop)
+    calls = ("ESCALATE touch no", "ESCALATE touch own", f"EDIT {outside} one => two", "TOOL mcp__db__pick {}")
+    codex.prompt(*calls, "ASK Which? / Yes: this / Yes: that", "SAY over")
+    first = desk.item(shop, codex, command="touch no")
+    codex.wait("$ touch no")
+    assert not answer(desk.tower, first, "deny", reason="not that file")["note"]
+    codex.wait("$ touch own")
+    assert models.heard("Their reason: not that file")
+    own = desk.item(shop, codex, command="touch own", mode="dialog", until=None)
+    codex.answer("Enter", (shop / "own").exists)
+    edit = desk.item(shop, codex, form="diff")
+    assert "too late" in desk.tower.run("deny", own["id"], code=5).err
+    codex.wait("make the following edits")
+    answer(desk.tower, edit, "allow")
+    codex.wait("Allow the db MCP server")
+    answer(desk.tower, desk.item(shop, codex, command="{}"), "allow")
+    form = desk.item(shop, codex, kind="question")
+    assert form["command"] == "Which database? (asked by the MCP server db)\ndb\n  - prod\n  - test"
+    assert [row["status"] for row in verb(desk.laptop, "fleet") if row["project"] == "served"] == ["needs_you"]
+    assert "only its choices" in desk.tower.run("inbox", "answer", form["id"], "other", code=5).err
+    answer(desk.tower, form, "2")
+    codex.wait_said("over")
+    assert (outside.read_text(), (shop / "no").exists(), models.heard("picked test")) == ("two\n", False, True)
+    answer(desk.tower, desk.item(shop, codex, summary="Which?"), "2")
+    codex.until("the model has the answer", lambda: models.heard('"Which?": Yes: that'))
+    codex.prompt("AGENT ESCALATE touch helped", "SAY begun")
+    codex.wait("$ touch helped")
+    answer(desk.tower, desk.item(shop, codex, command="touch helped"), "allow")
+    codex.until("all is done", lambda: (shop / "helped").exists() and not desk.items(shop))
+    codex.close()
+
+
+def test_the_dialogs_of_codex_are_found_again_after_a_restart_of_the_node(desk: Desk) -> None:
+    shop = repository(desk.laptop, "restarted")
+    codex = desk.agents.terminal("codex", shop, "-m", "gpt-5-codex")
+    codex.prompt("ASK Which? / This / That", "ESCALATE touch made", "SAY over")
+    answer(desk.tower, desk.item(shop, codex, mode="dialog", kind="question"), "2")
+    codex.wait("$ touch made")
+    assert desk.agents.models.heard('{"answers":["That"]}')
+    before = desk.item(shop, codex, command="touch made")
+    verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="add")
+    desk.laptop.run("down")
+    desk.laptop.up()
+    item = desk.item(shop, codex, command="touch made", mode="dialog", dangerous=True, reachable=True)
+    verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="remove")
+    assert item["id"] != before["id"]
+    answer(desk.tower, item, "allow")
+    codex.wait_said("over")
+    assert (shop / "made").exists()
+    codex.close()
+
+
+def test_claude_shows_a_servers_question_and_a_message_and_works_on_after_clear(desk: Desk) -> None:
+    shop = repository(desk.laptop, "cleared")
+    servers = {"mcpServers": {"db": {"command": sys.executable, "args": ["-I", asking_server.__file__]}}}
+    claude = desk.agents.terminal("claude", shop, "--mcp-config", json.dumps(servers), "--allowedTools", "mcp__db")
+
+    def statuses() -> list[str]:
+        return sorted(row["status"] for row in verb(desk.laptop, "fleet", all=True) if row["project"] == "cleared")
+
+    claude.prompt("TOOL mcp__db__pick {}", "SAY asked")
+    item = desk.item(shop, claude, kind="question", mode="there")
+    assert item["command"] == "Which database? (asked by the MCP server db)\ndb\n  - prod\n  - test"
+    claude.keys("Escape")
+    claude.until("the turn is over", lambda: statuses() == ["your_turn"])
+    desk.tower.run("say", item["session"], "Look at the cart.\nThen rest.")
+    claude.wait("Look at the cart. \u2026")
+    claude.until("the turn is over", lambda: statuses() == ["your_turn"])
+    claude.prompt("AGENT HOLD cleared ;; SAY helped", "SAY begun")
+    claude.wait_said("begun")
+    claude.prompt("/clear")
+    claude.until("the new session has the sub-agent", lambda: statuses() == ["ended", "working"])
+    desk.agents.models.release("cleared")
+    claude.until("the sub-agent is done", lambda: statuses() == ["ended", "your_turn"])
+    claude.close()
+
+
+def test_without_its_server_the_item_of_codex_has_a_command_that_opens_the_dialog(desk: Desk) -> None:
+    shop = repository(desk.laptop, "waited")
+    codex = desk.agents.terminal("codex", shop, "--no-daemon")
     codex.prompt("ESCALATE touch made", "SAY over")
     codex.wait_dialog()
-    start = "tmux " if options else "codex resume "
     item = codex.until(
-        "the item says where", lambda: [one for one in desk.items(shop, mode="there") if start in one["how"]]
+        "the item says where", lambda: [one for one in desk.items(shop, mode="there") if "tmux " in one["how"]]
     )[0]
     assert "too late for the inbox" in desk.tower.run("allow", item["id"], code=5).err
     desk.opened(item["open"], shop, "codex").answer("Enter")

@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import shutil
 from collections.abc import Iterator
+from pathlib import Path
 from typing import Any
 
 import pytest
@@ -27,6 +28,16 @@ def dialog_with(pair: list[Machine], terminal: str, text: str) -> dict[str, Any]
     def find() -> list[dict[str, Any]]:
         return [one for one in ask(pair[1].node, "inbox") if one["mode"] == "screen" and text in one["command"]]
 
+    return dict(pair[0].until(terminal, f"mini lists {text!r}", find)[0])
+
+
+def prompt_for(pair: list[Machine], terminal: str, on_screen: str, text: str) -> dict[str, Any]:
+    """Wait for a dialog, by when its hook has ended, and return the item of its call."""
+
+    def find() -> list[dict[str, Any]]:
+        return [one for one in ask(pair[1].node, "inbox") if one["mode"] == "dialog" and text in one["command"]]
+
+    pair[0].until(terminal, "the dialog is open", lambda: on_screen in pair[0].screen(terminal))
     return dict(pair[0].until(terminal, f"mini lists {text!r}", find)[0])
 
 
@@ -73,22 +84,30 @@ def test_codex_is_answered_from_its_start_to_its_question_and_its_prompt(pair: l
     question = dialog_with(pair, terminal, "  - 1. This: take This\n  - 2. That: take That")
     assert "Which?" in question["command"]
     mini.node.run("inbox", "answer", question["id"], "2. That")
-    prompt = dialog_with(pair, terminal, "$ touch made")
+    prompt = prompt_for(pair, terminal, "$ touch made", "touch made")
     assert row_of(laptop.node, terminal)["status"] == "needs_you"
     until("it is listed once", lambda: len(ask(mini.node, "inbox")) == 1)
-    mini.node.run("inbox", "answer", prompt["id"], "1")
+    mini.node.run("allow", prompt["id"])
     laptop.wait_said(terminal, "over")
     assert (top / "made").exists()
 
 
-def test_codex_takes_a_message_after_its_prompt_was_denied(pair: list[Machine]) -> None:
-    """Escape interrupts the turn, after which Codex does not read its queue."""
+def test_codex_goes_on_after_its_prompt_was_denied(pair: list[Machine], tmp_path: Path) -> None:
+    """Its dialog's only No is Escape, which interrupts the turn."""
     laptop, mini = pair
     laptop.node.run("config", "set", "sessions.answer_from", "mini")
     laptop.agents._trust_folder("codex", top := laptop.shop())
-    terminal = ask(laptop.node, "terminal.new", agent="codex", cwd=str(top), prompt="ESCALATE touch no")["terminal"]
-    prompt = dialog_with(pair, terminal, "$ touch no")
-    mini.node.run("deny", prompt["id"])
+    longer_than_the_screen = json.dumps(
+        {"cmd": "true\n" * 70 + "touch long", "sandbox_permissions": "require_escalated"}
+    )
+    steps = f"ESCALATE touch no\nWRITE {tmp_path}/new.txt hi\nTOOL exec_command {longer_than_the_screen}\nSAY over"
+    terminal = ask(laptop.node, "terminal.new", agent="codex", cwd=str(top), prompt=steps)["terminal"]
+    mini.node.run("deny", prompt_for(pair, terminal, "$ touch no", "touch no")["id"], "--reason", "not that file")
+    mini.node.run("allow", prompt_for(pair, terminal, "the following edits", "+hi")["id"])
+    assert laptop.agents.models.heard("Their reason: not that file")
+    mini.node.run("allow", prompt_for(pair, terminal, "$ true", "touch long")["id"])
+    laptop.wait_said(terminal, "over")
+    assert ((tmp_path / "new.txt").read_text(), (top / "long").exists()) == ("hi\n", True)
     until("the turn is over", lambda: row_of(mini.node, terminal).get("status") == "your_turn")
     assert mini.node.ask("say", terminal, "SAY another way")["state"] == "delivered"
     laptop.wait_said(terminal, "another way")

@@ -15,7 +15,7 @@ class _Hook(HookPart):
     events = (
         "SessionStart", "UserPromptSubmit", "PreToolUse", "PermissionRequest", "PostToolUse", "SubagentStart",
         "SubagentStop", "PreCompact", "PostCompact", "Stop", "SessionEnd", "PostToolUseFailure", "Notification",
-        "StopFailure", "Idle",
+        "StopFailure", "Elicitation", "ElicitationResult", "Idle",
     )  # fmt: skip
     acts = {
         "SessionStart": ("teach", "stop"),
@@ -52,6 +52,14 @@ class _Hook(HookPart):
         if entrypoint == "cli":
             return True
         return False if entrypoint.startswith("sdk-") else None
+
+    def show_prompt(self, prompt: str) -> Json:
+        if not prompt.startswith("<task-notification>"):
+            return {}
+        from node.base.agents.say_label import first_line
+
+        # Of a wake-up, Claude Code shows only a summary that is fixed in the plugin.
+        return {"systemMessage": line} if (line := first_line(prompt)) else {}
 
     def is_headless(self, words: Sequence[str]) -> bool:
         has_prompt_tool = any(word.startswith("--permission-prompt-tool") for word in words)

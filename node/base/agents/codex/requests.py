@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
-from node.base.agents.mcp_forms import form_content, form_message, read_form_untrusted
+from node.base.agents.mcp_forms import form_content, read_form_untrusted, shown_form
 from node.base.agents.parts.prompts import Decision
 
 Json = dict[str, Any]
@@ -124,8 +124,7 @@ def _elicitation(params: Json) -> Request:
     message = params.get("message") or params["description"]
     fields = read_form_untrusted(server, message, params["requestedSchema"]) if params["mode"] == "form" else None
     if fields is None:
-        question = f"{form_message(server, message)}\n{params.get('url') or ''}".rstrip()
-        return Request(ASKING_TOOL, {"questions": [{"question": question}]}, None)
+        return Request(ASKING_TOOL, shown_form(server, message, params.get("requestedSchema"), params.get("url")), None)
 
     def result(decision: Decision) -> Json:
         if decision.allowed:

@@ -63,6 +63,10 @@ class HookPart:
         """Tell from the hook's input or environment if a person sits in front of the session; None if unknown."""
         return None
 
+    def show_prompt(self, prompt: str) -> Json:
+        """Return further fields of the reply to a prompt, which show the person a message that the agent hides."""
+        return {}
+
     def is_headless(self, words: Sequence[str]) -> bool:
         """Tell from the arguments of the agent's process that it runs without a person."""
         return False
