@@ -9,7 +9,9 @@ import hashlib
 import os
 import re
 import struct
-from collections.abc import Mapping
+from bisect import bisect_left, bisect_right
+from collections.abc import Sequence
+from functools import partial
 from pathlib import Path
 from typing import NamedTuple
 
@@ -25,46 +27,54 @@ _STAT = struct.Struct(">II12xII8xI")
 _FIELD_MAX = (1 << 32) - 1
 
 
-class FileState(NamedTuple):
-    """A file as it was when git wrote it."""
-
-    changed_s: int
-    changed_ns: int
-    inode: int
-    mode: int
-    size: int
-
-    def matches(self, found: os.stat_result) -> bool:
-        """Check that a file is untouched. Unlike the modification time, no program can set the change time."""
-        return (
-            found.st_ctime_ns == self.changed_s * 1_000_000_000 + self.changed_ns
-            and found.st_ino & _FIELD_MAX == self.inode
-            and found.st_size & _FIELD_MAX == self.size
-        )
-
-
-def read_index(index: Path, *, id_bytes: int) -> dict[str, FileState]:
-    """Return the states of an index's files by path.
+def read_index(index: Path, *, id_bytes: int) -> dict[str, bytes]:
+    """Return the encoded entries of an index by path.
 
     Raises:
         OSError: The index cannot be read.
         ValueError: It is cut off, or has another version.
     """
-    entries = read_raw_entries(index, id_bytes=id_bytes)
-    return {os.fsdecode(path): FileState(*_STAT.unpack_from(entry)) for path, entry in entries.items()}
+    entries, start = read_entries(index, id_bytes=id_bytes), _STAT.size + id_bytes + 2
+    paths = os.fsdecode(b"\0".join([entry[start:].partition(b"\0")[0] for entry in entries])).split("\0")
+    return dict(zip(paths, entries, strict=False))
 
 
-def read_raw_entries(index: Path, *, id_bytes: int) -> dict[bytes, bytes]:
-    """Return the encoded state and object id of each file by path; raises as :func:`read_index` does."""
-    data, at, files = index.read_bytes(), _HEADER.size, {}
+def read_entries(index: Path, *, id_bytes: int) -> list[bytes]:
+    """Return the encoded entries of an index in the order of their paths; raises as :func:`read_index` does."""
+    data, at, entries = index.read_bytes(), _HEADER.size, []
     if len(data) < at or (header := _HEADER.unpack_from(data))[:2] != (b"DIRC", 2):
         raise ValueError("not an index of version 2")
+    start = _STAT.size + id_bytes + 2
     for _ in range(header[2]):
-        start = at + _STAT.size + id_bytes + 2
-        end = data.index(b"\0", start)
-        files[data[start:end]] = data[at : start - 2]
-        at += (end - at + 8) & ~7
-    return files
+        end = at + ((data.index(0, at + start) - at + 8) & ~7)
+        entries.append(data[at:end])
+        at = end
+    return entries
+
+
+def mode_of(entry: bytes) -> int:
+    """Return the mode of an encoded entry."""
+    return int(_STAT.unpack_from(entry)[3])
+
+
+def path_of(entry: bytes, *, id_bytes: int) -> bytes:
+    """Return the path of an encoded entry."""
+    return entry[_STAT.size + id_bytes + 2 :].rstrip(b"\0")
+
+
+def with_path(entry: bytes, path: bytes, *, id_bytes: int) -> bytes:
+    """Give an encoded entry another path."""
+    return _encode_entry(entry[: _STAT.size + id_bytes], path)
+
+
+def is_untouched(entry: bytes, found: os.stat_result) -> bool:
+    """Check that a file is as git wrote it. Unlike the modification time, no program can set the change time."""
+    changed_s, changed_ns, inode, _, size = _STAT.unpack_from(entry)
+    return bool(
+        found.st_ctime_ns == changed_s * 1_000_000_000 + changed_ns
+        and found.st_ino & _FIELD_MAX == inode
+        and found.st_size & _FIELD_MAX == size
+    )
 
 
 class IndexEntry(NamedTuple):
@@ -116,26 +126,29 @@ def parse_entries_untrusted(data: bytes, *, id_chars: int) -> IndexChanges:
     return changes
 
 
-def changed_index(files: Mapping[bytes, bytes], changes: IndexChanges, *, id_bytes: int) -> bytes:
+def changed_index(files: Sequence[bytes], changes: IndexChanges, *, id_bytes: int) -> bytes:
     """Encode an index. Unchanged entries keep the states of their files, so that git need not read those again.
 
     Args:
-        files: Entries from :func:`read_raw_entries`.
+        files: Entries from :func:`read_entries`.
         changes: Entries that replace them.
         id_bytes: Length of an object id.
     """
-    entries, version = [], 2
-    for path in sorted({**files, **changes}):
-        if path not in changes:
-            entries.append(_encode_entry(files[path], path))
-            continue
+    entries: list[bytes] = []
+    version, done, key = 2, 0, partial(path_of, id_bytes=id_bytes)
+    for path in sorted(changes):
+        at = bisect_left(files, path, key=key)
+        entries += files[done:at]
+        done = bisect_right(files, path, key=key)
+        before = files[at][: _STAT.size + id_bytes] if at < done else b""
         for one in changes[path]:
-            raw, object_id = files.get(path, b""), bytes.fromhex(one.object_id)
-            if not raw.endswith(object_id) or FileState(*_STAT.unpack_from(raw)).mode != one.mode:
+            raw, object_id = before, bytes.fromhex(one.object_id)
+            if not raw.endswith(object_id) or mode_of(raw) != one.mode:
                 raw = _STAT.pack(0, 0, 0, one.mode, 0) + object_id
             if one.tag != CACHED:
                 version = 3
             entries.append(_encode_entry(raw, path, one.stage, _EXTENDED_FLAGS[one.tag]))
+    entries += files[done:]
     data = _HEADER.pack(b"DIRC", version, len(entries)) + b"".join(entries)
     return data + hashlib.new("sha256" if id_bytes == 32 else "sha1", data, usedforsecurity=False).digest()
 

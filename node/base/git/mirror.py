@@ -44,6 +44,8 @@ _EXTRA, _PLAIN = ".with.git", ".plain.git"
 _DAMAGED = "damaged"
 _HISTORY = "history"
 """File with the last listing of the mirror's commits."""
+_PACKS = "checked-packs"
+"""File with the state of the mirror's packs when it last had every object that they refer to."""
 
 _log = logging.getLogger(__name__)
 
@@ -114,6 +116,23 @@ class Mirror:
         """List the references of the received commits, the last used one first."""
         return sorted(self.marks.iterdir(), key=lambda mark: mark.stat().st_mtime, reverse=True)
 
+    def is_intact(self) -> bool:
+        """Check that no pack was lost, cut or added since the mirror had every object that its packs refer to."""
+        try:
+            return self._pack_states() == (self.folder / _PACKS).read_bytes()
+        except OSError:
+            return False
+
+    def mark_intact(self) -> None:
+        """Record that the mirror has every object that its packs refer to; raises OSError."""
+        (self.folder / _PACKS).write_bytes(self._pack_states())
+
+    def _pack_states(self) -> bytes:
+        with os.scandir(self.objects / "pack") as entries:
+            # Without their times, which git sets whenever a task stores an object that a pack has.
+            states = sorted((entry.name, entry.inode(), entry.stat().st_size) for entry in entries)
+        return content_id(ascii(states).encode(), size=16)
+
     def store_pack(self, repo: Path, commit: str) -> None:
         """Move a task's received objects into the mirror, and record the commit.
 
@@ -126,12 +145,14 @@ class Mirror:
         Raises:
             OSError: The disk failed; objects that were already moved do no harm.
         """
-        packs = repo / "objects" / "pack"
+        packs, was_intact = repo / "objects" / "pack", self.is_intact()
         # Move the index last: git ignores a pack without one.
         for path in sorted(packs.iterdir(), key=lambda path: path.suffix == ".idx"):
             if path.stat().st_size > SMALL_PACK_BYTES:
                 (self.folder / _HISTORY).unlink(missing_ok=True)
             path.rename(self.objects / "pack" / path.name)
+        if was_intact:
+            self.mark_intact()
         self._mark(commit).write_text(f"{commit}\n")
 
     def mark_damaged(self) -> None:
@@ -238,6 +259,7 @@ class Mirrors:
                 make_bare(folder, sha256=sha256)
                 cut_history(folder, mirror.boundary)
                 mirror.marks.mkdir()
+                mirror.mark_intact()
             os.utime(folder)
         except OSError as error:
             raise Refused(
@@ -309,6 +331,7 @@ class Mirrors:
                     args, cwd=folder, env={"GIT_DIR": str(folder)}, config={"pack.threads": "1"}, wrap=("nice",)
                 ):
                     pass
+                Mirror(folder).mark_intact()
             except (GitFailed, Refused, OSError) as fault:
                 _log.warning(
                     "the packs of the mirror %s cannot be combined, so it will be made again: %s", folder, fault

@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import tempfile
+import time
 import zlib
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
@@ -28,10 +29,12 @@ from node.base.git.bare import add_alternate, cut_history, link_large_objects, m
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
+from node.base.git.index_listing import IndexListing
 from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
 from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
+from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import UNTRACKED_LIMIT, FindReceived, UntrackedFile, check_new_untracked
@@ -45,7 +48,8 @@ SUBMODULES_MAX = 200
 """Number of submodules in one repository; with more the task is refused (`limit`)."""
 SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
-_GITLINK = b"160000"
+# The copy of the index lives for a moment, so git 2.40 and later need not hash it at each write.
+_STAGE_CONFIG = {"core.ignoreStat": "false", "index.skipHash": "true"}
 _OTHERS = ("-o", "--exclude-standard")
 _UNREADABLE = re.compile(rb"(?m)^warning: could not open directory '(.+)/': ")
 _COMMITTED = re.compile(rb"^committer .* ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
@@ -138,7 +142,7 @@ async def take_snapshot(
                     await check_new_untracked(untracked, stage.list_local(), find_received)
                 await stage.add()
                 write = partial(stage.commit, with_history=parent is not None)
-                made, checkouts = await run_both(write, stage.checkouts) if keep_dirty else (await write(), [])
+                made, (checkouts, of_files) = await run_both(write, partial(stage.describe, keep_dirty=keep_dirty))
             taken, git_state = made.commit, ""
             boundary = await find_boundary(git, sent, parent, history) if parent and isinstance(history, int) else ()
             if parent and boundary:
@@ -154,7 +158,7 @@ async def take_snapshot(
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
             if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
                 notes = [*notes, f"{SETUP_PATH} does not run: it is a link to a file that is not sent"]
-            return Snapshot(repository, taken, untracked, (*notes, *stage.notes()), setup, boundary, git_state)
+            return Snapshot(repository, taken, untracked, (*notes, *of_files), setup, boundary, git_state)
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
@@ -291,8 +295,7 @@ class _Stage:
         self._pointers: list[bytes] = []
         self._in_lfs: list[bytes] = []
         self._unfiltered: list[bytes] = []
-        self._entries: dict[bytes, bytes] = {}
-        self._conflicts: dict[bytes, list[bytes]] = {}
+        self._listed = IndexListing()
         self._changed: dict[bytes, bytes] = {}
         self._reread: Collection[bytes] = ()
         self._under_filter: Collection[bytes] = ()
@@ -302,7 +305,7 @@ class _Stage:
             list(args),
             cwd=self._repository.top,
             env=self._env,
-            config={**self._repository.filters, "core.ignoreStat": "false"},
+            config={**self._repository.filters, **_STAGE_CONFIG},
             feed=feed,
             warnings=self._warnings,
         )
@@ -312,14 +315,17 @@ class _Stage:
         repository, index = self._repository, self._env["GIT_INDEX_FILE"]
         if self._commit:
             await self._run("read-tree", self._commit)
-            _, links = await self._list_files()
+            await self._list_files()
         else:
             if repository.index.exists():
+                # Git reads files again that are as new as the index. So its time is taken first: if the index is
+                # replaced meanwhile, a later time could hide an edit that kept a file's size.
+                written_ns = repository.index.stat().st_mtime_ns
                 shutil.copyfile(repository.index, index)
-                shutil.copystat(repository.index, index)
-            (staged, links), changed = await run_both(partial(self._list_files, *_OTHERS), self._list_changes)
-            self._changed = changed
-            await self._stage_changes(staged, changed)
+                os.utime(index, ns=(written_ns, written_ns))
+            _, self._changed = await run_both(partial(self._list_files, *_OTHERS), self._list_changes)
+            await self._stage_changes()
+        links = self._listed.submodules
         if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
             raise Refused(
                 f"the repository has too many submodules: {len(links)} at depth {self._depth + 1}",
@@ -329,27 +335,9 @@ class _Stage:
         for path, recorded in links.items():
             await self._add_submodule(path, recorded)
 
-    async def _list_files(self, *options: str) -> tuple[dict[bytes, tuple[bytes, bytes]], dict[bytes, str]]:
-        """Read the index; returns the entry and tag of each file, and the commit of each submodule."""
-        staged, links = {}, {}
-        for entry in (await self._run("ls-files", "-s", "-v", "-z", *options)).split(b"\0")[:-1]:
-            tag, rest = entry[:1], entry[2:]
-            head, _, path = rest.partition(b"\t")
-            if tag == b"?":
-                self._others.append(rest)
-                continue
-            self._entries[path] = head
-            if not head.endswith(b" 0"):
-                self._conflicts.setdefault(path, []).append(head)
-            if head.startswith(_GITLINK):
-                links[path] = head.split(b" ")[1].decode()
-            else:
-                staged[path] = head, tag
-        # During a merge conflict the index lists every side of a path.
-        for path in links:
-            staged.pop(path, None)
-        self._paths = list(staged)
-        return staged, links
+    async def _list_files(self, *options: str) -> None:
+        self._listed = IndexListing(await self._run("ls-files", "-s", "-v", "-z", *options))
+        self._paths, self._others = self._listed.files, self._listed.untracked
 
     async def _list_changes(self) -> dict[bytes, bytes]:
         """List the files that differ from the index, each with git's letter for the kind of change."""
@@ -357,29 +345,22 @@ class _Stage:
         fields = (await self._run("diff-files", *options)).split(b"\0")
         return dict(zip(fields[1::2], fields[0::2], strict=False))
 
-    async def _stage_changes(self, staged: dict[bytes, tuple[bytes, bytes]], changed: dict[bytes, bytes]) -> None:
+    async def _stage_changes(self) -> None:
         """Stage tracked files as they are on disk, also those that git does not compare with the disk or would store
         converted by a filter.
-
-        Args:
-            staged: Index entry of each file as ``ls-files -s -v`` lists it, and its tag: ``S`` for skip-worktree, lower
-                case for assume-unchanged.
-            changed: The changes that git sees by itself.
         """
-        await self._leave_out_unfetched(
-            {
-                path: head.split(b" ")[1]
-                for path, (head, tag) in staged.items()
-                if tag in (b"S", b"s") and not self._on_disk(path)
-            }
-        )
-        filtered = self._under_filter = await self._filtered(staged)
+        listed, changed = self._listed, self._changed
+        absent = {
+            path: listed.object_id(path)
+            for path, tag in listed.marked.items()
+            if tag in (b"S", b"s") and not self._on_disk(path)
+        }
+        await self._leave_out_unfetched(absent)
+        self._under_filter = await self._filtered(listed.files)
         unread = {
-            path: head
-            for path, (head, tag) in staged.items()
-            if (tag.islower() or path in filtered or tag == b"S")
-            and head.endswith(b" 0")
-            and (tag not in b"Ss" or self._on_disk(path))
+            path: listed.heads(path)[0]
+            for path in sorted({*listed.marked, *self._under_filter})
+            if path not in listed.conflicts and path not in absent
         }
         if unread:
             # An entry that is written anew has neither such a mark nor a file time, so git reads the file.
@@ -494,7 +475,7 @@ class _Stage:
             await self._run(
                 "update-index", "-z", "--add", "--remove", "--stdin", feed=b"\0".join(self._untracked) + b"\0"
             )
-        attributes = [path for path in self._paths if path.rpartition(b"/")[2] == b".gitattributes"]
+        attributes = self._listed.named(b".gitattributes")
         self._in_lfs, self._pointers = await replace_lfs_pointers(
             self._run, self._repository, attributes, committed=bool(self._commit)
         )
@@ -522,11 +503,15 @@ class _Stage:
         dated_s = int(dated[1]) if dated else 0
         if base is not None and with_history and known.startswith(b"tree " + tree.encode() + b"\n"):
             return SnapshotCommit(base, tree, dated_s, with_history)
-        if dated:
-            self._env |= dict.fromkeys(("GIT_AUTHOR_DATE", "GIT_COMMITTER_DATE"), f"@{dated_s} +0000")
-        parents = ["-p", str(base)] if with_history else []
-        made = await self._run("commit-tree", tree, *parents, "-m", "the work tree as it was sent")
-        return SnapshotCommit(made.decode().strip(), tree, dated_s, with_history)
+        parents = [str(base)] if with_history else []
+        when_s = dated_s if dated else int(time.time())
+        made = write_commit(self._sent, tree, parents, b"the work tree as it was sent", when_s)
+        return SnapshotCommit(made, tree, dated_s, with_history)
+
+    async def describe(self, *, keep_dirty: bool) -> tuple[list[StagedCheckout], list[str]]:
+        """Return :meth:`checkouts` if they are needed, and :meth:`notes`."""
+        checkouts = await self.checkouts() if keep_dirty else []
+        return checkouts, await trio.to_thread.run_sync(self.notes)
 
     async def checkouts(self, folder: bytes = b"") -> list[StagedCheckout]:
         """Describe this repository, which has a folder of the tree, and its submodules; call it after :meth:`add`."""
@@ -542,10 +527,10 @@ class _Stage:
         # Git here shows no change of these, but without the user's filters and marks it would there.
         unseen = {*in_lfs, *self._local, *self._unfetched, *(one for one in self._reread if not self._on_disk(one))}
         tags = dict.fromkeys(unseen, HIDDEN)
-        tags |= dict.fromkeys((*self._changed, *self._conflicts, *self._below, *self._absent), CACHED)
+        tags |= dict.fromkeys((*self._changed, *self._listed.conflicts, *self._below, *self._absent), CACHED)
         for path in self._changed:
             if path in in_lfs:
-                file, pointer = self._repository.top / os.fsdecode(path), self._entries[path].split()[1].decode()
+                file, pointer = self._repository.top / os.fsdecode(path), self._listed.object_id(path).decode()
                 if await trio.to_thread.run_sync(is_content_of, file, pointer):
                     tags[path] = HIDDEN
                     continue
@@ -554,7 +539,7 @@ class _Stage:
         tags |= dict.fromkeys(await self._list_intended(), INTENDED)
         changes: IndexChanges = {path: [] for path in self._untracked}
         for path, tag in tags.items():
-            fields = (head.decode().split() for head in self._conflicts.get(path, [self._entries[path]]))
+            fields = (head.decode().split() for head in self._listed.heads(path))
             changes[path] = [IndexEntry(tag, int(mode, 8), one, int(stage)) for mode, one, stage in fields]
         return changes
 
@@ -562,7 +547,9 @@ class _Stage:
         """List the entries that ``git add -N`` made. Once its file is deleted, one looks like a staged empty file."""
         repository = self._repository
         empty = object_id("blob", b"", sha256=repository.sha256).encode()
-        deleted = {path for path, kind in self._changed.items() if kind == b"D" and empty in self._entries[path]}
+        deleted = {
+            path for path, kind in self._changed.items() if kind == b"D" and self._listed.object_id(path) == empty
+        }
         if deleted:
             nothing = object_id("tree", b"", sha256=repository.sha256)
             listing = ["diff-index", "--cached", "--ita-invisible-in-index", "--name-only", "-z", nothing]

@@ -225,11 +225,14 @@ def case_clashes(names: Iterable[bytes]) -> list[str]:
     Returns:
         The later name of each pair, in order, as text.
     """
+    # All names are converted at once, since a large tree has many.
+    texts = b"\0".join(names).decode("utf-8", "replace")
+    keys = unicodedata.normalize("NFC", texts).casefold().split("\0")
+    if len(set(keys)) == len(keys):
+        return []
     seen: set[str] = set()
     found = []
-    for name in names:
-        text = name.decode("utf-8", "replace")
-        key = unicodedata.normalize("NFC", text).casefold()
+    for text, key in zip(texts.split("\0"), keys, strict=True):
         if key in seen:
             found.append(text)
         seen.add(key)

@@ -128,11 +128,15 @@ async def take_tree_untrusted(
         received = await index_pack(git, repo, chunks)
         if not received and mirror is not None and mirror.has_tree(commit):
             return
-        # The walk finds objects that the mirror has lost, also in folders that are not measured again.
-        walk = ["rev-list", "--objects", "--quiet", "--no-walk", commit]
-        _, totals = await run_both(
-            partial(git.run, walk, cwd=repo, env={"GIT_DIR": str(repo)}), partial(count_tree, git, repo, commit)
-        )
+        if mirror is not None and mirror.is_intact():
+            # Git has checked that all objects exist to which the new ones refer, as it did for each earlier pack.
+            totals = await count_tree(git, repo, commit)
+        else:
+            # The walk finds objects that the mirror has lost, also in folders that are not measured again.
+            walk = ["rev-list", "--objects", "--quiet", "--no-walk", commit]
+            _, totals = await run_both(
+                partial(git.run, walk, cwd=repo, env={"GIT_DIR": str(repo)}), partial(count_tree, git, repo, commit)
+            )
         refuse_clashes(totals, case_sensitive=is_case_sensitive(folder))
         if mirror is not None:
             mirror.store_pack(repo, commit)
@@ -321,13 +325,15 @@ async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -
     return {path: head.replace(" blob ", " ") for head, _, path in entries}
 
 
-async def check_out(git: Git, folder: Path, commit: str) -> None:
+async def check_out(git: Git, folder: Path, commit: str, only: Mapping[str, str] | None = None) -> None:
     """Check the commit out into the task's ``tree``. The node never runs git there again.
 
     Args:
         git: Git without any user's configuration.
         folder: The task's folder, with ``repo`` from :func:`take_tree_untrusted` and an empty ``tree``.
         commit: The received commit.
+        only: The files to write, if tree and index have all others already. Each has its mode and id as in
+            :func:`list_tree`, or an empty text if the index has those too.
 
     Raises:
         Refused: Git failed.
@@ -341,7 +347,13 @@ async def check_out(git: Git, folder: Path, commit: str) -> None:
         # were stated.
         set_work_tree(repo, None, sha256=len(commit) == 64)
         (repo / "HEAD").write_text(f"{commit}\n")
-        await git.run(["read-tree", "-u", "--reset", commit], cwd=tree, env=env, config=TAKE_CONFIG)
+        run = partial(git.run, cwd=tree, env=env, config=TAKE_CONFIG)
+        if only is None:
+            await run(["read-tree", "-u", "--reset", commit])
+        elif only:
+            if entries := "".join(f"{head}\t{path}\0" for path, head in only.items() if head):
+                await run(["update-index", "-z", "--index-info"], feed=os.fsencode(entries))
+            await run(["checkout-index", "-f", "-u", "-z", "--stdin"], feed=os.fsencode("\0".join(only) + "\0"))
     except GitFailed as failed:
         raise Refused(f"the tree cannot be checked out: {last_line(failed.text)}", reason="checkout") from failed
     # By this file the command finds the repository.

@@ -20,6 +20,9 @@ The script prints a header (see ``result``) and a thin pack:
 
 from __future__ import annotations
 
+import os
+import re
+
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import RESULT_BYTES_MAX
 from node.tasks.state.result import COLLECTOR_EMAIL
@@ -46,6 +49,11 @@ repositories inside the tree.
 """
 LEFT_OUT_BYTES_MAX = 4_096
 """Size of that file; further names are cut off."""
+STATUS = "STATUS"
+"""File in the task's repository with the script's ``git status``, which also lists the ignored files."""
+STATUS_BYTES_MAX = 4 << 20
+"""Size of that file; with a longer one, the whole tree is searched for the task's output."""
+_PLAIN_CHANGE = re.compile(r'(\?\?| M| D) .*[^/"]')
 _BLOCK_BYTES = 512
 
 SCRIPT = r"""
@@ -104,15 +112,31 @@ is_where_it_began() {
     if [ -n "$branch" ]; then [ "$line" = "ref: $branch" ]; else [ "$line" = "$began" ]; fi
 }
 
-# Most runs change no file, and one process can tell. Any warning counts as a change.
+# Most runs change no file, and one process can tell. Any warning counts as a change. The last line shows that the list is whole.
 is_unchanged() {
-    is_where_it_began &&
-        found=$(git --git-dir="$view" --work-tree="$tree" -c core.bigFileThreshold=256m status --porcelain -unormal --no-renames --ignore-submodules=none 2>&1) &&
-        [ -z "$found" ]
+    is_where_it_began && listed=$(git --git-dir="$view" --work-tree="$tree" -c core.bigFileThreshold=256m \
+        status --porcelain -uall --ignored=matching --no-renames --ignore-submodules=none 2>&1 && echo '!! .git') || return 1
+    [ -e "$repo/STATUS" ] || [ -h "$repo/STATUS" ] || printf '%s\n' "$listed" >"$repo/STATUS"
+    [ "$listed" != '!! .git' ] || return 0
+    found=$(printf '%s\n' "$listed" | grep -av '^!! ')
+    [ $? -eq 1 ]
 }
 
 # Whether that process listed only untracked files. Then it has compared all others, which takes long in a new checkout.
 has_only_untracked() { [ -n "$found" ] && [ "$(printf '%s\n' "$found" | grep -cv '^?? ')" = 0 ]; }
+
+# Add just the files that it listed, which saves a second scan of the tree. Fails, and leaves no index, if it listed anything but new, edited
+# and deleted files, or if git warns about one. New files are listed last; add_all explains the time of the index.
+add_listed() {
+    [ -n "$found" ] && printf '%s\n' "$found" | awk '!/^(\?\?| M| D) / || /\/"?$/ { exit 1 } { print substr($0, 4) }' >"$scratch/listed" || return 1
+    case $found in
+    '??'*) cp "$view/index" "$scratch/index" && touch -t 203701010000 "$scratch/index" ;;
+    *) cp -p "$view/index" "$scratch/index" ;;
+    esac && git update-index --add --remove --stdin <"$scratch/listed" 2>"$scratch/errors" && [ ! -s "$scratch/errors" ] && return
+    rm -f "$scratch/index"
+    eval "$clean"
+    return 1
+}
 
 has_other_branches() {
     [ -d "$repo/refs/heads" ] || [ -f "$repo/refs/stash" ] ||
@@ -163,11 +187,7 @@ merge_blobs() {
         git merge-file -q "$scratch/ours" "$scratch/old" "$scratch/theirs" && git hash-object -w --no-filters "$scratch/ours"
 }
 
-collect_changes() {
-    export GIT_DIR="$repo" GIT_INDEX_FILE="$scratch/index"
-    at=$began head=$sent
-    is_where_it_began || at=$(git rev-parse -q --verify 'HEAD^{commit}') || at=$began
-    [ "$at" = "$began" ] || head=$at
+add_all() {
     # Work on a copy of the index, so that a leftover lock or a broken index does no harm. "cp -p" keeps its time: git reads files again that
     # changed in the same second as the index. The refresh does that once, by hash; "add" would store them all again. A time far in the
     # future then tells git that no file is newer than the index. Above the threshold git would also compress what it hashes.
@@ -177,6 +197,14 @@ collect_changes() {
     [ ! -f "$scratch/index" ] || touch -t 203701010000 "$scratch/index"
     [ "$code" -eq 0 ] || git ls-files -s >/dev/null 2>&1 || { rm -f "$scratch/index"; git read-tree "$sent"; } || fail changes
     add_changes
+}
+
+collect_changes() {
+    export GIT_DIR="$repo" GIT_INDEX_FILE="$scratch/index"
+    at=$began head=$sent
+    is_where_it_began || at=$(git rev-parse -q --verify 'HEAD^{commit}') || at=$began
+    [ "$at" = "$began" ] || head=$at
+    add_listed || add_all
     [ "$view" = "$repo" ] || { add_forced; restore_sent_changes; }
     base=$head
     [ "$head" = "$sent" ] || git merge-base --is-ancestor "$sent" "$head" || base=$sent
@@ -283,6 +311,23 @@ printf 'hivemesh-result 1\n'
 printf "$left\n"
 [ -z "$tip$strays$artifacts" ] || cat "$scratch/pack"
 """  # noqa: E501
+
+
+def ignored_in(status: bytes) -> set[str] | None:
+    """Return the ignored files and folders that the file STATUS lists; None if there may be others.
+
+    A task can write that file, and so hide its own output from the list that its user sees, but nothing more.
+    """
+    lines = os.fsdecode(status).split("\n")
+    if lines[-2:] != ["!! .git", ""]:
+        return None
+    ignored = set()
+    for line in lines[:-2]:
+        if line.startswith("!! ") and "\\" not in line:
+            ignored.add(line[3:].strip('"').rstrip("/"))
+        elif not _PLAIN_CHANGE.fullmatch(line):
+            return None
+    return ignored
 
 
 def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...]:

@@ -21,7 +21,9 @@ from node.base.git.index import (
     IndexChanges,
     changed_index,
     parse_entries_untrusted,
-    read_raw_entries,
+    path_of,
+    read_entries,
+    with_path,
 )
 from node.base.git.state_commit import parse_state_untrusted, read_state_commit, split_at_checkout
 from node.base.messages.git_state import CheckoutState
@@ -78,7 +80,7 @@ def restore_git_state(folder: Path, spec: TaskSpec) -> None:
     if not has_other_index:
         return
     id_bytes = len(snapshot) // 2
-    files = _by_checkout(read_raw_entries(repo / "index", id_bytes=id_bytes), checkouts)
+    files = _by_checkout(read_entries(repo / "index", id_bytes=id_bytes), checkouts, id_bytes)
     for path, checkout in checkouts.items():
         changes = parse_entries_untrusted(checkout.entries, id_chars=len(snapshot))
         _hide_absent_submodules(folder / "tree", path, changes, checkouts)
@@ -88,14 +90,14 @@ def restore_git_state(folder: Path, spec: TaskSpec) -> None:
 
 
 def _by_checkout(
-    files: dict[bytes, bytes], checkouts: Mapping[bytes, CheckoutState]
-) -> dict[bytes, dict[bytes, bytes]]:
+    files: list[bytes], checkouts: Mapping[bytes, CheckoutState], id_bytes: int
+) -> dict[bytes, list[bytes]]:
     if len(checkouts) == 1:
         return {b"": files}
-    found: dict[bytes, dict[bytes, bytes]] = {path: {} for path in checkouts}
-    for path, entry in files.items():
-        checkout, inner = split_at_checkout(path, checkouts)
-        found[checkout][inner] = entry
+    found: dict[bytes, list[bytes]] = {path: [] for path in checkouts}
+    for entry in files:
+        checkout, inner = split_at_checkout(path_of(entry, id_bytes=id_bytes), checkouts)
+        found[checkout].append(with_path(entry, inner, id_bytes=id_bytes) if checkout else entry)
     return found
 
 

@@ -122,7 +122,7 @@ CHECKOUTS = tuple(CheckoutState(path, "b" * 40, Branch(b"refs/heads/main"), ENTR
 
 def take_entries(data: bytes) -> None:
     changes = parse_entries_untrusted(data, id_chars=40)
-    changed_index({}, changes, id_bytes=20)
+    changed_index([], changes, id_bytes=20)
     assert all({b"", b"..", b".git"}.isdisjoint(path.split(b"/")) for path in changes)
 
 

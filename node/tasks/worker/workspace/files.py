@@ -8,11 +8,12 @@ from collections.abc import Callable, Collection, Iterable, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from node.base.git.index import SUBMODULE_MODE, FileState
+from node.base.git.index import is_untouched
 from node.base.git.tree_check import is_git_name
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_name
+from node.tasks.state.left_output import folders_of
 from node.tasks.worker.listed_paths import delete_empty_folders
 
 DEPENDENCIES = (".venv", "node_modules")
@@ -25,13 +26,15 @@ _LINKED = (b"\x7fELF", b"\xcf\xfa\xed\xfe", b"\xca\xfe\xba\xbe", b"!<ar")
 _LONG_AGO_S = 1_000_000_000
 
 
-def delete_altered(tree: Path, sent: Mapping[str, FileState], added: Iterable[str] = ()) -> tuple[list[str], list[str]]:
+def delete_altered(
+    tree: Path, sent: Mapping[str, bytes], near: Iterable[str] | None = None
+) -> tuple[list[str], list[str]]:
     """Delete the sent files that were touched, and beside them everything that could mislead or block git.
 
     Args:
         tree: The tree.
-        sent: Its files as they were checked out.
-        added: Files that will be written next; their folders are cleaned too.
+        sent: The index entries of its files as they were checked out.
+        near: Files that were or will be written; only the folders above them are cleaned. None stands for all.
 
     Returns:
         The sent files that are missing now, and the other paths in their folders.
@@ -39,28 +42,26 @@ def delete_altered(tree: Path, sent: Mapping[str, FileState], added: Iterable[st
     Raises:
         OSError: A folder cannot be cleaned.
     """
-    folders = {""}
-    for path in (*sent, *added, *(f"{path}/" for path, state in sent.items() if state.mode == SUBMODULE_MODE)):
-        while (path := path.rpartition("/")[0]) not in folders:
-            folders.add(path)
-    intact, others = set(folders), []
+    cleaned = {"", *folders_of(sent if near is None else near)}
+    folders = cleaned if near is None else cleaned | folders_of(sent)
+    missing, others = dict(sent), []
     with opened_folder(tree) as top:
-        for folder in sorted(folders):
+        for folder in sorted(cleaned):
             prefix = folder and f"{folder}/"
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{prefix}any")) as (at, _):
                 if os.fstat(at).st_mode & stat.S_IRWXU != stat.S_IRWXU:
                     os.fchmod(at, stat.S_IRWXU)
                 for name in os.listdir(at):
                     path, found = prefix + name, os.lstat(name, dir_fd=at)
-                    if (path in sent and sent[path].matches(found)) or (
-                        path in folders and stat.S_ISDIR(found.st_mode)
-                    ):
-                        intact.add(path)
+                    if (entry := missing.get(path)) and is_untouched(entry, found):
+                        del missing[path]
+                    elif path in folders and stat.S_ISDIR(found.st_mode):
+                        continue
                     elif path in sent or path in folders or _misleads_git(name, found):
                         remove_name(at, name)
                     else:
                         others.append(path)
-    return [path for path in sent if path not in intact], others
+    return [path for path in missing if path.rpartition("/")[0] in cleaned], others
 
 
 def _misleads_git(name: str, found: os.stat_result) -> bool:

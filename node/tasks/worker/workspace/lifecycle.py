@@ -28,6 +28,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
 from node.base.messages.output import LeftOutput, LeftPath
 from node.base.system.cache import remove_aside
+from node.base.system.files import opened_folder, read_inner
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.processes import boot_id
 from node.base.system.remove import remove_parts
@@ -37,6 +38,7 @@ from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import FOLDER_CHARS, Key, Task
+from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
@@ -65,7 +67,7 @@ from node.tasks.worker.workspace.discard import (
 )
 from node.tasks.worker.workspace.output import find_output, lost_in_home, move_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
-from node.tasks.worker.workspace.state import WorkspaceState, load_state, not_output, read_state
+from node.tasks.worker.workspace.state import WorkspaceState, load_state, read_state
 from node.tasks.worker.workspace.tree import KeptTree
 from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
 
@@ -164,7 +166,7 @@ class Workspaces:
         lost: list[LeftPath] = []
         try:
             if has_started(tree.folder):
-                left = await self._find_written(task, tree)
+                left = await self._find_written(task, tree, state)
                 kept = {*_home_caches(tree), *_AGENTS_OWN}
                 lost = await run_sync(lost_in_home, tree.folder / "home", kept, tree.started_ns())
         except _FAULTS as fault:
@@ -176,14 +178,20 @@ class Workspaces:
         copies = take_notes(self._context, names)
         return LeftOutput(bounded(left), bounded(lost), copies) if left or lost or copies else None
 
-    async def _find_written(self, task: Task, tree: KeptTree) -> list[LeftPath]:
+    async def _find_written(self, task: Task, tree: KeptTree, state: WorkspaceState) -> list[LeftPath]:
         """List the ignored output that a task's command wrote, and that its result lacks."""
+        with opened_folder(tree.folder) as at:
+            ignored = ignored_in(read_inner(at, f"repo/{STATUS}".encode(), STATUS_BYTES_MAX) or b"")
+        if ignored is not None and not ignored:
+            return []
         made = read_made(tree.folder)
-        sent = (await run_sync(not_output, tree.folder / WORKSPACE)).union(made[0] if made else ())
-        sizes = sizes_since(await run_sync(find_output, tree.path, sent), tree.started_ns())
+        sent = {*await tree.sent_paths(), *state.carried, *state.installed, *(made[0] if made else ())}
+        sizes = sizes_since(await run_sync(find_output, tree.path, sent, ignored), tree.started_ns())
         if not sizes:
             return []
         written = self._written[task.key] = await tree.ignored_by_task(sizes)
+        if not written:
+            return []
         is_returned = matcher(() if is_kept(tree.folder) else _artifacts(task, tree))
         return await run_sync(
             lambda: group_files({path: sizes[path] for path in written if not is_returned(path)}, folders_of(sent))
@@ -324,10 +332,8 @@ class Workspaces:
                 await run_sync(delete_paths, tree.path, state.installed)
                 state.installed = []
             return None
-        carried = self._context.settings.carry
-        key = await run_sync(
-            lambda: cache_key(self._context, task, project, [*tree.sent_files(), *find_states(tree.path, carried)])
-        )
+        carried, sent = self._context.settings.carry, await tree.sent_paths()
+        key = await run_sync(lambda: cache_key(self._context, task, project, [*sent, *find_states(tree.path, carried)]))
         if key == state.setup:
             again = await resume_setup(
                 self._context, task, project, state.installed, was_written=state.repeats_installs

@@ -18,7 +18,7 @@ from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_inner
 from node.hooks.undo.build_output import is_tool_file, is_tool_folder
 from node.tasks.state.artifact_patterns import matcher
-from node.tasks.state.left_output import folders_of, group_files
+from node.tasks.state.left_output import folders_of, group_files, parents
 from node.tasks.worker.workspace.files import DEPENDENCIES
 
 DEPTH_MAX = 100
@@ -31,7 +31,9 @@ _DOWNLOADS = (b"huggingface/", b"torch/", b"whisper/", b"ms-playwright/", b".ker
 Found = dict[str, os.stat_result]
 
 
-def list_files(top: Path, is_skipped: Callable[[str, str], bool], *, without_tools: bool = False) -> Found:
+def list_files(
+    top: Path, is_skipped: Callable[[str, str], bool], known: Container[str] = (), *, without_tools: bool = False
+) -> Found:
     """List the files and links below a folder, by relative path; nothing if it is missing or no real folder.
 
     A folder that cannot be read, or is too deep, is listed itself.
@@ -39,15 +41,18 @@ def list_files(top: Path, is_skipped: Callable[[str, str], bool], *, without_too
     Args:
         top: The folder.
         is_skipped: Gets path and name of each file and folder.
+        known: Paths that are skipped without asking.
         without_tools: Skip the folders that are a tool's own.
     """
 
     def walk(at: int, prefix: str) -> Iterator[tuple[str, os.stat_result]]:
         names = os.listdir(at)
+        if not (unknown := [name for name in names if prefix + name not in known]):
+            return
         # CMake's folder has the programs for which the task was run.
         if prefix and without_tools and "CMakeCache.txt" not in names and is_tool_folder(f"{top}/{prefix[:-1]}"):
             return
-        for name in names:
+        for name in unknown:
             if is_skipped(path := prefix + name, name):
                 continue
             with suppress(FileNotFoundError):
@@ -71,16 +76,25 @@ def list_files(top: Path, is_skipped: Callable[[str, str], bool], *, without_too
         return dict(walk(start, ""))
 
 
-def find_output(tree: Path, sent: Container[str]) -> Found:
-    """List the output in a tree; ``sent`` has the files and whole folders that were sent or installed."""
+def find_output(tree: Path, sent: Container[str], within: set[str] | None = None) -> Found:
+    """List the output in a tree.
+
+    Args:
+        tree: The tree.
+        sent: The files and whole folders that were sent or installed.
+        within: The files and folders to search; None stands for all.
+    """
+    on_the_way = folders_of(within) | within if within else set()
 
     def is_skipped(path: str, name: str) -> bool:
+        if within is not None and path not in on_the_way and within.isdisjoint(parents(path)):
+            return True
         if name == ".git":
             # A repository in an ignored folder may have commits of its own. Those of sent submodules have this file.
             return path == name or os.path.lexists(tree / path / IDENTITY)
-        return path in sent or name in DEPENDENCIES or is_tool_file(path)
+        return name in DEPENDENCIES or is_tool_file(path)
 
-    return list_files(tree, is_skipped, without_tools=True)
+    return list_files(tree, is_skipped, sent, without_tools=True)
 
 
 def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> Found:
@@ -92,10 +106,10 @@ def find_matches(tree: Path, patterns: Sequence[str], sent: Container[str]) -> F
     for spared, some in by_spared.items():
 
         def is_skipped(path: str, name: str, spared: frozenset[str] = spared) -> bool:
-            return path in sent or name in spared or path == ".git"
+            return name in spared or path == ".git"
 
         matches = matcher(some)
-        found |= {path: one for path, one in list_files(tree, is_skipped).items() if matches(path)}
+        found |= {path: one for path, one in list_files(tree, is_skipped, sent).items() if matches(path)}
     return found
 
 

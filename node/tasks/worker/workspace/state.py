@@ -7,7 +7,7 @@ from contextlib import suppress
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from node.base.git.index import SUBMODULE_MODE, read_index
+from node.base.git.index import read_index
 from node.base.system.files import read_plain
 from node.tasks.worker.workspace_parts import WORKSPACE
 
@@ -77,8 +77,7 @@ def sent_paths(workspace: Path) -> set[str]:
     paths = set(state.carried) if state else set()
     with suppress(OSError, ValueError):
         id_bytes = 32 if b"sha256" in (workspace / "git" / "config").read_bytes() else 20
-        index = read_index(workspace / "git" / "index", id_bytes=id_bytes)
-        paths.update(path for path, one in index.items() if one.mode != SUBMODULE_MODE)
+        paths.update(read_index(workspace / "git" / "index", id_bytes=id_bytes))
     return paths
 
 

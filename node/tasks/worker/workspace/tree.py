@@ -10,7 +10,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -21,7 +21,9 @@ from trio.to_thread import run_sync
 
 from node.base.git.bare import make_bare
 from node.base.git.command import Git, GitFailed
-from node.base.git.index import FileState, read_index
+from node.base.git.index import mode_of, read_index
+from node.base.git.parallel import run_both
+from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import check_out
 from node.base.system.processes import LINUX
 from node.tasks.state.left_output import folders_of, parents
@@ -41,6 +43,9 @@ checkout.
 """
 UNIGNORED_DEPTH_MAX = 64
 """Levels of new folders that git does not ignore; a workspace with more is not kept."""
+_LARGE_INDEX_BYTES = 1 << 20
+_REPORT_S = 0.03
+"""Time for the report of a task's end to leave, which would wait for Python's lock while a large index is read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,13 +74,27 @@ class KeptTree:
         """Repository without objects, which holds the node's index and ignore rules."""
         return self.folder / WORKSPACE / "git"
 
-    def sent_files(self) -> dict[str, FileState]:
-        """Return the files as they were last checked out."""
+    def sent_files(self) -> dict[str, bytes]:
+        """Return the index entries of the files as they were last checked out."""
         return read_index(self.repository / "index", id_bytes=len(self.commit) // 2)
+
+    async def sent_paths(self) -> list[str]:
+        """List the files as they were last checked out; in a large tree git does that faster than this process."""
+        return _split(
+            await self.git.run(
+                ["ls-files", "-z"],
+                cwd=self.repository,
+                env={"GIT_DIR": str(self.repository)},
+                stdout_bytes_max=LISTED_BYTES_MAX,
+            )
+        )
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
         await check_out(self.git, self.folder, self.commit)
+        self._keep_index()
+
+    def _keep_index(self) -> None:
         if not self.repository.exists():
             make_bare(self.repository, sha256=len(self.commit) == 64)
         # Git needs the index's time to notice changes within the same second.
@@ -116,9 +135,11 @@ class KeptTree:
             The sent files that are missing now, the paths that were beside them, and the unsent files that were
             deleted.
         """
+        if (self.repository / "index").stat().st_size > _LARGE_INDEX_BYTES:
+            await trio.sleep(_REPORT_S)
         sent = await run_sync(self.sent_files)
         altered, others = await run_sync(files.delete_altered, self.path, sent)
-        if any(stat.S_ISLNK(sent[path].mode) for path in altered):
+        if any(stat.S_ISLNK(mode_of(sent[path])) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.
         if _has_name(altered, ".gitignore"):
@@ -137,17 +158,20 @@ class KeptTree:
             UnusableWorkspace, OSError, ValueError, MeshError: The tree must not be used.
         """
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
-        changes = await self._changes()
+        changes, entries = await self._changes()
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
-        may_delete = added or deleted or altered or _has_name(changes, ".gitignore")
+        has_new_rules = _has_name([*changes, *altered], ".gitignore")
+        may_delete = added or deleted or has_new_rules
         output = await run_sync(self._output, not_output) if may_delete else ()
         if added:
             await run_sync(lambda: self._drop(output, _in_the_way(output, set(added))))
             await run_sync(lambda: files.delete_altered(self.path, self.sent_files(), added))
-        await self._write([path for path in {*changes, *altered} if changes.get(path) != "D"], ended_ns)
+        written = {path: entries.get(path, "") for path in (*changes, *altered) if changes.get(path) != "D"}
+        await self._write(written, ended_ns, has_deletions=bool(deleted))
         if may_delete:
             link, sent = (self.path / ".git").read_bytes(), await run_sync(self.sent_files)
-            missing, others = await run_sync(files.delete_altered, self.path, sent)
+            near = None if deleted or has_new_rules else added
+            missing, others = await run_sync(files.delete_altered, self.path, sent, near)
             if missing:
                 raise UnusableWorkspace("its files were changed from outside")
             await run_sync(files.outdate_outputs, self.path, deleted, sent, partial(self._drop, output))
@@ -162,8 +186,8 @@ class KeptTree:
             await run_sync(lambda: self._drop(self._output(not_output), matches))
             await run_sync(delete_paths, self.path, matches)
 
-    async def _changes(self) -> dict[str, str]:
-        """Return git's letter for each file in which the commit differs from the last one."""
+    async def _changes(self) -> tuple[dict[str, str], dict[str, str]]:
+        """Return git's letter for each file in which the commit differs from the last one, and its new mode and id."""
         repo = self.folder / "repo"
         args = ["diff-index", "--cached", "-R", "-z", "--no-renames", self.commit]
         fields = _split(await self.git.run(args, cwd=repo, env={"GIT_DIR": str(repo)}))
@@ -172,9 +196,29 @@ class KeptTree:
             raise UnusableWorkspace(".gitattributes changed")
         if any(stat.S_ISLNK(int(head[1], 8)) for head in changes.values()):  # Tools see only the target's time.
             raise UnusableWorkspace("a symbolic link changed")
-        return {path: head[-1] for path, head in changes.items()}
+        letters = {path: head[-1] for path, head in changes.items()}
+        return letters, {path: f"{head[1]} {head[3]}" for path, head in changes.items()}
 
-    async def _write(self, paths: Sequence[str], ended_ns: int) -> None:
+    async def _check_out_changes(self, written: Mapping[str, str]) -> None:
+        """Write some files, while git looks whether anybody has changed others since the tree was cleaned."""
+        args = ["diff-files", "--name-only", "-z"]
+        env = {
+            "GIT_DIR": str(self.repository),
+            "GIT_WORK_TREE": str(self.path),
+            "GIT_OBJECT_DIRECTORY": str(self.folder / "repo" / "objects"),
+        }
+        _, differing = await run_both(
+            partial(check_out, self.git, self.folder, self.commit, written),
+            partial(self.git.run, args, cwd=self.path, env=env),
+        )
+        if all(path in written for path in _split(differing)):
+            if not written:  # Or git would read the files from the second of the last checkout again and again.
+                os.utime(self.folder / "repo" / "index")
+            self._keep_index()
+        else:
+            await self.check_out()
+
+    async def _write(self, paths: Mapping[str, str], ended_ns: int, *, has_deletions: bool) -> None:
         """Check the commit out so that every tool notices the change of some paths.
 
         Python compares only a source's size and second, so within one second a file may only grow. The ``make`` of
@@ -182,11 +226,12 @@ class KeptTree:
         """
         await self._wait_past(ended_ns)
         second, next_ns = ended_ns // SECOND_NS, (ended_ns // SECOND_NS + 1) * SECOND_NS
+        write = self.check_out if has_deletions else partial(self._check_out_changes, paths)
         if self._disk_time_ns() >= next_ns:
-            await self.check_out()
+            await write()
             return
         before = await run_sync(find_states, self.path, paths)
-        await self.check_out()
+        await write()
         unnoticed = [
             path
             for path, now in (await run_sync(find_states, self.path, paths)).items()
@@ -197,7 +242,7 @@ class KeptTree:
         if unnoticed:
             await run_sync(delete_paths, self.path, unnoticed)
             await self._wait_past(next_ns)
-            await self.check_out()
+            await self._check_out_changes(dict.fromkeys(unnoticed, ""))
 
     def _disk_time_ns(self) -> int:
         """Return the time that a file gets now, which lags the system's clock by up to a tick."""

@@ -15,6 +15,7 @@ from pathlib import Path
 import pytest
 import trio
 
+from mesh.records.presence import REVISION
 from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.tasks.state.artifact_patterns import from_top
@@ -115,6 +116,25 @@ async def test_a_warm_run_shows_what_a_new_checkout_would(tmp_path: Path, seed: 
             may_be_cold = "kill" in alteration or (alteration != "true" and (folder / "src/link.c").is_symlink())
 
 
+@pytest.mark.parametrize("keep_dirty", [False, True])
+async def test_edits_in_the_instant_before_a_run_arrive_and_those_of_the_run_return(tmp_path: Path, keep_dirty: bool):
+    names = ("a", "src/b c", "src/d\té")
+    folder = make(tmp_path / "shop", dict.fromkeys(names, "0"))
+    async with pair(tmp_path) as two:
+        two.mini.revision = REVISION
+        for number, name in enumerate((*names, "a"), 1):
+            # Git records one content, and the next has the same inode and size, and nearly always the same second.
+            (folder / name).write_text("x")
+            git(folder, "add", name)
+            (folder / name).write_text(str(number))
+            script = 'cat a src/*; printf y >"$0"; printf z >"$0.new"'
+            task, output = await two.run(folder, "sh", "-c", script, name, workspace="warm", keep_dirty=keep_dirty)
+            assert output == "".join((folder / one).read_text() for one in names), task.detail
+            assert task.is_warm == (number > 1)
+            assert task.result is not None
+            assert git(folder, "show", f"{task.result.ref}:{name}", f"{task.result.ref}:{name}.new") == "yz"
+
+
 class Runs:
     """A kept tree without the machines around it, so that one run follows another within a second."""
 
@@ -147,6 +167,20 @@ async def test_no_two_versions_of_a_file_have_the_same_size_and_second(tmp_path:
     assert len(set(seen)) == 4
     with pytest.raises(UnusableWorkspace, match="clock was set back"):
         await runs.send({"m.py": "5"}, 3600 * SECOND_NS)
+
+
+@pytest.mark.parametrize("sent", [{}, {"a": "11"}])
+async def test_files_that_were_changed_between_two_runs_are_written_again(tmp_path: Path, sent: dict[str, str]):
+    runs = Runs(tmp_path, {"a": "0", "src/b": "0", "src/c": "0"})
+    await runs.tree().check_out()
+    await runs.tree().clean()
+    write(runs.folder / "tree", {"src/b": "1"})
+    (runs.folder / "tree/src/c").unlink()
+    write(runs.source, sent)
+    git(runs.source, "commit", "-qa", "--allow-empty", "-m", "next")
+    await runs.tree().update([], 0)
+    for name in ("a", "src/b", "src/c"):
+        assert (runs.folder / "tree" / name).read_text() == (runs.source / name).read_text()
 
 
 async def test_only_the_sent_rules_and_marked_caches_keep_a_file(tmp_path: Path):
