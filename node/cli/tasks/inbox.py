@@ -304,7 +304,8 @@ def _is_asked_by(item: Mapping[str, Any], target: Target) -> bool:
     if target.kind == "job":
         return item["id"] in target.facts["inbox"]
     return target.id in (item["id"], item.get("task")) or (
-        target.session is not None and item.get("session") == target.session
+        # A question by mail stays open while the agent goes on, so a yes for the session does not mean it.
+        target.session is not None and item.get("session") == target.session and item.get("mode") != "decision"
     )
 
 

@@ -21,16 +21,17 @@ from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.panes.line_view import diff_style
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
-from node.cli.tui.tree import Entry, View, name_of, seconds
+from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields
 from node.inbox.items.offers import action_of, offered
 
 LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
 VALUE_LINES_MAX = 4
-REQUEST_LINES_MAX = 8
-"""Lines of a request that the inspector shows; a longer one is read and allowed in the inbox pane. A question gets
-all the room that there is.
-"""
+MEMBERS_MAX = 40
+"""Entries of the chosen group that are described; the list has all of them."""
+REQUEST_LINES_MIN = 8
+COVERED_ROWS = 5
+"""Rows below a long request that are left to its keys and to a notice, which would hide the request's end."""
 
 _WARNINGS = ("stale", "health", "quota", "reason")
 """Details that stand above the preview."""
@@ -52,9 +53,14 @@ def request_lines(item: Mapping[str, Any], columns: int) -> list[Line]:
     return lines + [((part, "dim"),) for note in notes if note for part in folded(note.replace("\n", " "), columns)]
 
 
+def _request_rows(rows: int) -> int:
+    """Return the room for a request below the three rows of the heading."""
+    return min(rows - 3, max(REQUEST_LINES_MIN, rows - 3 - COVERED_ROWS))
+
+
 def fits(item: Mapping[str, Any], columns: int, rows: int) -> bool:
     """Return True if the inspector shows all of an item, so that a key can allow it."""
-    return bool(item["complete"]) and len(request_lines(item, columns)) <= min(REQUEST_LINES_MAX, rows - 3)
+    return bool(item["complete"]) and len(request_lines(item, columns)) <= _request_rows(rows)
 
 
 def figures(row: Mapping[str, Any]) -> list[str]:
@@ -112,10 +118,11 @@ def titled(title: str, lines: list[Line], columns: int, rows: int) -> list[Line]
 
 def _status(entry: Entry, now_s: float) -> str:
     if entry.kind == "task":
-        return "applied" if entry.row.get("applied_in") else task_report.state(entry.row)
+        return "applied" if entry.row.get("applied_in") else in_words(task_report.state(entry.row))
     word = {"item": entry.status, "ready": "ready", "subagent": entry.status}.get(entry.kind)
     if word is None:
         word = status_of(entry.row) if entry.status == entry.row["status"] else entry.status
+    word = ", ".join([*halts_of(entry.row), in_words(word)])
     return f"{word} {_ago((entry.subagent or entry.row)['since'], now_s)}"
 
 
@@ -137,13 +144,13 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
         style = "bold red" if items[0].get("dangerous") else "bold cyan"
         lines, keys = request_lines(items[0], columns), [((one, style),) for one in folded(how, columns)]
         if items[0]["kind"] == "question":
-            return [*_both_ends(lines, max(REQUEST_LINES_MAX, rows - 3 - len(keys))), *keys]
-        return [*lines[:REQUEST_LINES_MAX], *keys]
+            return [*_both_ends(lines, max(REQUEST_LINES_MIN, rows - 3 - len(keys))), *keys]
+        return [*_both_ends(lines, max(2, _request_rows(rows))), *keys]
     return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
 
 
 def _both_ends(lines: list[Line], rows: int) -> list[Line]:
-    """Shorten a question in its middle, since an agent's dialog has the command and the choices at its end."""
+    """Shorten a request in its middle, since an agent's dialog has the command and the choices at its end."""
     if len(lines) <= rows:
         return lines
     start = rows // 4
@@ -158,7 +165,7 @@ def _fields(entry: Entry, state: FleetState, now_s: float) -> Iterable[Field]:
         return _of_session(row, state, now_s)
     if "transitions" not in row:
         return [("what", row.get("title")), ("machine", state.machine_name(row)), ("project", row.get("project"))]
-    fields = task_report.details(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
+    fields = task_fields(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
     return [one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"]
 
 
@@ -180,13 +187,25 @@ def overview_lines(
     total = (
         f"{group.hidden} folded away"
         if group.hidden
-        else totals_line(sessions)
+        else in_words(totals_line(sessions))
         or counted(len(below), {"group/jobs": "job", "group/tasks": "task"}.get(group.key, "item"))
     )
     return [
         spread([(group.name, "bold")], [(group.aside, "cyan")], columns),
         (),
         *(((part, ""),) for part in folded(total, columns)),
+        *(line for entry in below[:MEMBERS_MAX] for line in _member_lines(entry, columns)),
+    ]
+
+
+def _member_lines(entry: Entry, columns: int) -> list[Line]:
+    """Format an entry of the chosen group: its whole name, and what it asks, does or has said."""
+    row = entry.row
+    about = row.get("waiting_for") or row.get("doing") or row.get("last_words") or entry.aside
+    return [
+        (),
+        spread([glyph_of(entry), (" " + entry.name, "")], [("".join(figures(row)[:1]), "dim")], columns),
+        *((("  " + part, "dim"),) for part in folded(about, columns - 2)[:2] if part),
     ]
 
 
