@@ -184,6 +184,7 @@ class TaskHandlers:
         tty: TtySpec | None = None,
     ) -> object:
         member, cluster = await self.find_worker(call, call.text("node", bytes_max=256), agent, takes_input=takes_input)
+        check_strangers(call, [member], agent)
         wanted = request_of(call, argv, member, cluster, agent)
         begun = await self.tasks.start(replace(wanted, takes_input=takes_input, tty=tty))
         await self.tell_sent(call, begun)
@@ -510,22 +511,17 @@ class _Answers:
 
 
 def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent: AgentSpec | None = None) -> RunRequest:
-    """Read the arguments of a call that starts a task on a machine; raises Usage or Refused."""
-    cwd = _cwd(call)
-    may_send = call.flag("yes") or call.flag("may_send")
-    sends_files = call.flag("tree") or (agent is not None and bool(call.args.get("with")))
-    if sends_files and cwd is not None and not member.mine and not (may_send or call.flag("may_share")):
-        _refuse_strangers_tree(member, cwd, names_files=bool(call.args.get("with")))
+    """Read the arguments of a call that starts a task on a machine; raises Usage."""
     return RunRequest(
         member.node,
         argv,
-        cwd=cwd,
+        cwd=_cwd(call),
         tree=call.flag("tree"),
         ref=call.optional_text("ref", bytes_max=1024) or "",
         setup=not call.flag("no_setup"),
         setup_yes=call.flag("yes") or call.flag("may_set_up"),
         timeout_s=_timeout_s(call),
-        yes=may_send,
+        yes=call.flag("yes") or call.flag("may_send"),
         detach=call.flag("detach"),
         env=_lent(call),
         agent=agent,
@@ -565,15 +561,20 @@ def _lent(call: Call) -> dict[str, bytes]:
     return {name: os.fsencode(value) for name, _, value in pairs}
 
 
-def _refuse_strangers_tree(member: Member, cwd: Path, *, names_files: bool) -> None:
+def check_strangers(call: Call, workers: Iterable[Member], agent: AgentSpec | None = None) -> None:
     """Require a confirmation before files of a repository are sent to another person's machine.
 
     Raises:
         Refused: The directory is in a repository, or the request names files to send.
     """
+    cwd, names_files = _cwd(call), bool(call.args.get("with"))
+    strangers = dict.fromkeys(f"{title(one)} belongs to {one.owner_name}" for one in workers if not one.mine)
+    sends_files = call.flag("tree") or (agent is not None and names_files)
+    if not strangers or not sends_files or cwd is None or any(map(call.flag, ("yes", "may_send", "may_share"))):
+        return
     if names_files or any((folder / ".git").exists() for folder in (cwd, *cwd.parents)):
         raise Refused(
-            f"{title(member)} belongs to {member.owner_name}, and this would send your files there.",
+            f"{', '.join(strangers)}, and this would send your files there.",
             reason="needs_yes",
             hint="to confirm, add --yes; to send no files, add --no-tree",
         )

@@ -1,4 +1,4 @@
-"""A suite whose tests wait for 60 s in all, on one machine and split over four: ``python -m tests.bench.bench_split``."""
+"""A suite that waits for 60 s, on one machine and split over four: ``python -m tests.bench.bench_split``."""
 
 from __future__ import annotations
 

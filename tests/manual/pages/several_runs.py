@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.manual.reader import Reader
-from tests.manual.scenes import fleet, scene
+from tests.manual.scenes import fleet, found, scene
 
 NOT_RUN = {
     "npx": "needs a project and packages from npm",
@@ -17,4 +17,6 @@ def several_runs(read: Reader) -> None:
     laptop, _ = fleet(read)
     tower = read.machines["tower"]
     tower.join(laptop)
-    tower.ask("config.set", key="runs", value="mine")
+    # In these scenes, tower belongs to another person.
+    owner = found(r"owner=[\w~]+", laptop.sh("hivemesh run tower --no-tree -- true 2>&1 || true"))
+    tower.sh(f"hivemesh config add policy 'allow {owner}'")

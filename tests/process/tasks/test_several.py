@@ -2,20 +2,18 @@
 
 from __future__ import annotations
 
-import json
 import os
-import queue
 import socket
 import threading
 import urllib.request
 from collections.abc import Iterator
-from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
 import pytest
 
 from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.watch import watching
 
 
 @pytest.fixture(scope="module")
@@ -81,43 +79,15 @@ def test_nothing_starts_if_one_part_is_refused_here(fleet: list[Node]) -> None:
     assert len(tasks_of(laptop, top)) == 1
 
 
-class Watch:
-    """A running ``run --watch --json``."""
-
-    def __init__(self, node: Node, top: Path, *words: str) -> None:
-        self.process = node.begin("--json", "run", "mini", "--watch", *words, cwd=top)
-        self._lines: queue.Queue[dict[str, Any]] = queue.Queue()
-        self.reader = threading.Thread(target=self._read)
-        self.reader.start()
-
-    def _read(self) -> None:
-        for line in self.process.stdout or ():
-            self._lines.put(json.loads(line))
-
-    def next(self, field: str) -> Any:
-        while field not in (line := self._lines.get(timeout=60)):
-            assert "error" not in line, line
-        return line[field]
-
-
-@contextmanager
-def watching(node: Node, top: Path, *words: str) -> Iterator[Watch]:
-    watch = Watch(node, top, *words)
-    try:
-        yield watch
-    finally:
-        watch.process.kill()
-        watch.reader.join()
-        node.finish(watch.process, code=None)
-
-
 def test_each_save_runs_again_and_earlier_runs_are_deleted_but_for_their_changes(fleet: list[Node]) -> None:
     laptop, mini, _ = fleet
     top = repository(laptop, "saves")
     (top / ".gitignore").write_text("*.log\nlocal\n")
     (top / "local").write_text("")
     folders = [len(os.listdir(node.home / "tasks")) for node in (laptop, mini)]
-    with watching(laptop, top, "--with", "local", "--", "sh", "-c", "cat a.txt local > made; cat made") as watch:
+    with watching(
+        laptop, top, "mini", "--with", "local", "--", "sh", "-c", "cat a.txt local > made; cat made"
+    ) as watch:
         assert (watch.next("data"), watch.next("state")) == ("one\n", "done")
         for name, text, output in (("a.txt", "two\n", "two\n"), ("local", "!", "two\n!"), ("a.txt", "six\n", "six\n!")):
             (top / "x.log").write_text(text)
@@ -141,7 +111,7 @@ def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(flee
     with socket.create_server(("127.0.0.1", 0)) as free:
         port = free.getsockname()[1]
     script = f"echo >> starts; exec /usr/bin/python3 -m http.server -b 127.0.0.1 {port}"
-    with watching(laptop, top, "--port", str(port), "--", "sh", "-c", script) as watch:
+    with watching(laptop, top, "mini", "--port", str(port), "--", "sh", "-c", script) as watch:
         url = watch.next("url")
 
         def get(name: str) -> bytes:
