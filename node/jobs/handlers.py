@@ -14,7 +14,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
@@ -273,8 +273,8 @@ def _words(call: Call, name: str) -> str:
 
 def _lead(call: Call) -> Choice:
     agent, _, model = _words(call, "lead").partition(":")
-    if agent not in ("", *AGENTS):
-        raise Usage(f"there is no agent {agent[:40]!r} to lead the job; write {' or '.join(AGENTS)}")
+    if agent not in ("", *JOB_AGENTS):
+        raise Usage(f"there is no agent {agent[:40]!r} to lead the job; write {' or '.join(JOB_AGENTS)}")
     return Choice(agent, "" if model == "default" else model)
 
 

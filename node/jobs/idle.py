@@ -12,7 +12,7 @@ import trio
 from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, Refused, Usage
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.features import Node
 from node.base.messages.report import Attendance, ReportRequest
 from node.base.operations.call import Call
@@ -88,7 +88,7 @@ class IdleWork:
     def _facts(self) -> Facts:
         now_ms, quota = self._node.replica.now_ms(), self._node.get(QUOTA)
         signs = [span.last_ms for span in self._attendance.known.spans]
-        used = [quota.tasks_pct(agent) or 0 for agent in AGENTS] if quota else [0]
+        used = [quota.tasks_pct(agent) or 0 for agent in JOB_AGENTS] if quota else [0]
         return Facts(
             now_ms,
             max([*signs, now_ms if self._heard_ms is None else self._heard_ms]),

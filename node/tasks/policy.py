@@ -13,7 +13,7 @@ import shlex
 from dataclasses import dataclass
 
 from mesh.base.ports import Member
-from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.agents.catalog import keeps_budget
 from node.base.config.policy_rules import NO_CAPS, PolicyRule, TaskCaps, person_text, write_line
 from node.base.config.run_settings import RunSettings
 from node.base.config.task_environment import denied_variable
@@ -249,7 +249,7 @@ def _decide_run(
                 f"{me.name} lets others use its login for {spec.agent.agent} only if the policy line for the task has "
                 "lend_key=yes",
             )
-    elif spec.agent is not None and verdict.caps.cost_cents and spec.agent.agent not in KEEPS_BUDGET:
+    elif spec.agent is not None and verdict.caps.cost_cents and not keeps_budget(spec.agent.agent):
         # The credential proxy counts the cost for other users. The owner's own agents must report it themselves.
         return Deny(
             "budget", f"{me.name} sets a cost limit for agents, but {spec.agent.agent} does not report its cost"

@@ -13,6 +13,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
+from node.base.agents.registry import names_with
 from node.base.git.repository import Repository
 from node.base.git.unpack import is_case_sensitive
 from node.base.journal.journal import Journal
@@ -55,7 +56,7 @@ class EditGate:
         """
         sessions, compiled = sessions_of(self.watcher, caller), read_compiled(self.gate_dir)
         for (agent, session), tool, path in product(
-            sessions or [("claude", ""), ("codex", "")], ("Edit", "Write"), paths
+            sessions or [(name, "") for name in names_with("hook")], ("Edit", "Write"), paths
         ):
             given = {"file_path": os.path.join(top, path)}
             check = partial(

@@ -12,6 +12,6 @@ The way of ``hivemesh terminal new mini --attach``:
    (``rows``).
 4. ``attach`` reaches a tmux client on that machine (``attach``); ``screen`` and ``tui`` get captured lines
    (``picture``). All keys pass ``keystroke_guard``.
-5. ``move`` follows ``move.state`` on both machines (``move.source``, ``move.target``), and ``move.transcript_filter``
+5. ``move`` follows ``move.state`` on both machines (``move.source``, ``move.target``), and the agent's own folder
    filters the transcript.
 """

@@ -15,6 +15,7 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
+from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
 from node.base.messages.access import Access
 from node.base.messages.agents import LOGIN_REVISION
@@ -93,7 +94,7 @@ class NewHandler:
             prompt or options or call.flag("auto") or any(texts[name] for name in ("model", "effort", "login"))
         )
         if agent == SHELL and not call.optional_text("agent") and is_for_agent:
-            agent = "claude"
+            agent = DEFAULT
         folder = os.fsencode(call.optional_text("dir", bytes_max=_TEXT_BYTES_MAX) or "")
         return TerminalSpec(
             agent,
@@ -126,7 +127,7 @@ class NewHandler:
         rows = [row for row in self.sessions() if node is None or row["node"] == base32(node)]
         row = best_row(find_by_id("sessions", spec.resume, rows, lambda row: row["session"]), self.replica.me.node)
         if row is None:
-            return replace(spec, agent=agent or ("claude" if spec.agent == SHELL else spec.agent)), node
+            return replace(spec, agent=agent or (DEFAULT if spec.agent == SHELL else spec.agent)), node
         return replace(spec, resume=row["session"], agent=agent or row["agent"]), NodeId(unbase32(row["node"]))
 
     async def _open_here(self, call: Call, spec: TerminalSpec, cwd: str | None) -> Terminal:

@@ -7,7 +7,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.base.agents.event_stream import EventParser
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.web.route import Request
 
 TAIL_BYTES = 1 << 20

@@ -2,7 +2,7 @@
 
 An agent in a task never loads settings from the tree. The requester collects what the agent would load at home, and the
 worker installs a checked copy as the user's files in the task's home. Each agent's folder has both halves, as
-``collect.py`` and ``install.py``; ``configs.py`` lists them.
+``collect.py`` and ``install.py``.
 """
 
 from __future__ import annotations
@@ -332,6 +332,26 @@ class Collector:
         if value:
             self.leave_out(kind)
         return ""
+
+
+@dataclass(frozen=True, slots=True)
+class ConfigFormat:
+    """The functions for one agent.
+
+    Attributes:
+        denials: Lists the permissions that deny; they go to every worker.
+        collect: Gathers all the rest.
+        install: Decides on the worker what takes effect, and trusts nothing that it is given.
+        unreadable_paths: Lists the patterns of the files that some denials forbid to read. For every agent, ``//a`` is
+            absolute, ``~/a`` in the home and ``/a`` in the tree.
+        deny_reading: Writes denials for such patterns.
+    """
+
+    denials: Callable[[Collector], list[str]]
+    collect: Callable[[Collector], AgentConfig]
+    install: Callable[[AgentConfig, Target], Installation]
+    unreadable_paths: Callable[[Sequence[str]], list[str]]
+    deny_reading: Callable[[Collector, Sequence[str]], list[str]]
 
 
 def decoded(data: bytes) -> str:

@@ -57,6 +57,8 @@ class Agent:
     """Names of a project's files that it reads as instructions."""
     project_paths: tuple[str, ...] = ()
     """A project's files, and folders with a final slash, from which it loads settings or code."""
+    works_in_jobs: bool = False
+    """It takes steps of jobs, leads them and distils lessons; its part ``task`` is a ``JobPart``."""
 
     def __init__(self) -> None:
         self._parts: dict[str, Any] = {}

@@ -6,6 +6,7 @@ import re
 from collections.abc import Iterator, Mapping
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import all_agents
 
 ROLES: Mapping[str, tuple[str, ...]] = {
     "lead": ("orchestrator", "planner"),
@@ -26,7 +27,8 @@ ROLES: Mapping[str, tuple[str, ...]] = {
 """Roles, each with the other names that are read as it, in the order in which they count."""
 FIELDS = {"model": "model", "effort": "effort", "fallback": "fallback", "first": "model", "second": "fallback"}
 """Keys of a row, each with the field that it sets."""
-_MODEL = re.compile(r"(claude|codex)(:[A-Za-z0-9][\w.:/@\[\]-]{0,99})?", re.ASCII)
+_AGENTS = "|".join(agent.name for agent in all_agents() if agent.works_in_jobs)
+_MODEL = re.compile(rf"({_AGENTS})(:[A-Za-z0-9][\w.:/@\[\]-]{{0,99}})?", re.ASCII)
 _EFFORT = re.compile(r"[a-z]{1,32}")
 _DEPTH_MAX = 4
 

@@ -5,10 +5,12 @@ Codex has its plan, to-do list and tool results in the transcript, and a transcr
 
 from __future__ import annotations
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from pathlib import Path
 
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.agents.registry import get_agent
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,23 +29,23 @@ class Place:
     is_work: bool = False
 
 
-PLANS = Place(CLAUDE, "plans", "plans/{slug}*.md", is_work=True)
-TODOS = Place(CLAUDE, "the to-do list", "tasks/{session}")
-TOOL_RESULTS = Place(CLAUDE, "tool results", "projects/*/{session}/tool-results")
-SUBAGENTS = Place(CLAUDE, "sub-agents", "projects/*/{session}/subagents")
-MEMORY = Place(CLAUDE, "memory", "projects/*/memory", is_work=True)
+PLANS = Place("claude", "plans", "plans/{slug}*.md", is_work=True)
+TODOS = Place("claude", "the to-do list", "tasks/{session}")
+TOOL_RESULTS = Place("claude", "tool results", "projects/*/{session}/tool-results")
+SUBAGENTS = Place("claude", "sub-agents", "projects/*/{session}/subagents")
+MEMORY = Place("claude", "memory", "projects/*/memory", is_work=True)
 PLACES = (
     PLANS,
     TODOS,
     TOOL_RESULTS,
     MEMORY,
     SUBAGENTS,
-    Place(CLAUDE, "workflows", "projects/*/{session}/workflows", is_work=True),
-    Place(CLAUDE, "the transcript", "projects/*/{session}.jsonl"),
-    Place(CLAUDE, "earlier versions of files, for /rewind", "file-history/{session}"),
-    Place(CLAUDE, "pasted images", "image-cache/{session}"),
-    Place(CODEX, "the transcript", "sessions/*/*/*/rollout-*{session}.jsonl"),
-    Place(CODEX, "generated images", "generated_images/{session}", is_work=True),
+    Place("claude", "workflows", "projects/*/{session}/workflows", is_work=True),
+    Place("claude", "the transcript", "projects/*/{session}.jsonl"),
+    Place("claude", "earlier versions of files, for /rewind", "file-history/{session}"),
+    Place("claude", "pasted images", "image-cache/{session}"),
+    Place("codex", "the transcript", "sessions/*/*/*/rollout-*{session}.jsonl"),
+    Place("codex", "generated images", "generated_images/{session}", is_work=True),
 )
 SCRATCH = "claude-{uid}/*/{session}"
 """Claude Code's folder for scratch files and the output of background commands, below the temporary folder."""
@@ -53,7 +55,18 @@ def place_of(path: str) -> Place | None:
     """Return the kind of a file of any session, by its path in a home; None for settings, logins and caches."""
     parts = path.split("/")
     for place in PLACES:
-        wanted = [KNOWN[place.agent].folder, *place.pattern.format(session="*", slug="").split("/")]
+        wanted = [get_agent(place.agent).folder, *place.pattern.format(session="*", slug="").split("/")]
         if len(parts) >= len(wanted) and all(map(fnmatchcase, parts, wanted)):
             return place
     return None
+
+
+def present_places(agent: str, folders: Iterable[Path], session: str, slug: str = "") -> list[tuple[str, Path]]:
+    """List description and path of each existing place of a session, without the memory that all sessions share."""
+    return [
+        (place.about, path)
+        for folder in folders
+        for place in PLACES
+        if place.agent == agent and place != MEMORY
+        for path in sorted(folder.glob(place.pattern.format(session=session, slug=slug)))
+    ]

@@ -7,6 +7,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, age, columns_of, shown
@@ -169,7 +170,7 @@ def next_steps(job: Any, console: Console) -> list[str]:
 
 def check_lead(lead: str | None) -> None:
     """Check the value of ``--lead``."""
-    if lead is not None and lead.partition(":")[0] not in ("claude", "codex"):
+    if lead is not None and lead.partition(":")[0] not in JOB_AGENTS:
         raise Usage("--lead is claude or codex, or with a model, as in claude:opus")
 
 

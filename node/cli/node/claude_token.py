@@ -13,7 +13,7 @@ import termios
 from pathlib import Path
 
 from mesh.base.errors import OurFault, Usage
-from node.base.agents.credentials import subscription_token
+from node.base.agents.claude.login import subscription_token
 from node.base.home.lock import make_home
 from node.base.operations.caller import refuse_agents_here
 from node.base.system.disk import replace_file

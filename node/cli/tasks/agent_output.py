@@ -2,7 +2,8 @@
 
 from __future__ import annotations
 
-from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.base.agents.event_stream import EventParser
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.cli.console import Console, shown
 
 

@@ -9,6 +9,7 @@ import time
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import names_with
 from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
@@ -33,7 +34,7 @@ def register(name: str, parser: ArgumentParser) -> None:
     parser.add_argument(
         "--agent",
         "--runtime",
-        choices=("claude", "codex", "shell"),
+        choices=(*names_with("terminal"), "shell"),
         help="program in the terminal; default: the setting terminals.agent",
     )
     parser.add_argument("--name", metavar="N", help="name of the terminal")

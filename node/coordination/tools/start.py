@@ -15,7 +15,8 @@ import trio
 
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import Member
-from node.base.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
+from node.base.agents.catalog import JOB_AGENTS, keeps_budget
+from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.git.bare import make_bare, quoted, set_work_tree
 from node.base.messages.tasks import KIND_AGENT, AskCapacity
@@ -52,9 +53,9 @@ def read_order(call: Call) -> Order:
     on, role, after, agent = (
         (call.optional_text(name, bytes_max=200) or "").strip() for name in ("on", "role", "after", "agent")
     )
-    if agent and agent not in AGENTS:
-        raise Usage(f"agent must be {' or '.join(AGENTS)}")
-    if agent and budget and agent not in KEEPS_BUDGET:
+    if agent and agent not in JOB_AGENTS:
+        raise Usage(f"agent must be {' or '.join(JOB_AGENTS)}")
+    if agent and budget and not keeps_budget(agent):
         raise Usage(
             f"{agent} reports its cost only at the end, so no budget can hold for it",
             hint="leave out budget_usd or agent",
@@ -93,7 +94,7 @@ class Starter:
             if member
             else not any(other.mine and other.is_in for other in replica.members())
         )
-        if order.agent not in ("", *KEEPS_BUDGET) and self._has_limit(one):
+        if order.agent and not keeps_budget(order.agent) and self._has_limit(one):
             raise Refused(
                 f"this session has a limit, and {order.agent} does not report its cost",
                 reason="agent_limit",
@@ -132,7 +133,7 @@ class Starter:
             "role": order.role,
             "verify": order.verify,
             "budget_usd": budget_usd,
-            "agent": order.agent or CLAUDE * bool(order.budget_usd or self._has_limit(one)),
+            "agent": order.agent or DEFAULT * bool(order.budget_usd or self._has_limit(one)),
         }
         step = {"name": "task", "prompt": order.prompt, **{key: value for key, value in given.items() if value}}
         plan = self.node.get(AGENT_TOOLS).plan_of(order.prompt.strip().split("\n")[0][:80], step)
@@ -175,8 +176,8 @@ class Starter:
             or (own and own.spec.agent and (own.spec.agent.budget_cents or own.caps.cost_cents))
             or self._has_limit(one)
         ):
-            return [order.agent or CLAUDE]
-        agents = sorted(AGENTS, key=lambda agent: agent != one.party.agent)
+            return [order.agent or DEFAULT]
+        agents = sorted(JOB_AGENTS, key=lambda agent: agent != one.party.agent)
         if member is not None and is_reachable(member):
             with trio.move_on_after(ANSWER_S), suppress(Unreachable, PeerFault):
                 there = (

@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterator
 from graphlib import CycleError, TopologicalSorter
 from itertools import chain, islice
 
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS
 from node.jobs.plan.errors import PROBLEMS_MAX, Place, Problem, quoted, suggestion
 from node.jobs.plan.patterns import PATTERN_CHARS_MAX, is_in_tree
 from node.jobs.plan.placeholders import KINDS, dotted_words
@@ -24,7 +24,7 @@ PATTERNS_MAX = 64
 VERIFIERS_MAX = 10
 PLACEHOLDERS_MAX = 32
 USD_MAX = 100_000
-WISHES = ("os=linux", "os=macos", "gpu", *(f"agent={agent}" for agent in AGENTS))
+WISHES = ("os=linux", "os=macos", "gpu", *(f"agent={agent}" for agent in JOB_AGENTS))
 """The values of ``where``; the module that places tasks loads too slowly to be asked."""
 _NAME = re.compile(r"\w[\w.-]{0,63}")
 _CHOICE = re.compile(r"(?:\w[\w.:/@\[\]-]{0,127})?", re.ASCII)
@@ -191,8 +191,8 @@ def _step(step: StepPlan, place: Place) -> Iterator[Problem]:
 
 
 def _placement(step: StepPlan, place: Place) -> Iterator[Problem]:
-    if step.agent not in ("", *AGENTS):
-        yield Problem((*place, "agent"), f"'agent' is {' or '.join(AGENTS)}, not {quoted(step.agent)}")
+    if step.agent not in ("", *JOB_AGENTS):
+        yield Problem((*place, "agent"), f"'agent' is {' or '.join(JOB_AGENTS)}, not {quoted(step.agent)}")
     for wish in (part.strip() for text in step.where for part in text.split(",")):
         if wish not in WISHES:
             yield Problem((*place, "where"), f"'where' takes {', '.join(WISHES)}, not {quoted(wish)}")

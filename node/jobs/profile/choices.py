@@ -6,19 +6,14 @@ Claude Code lists them in its reply to the control request ``initialize``, Codex
 from __future__ import annotations
 
 import json
-import os
-import signal
-import subprocess
-import tempfile
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 import trio
 
-from mesh.base.errors import Refused, Usage
-from node.base.agents.catalog import CLAUDE, CODEX, environment_of
-from node.base.agents.codex.server import ask_new_server
+from mesh.base.errors import Refused, Unreachable, Usage
+from node.base.agents.catalog import JOB_AGENTS, job_part
 from node.base.agents.roles import check_field
 from node.tasks.agent.setup import find_executable
 
@@ -29,19 +24,6 @@ REPLY_BYTES_MAX = 4 << 20
 MODELS_MAX = 64
 """Models of one agent that are offered; further ones can be typed."""
 _EFFORTS_MAX = 12
-_INITIALIZE = b'{"type":"control_request","request_id":"1","request":{"subtype":"initialize"}}\n'
-_CLAUDE_OPTIONS = (
-    "-p",
-    "--input-format",
-    "stream-json",
-    "--output-format",
-    "stream-json",
-    "--verbose",
-    "--setting-sources",
-    "",
-    "--strict-mcp-config",
-    "--no-session-persistence",
-)
 
 Choices = dict[str, list[str]]
 """The efforts of each ``AGENT:MODEL``."""
@@ -79,56 +61,20 @@ def parse_choices_untrusted(agent: str, data: bytes) -> Choices:
     return found
 
 
-async def _ask_claude(program: str, environ: Mapping[str, str]) -> bytes:
-    with tempfile.TemporaryDirectory() as empty, tempfile.TemporaryFile() as out:
-        process = await trio.lowlevel.open_process(
-            [program, *_CLAUDE_OPTIONS],
-            stdin=subprocess.PIPE,
-            stdout=out,
-            stderr=subprocess.DEVNULL,
-            cwd=empty,
-            env={**environ, **environment_of(CLAUDE, empty)},
-            start_new_session=True,
-        )
-        try:
-            assert process.stdin is not None
-            async with process.stdin:
-                await process.stdin.send_all(_INITIALIZE)
-            await process.wait()
-        finally:
-            with suppress(OSError):
-                os.killpg(process.pid, signal.SIGKILL)
-            with trio.move_on_after(ANSWER_S, shield=True):
-                await process.wait()
-        return os.pread(out.fileno(), REPLY_BYTES_MAX, 0)
-
-
-async def _ask_codex(program: str, environ: Mapping[str, str], folder: Path) -> bytes:
-    with tempfile.TemporaryDirectory() as empty:
-        on_path = {**environ, "PATH": f"{os.path.dirname(program)}:{environ.get('PATH', '')}"}
-        return json.dumps(
-            await ask_new_server(
-                folder if await trio.Path(folder).is_dir() else Path(empty), on_path, "model/list", {}, program
-            )
-        ).encode()
-
-
 async def ask_agents(
-    environ: Mapping[str, str], codex_folder: Path, programs: Mapping[str, str] | None = None
+    environ: Mapping[str, str], folders: Mapping[str, Sequence[Path]], programs: Mapping[str, str] | None = None
 ) -> Choices:
     """Return the choices of the agents that are installed; one that does not answer has only its default."""
     found: dict[str, Choices] = {}
 
     async def ask(agent: str, program: str) -> None:
         found[agent] = {f"{agent}:default": ["low", "medium", "high"]}
-        with trio.move_on_after(ANSWER_S), suppress(OSError, Refused, trio.BrokenResourceError):
-            reply = await (
-                _ask_claude(program, environ) if agent == CLAUDE else _ask_codex(program, environ, codex_folder)
-            )
+        with trio.move_on_after(ANSWER_S), suppress(OSError, Refused, Unreachable, trio.BrokenResourceError):
+            reply = await job_part(agent).list_models(program, environ, folders[agent][0])
             found[agent] |= parse_choices_untrusted(agent, reply)
 
     async with trio.open_nursery() as nursery:
-        for agent in (CLAUDE, CODEX):
+        for agent in JOB_AGENTS:
             if program := find_executable((programs or {}).get(agent, agent), environ):
                 nursery.start_soon(ask, agent, program)
     return {name: efforts for agent in sorted(found) for name, efforts in found[agent].items()}

@@ -40,7 +40,7 @@ class ModelHandlers:
         async with self.asking:
             if self.choices is None or call.flag("refresh"):
                 self.choices = await ask_agents(
-                    os.environ, self.node.live.current.agent_folders["codex"][0], self.node.live.current.programs
+                    os.environ, self.node.live.current.agent_folders, self.node.live.current.programs
                 )
         return self._rows(await self._repository(call))
 

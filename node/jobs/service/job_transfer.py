@@ -24,6 +24,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.config.policy_rules import NO_CAPS
 from node.base.git.bare import make_bare
 from node.base.git.command import GitFailed
@@ -279,7 +280,7 @@ class Handover:
             None,
             *(
                 AgentSpec(name, "-")
-                for name in sorted({"claude", "codex", *(step.agent for step in steps if step.agent)})
+                for name in sorted({*JOB_AGENTS, *(step.agent for step in steps if step.agent)})
                 if has_agents
             ),
         ]

@@ -18,7 +18,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import base32
-from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.agents.catalog import keeps_budget
 from node.base.journal.journal import Journal
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
@@ -266,9 +266,7 @@ class Jobs:
                 reason="agent_limit",
                 hint="do the work in this session",
             )
-        if request.plan is not None and any(
-            step.agent and step.agent not in KEEPS_BUDGET for step in request.plan.steps
-        ):
+        if request.plan is not None and any(step.agent and not keeps_budget(step.agent) for step in request.plan.steps):
             raise Refused(
                 "this session has a limit, and an agent of this job does not report its cost",
                 reason="agent_limit",

@@ -5,7 +5,8 @@ from __future__ import annotations
 from dataclasses import replace
 
 from mesh.base.printable import truncate
-from node.base.agents.catalog import KNOWN
+from node.base.agents.catalog import JOB_AGENTS
+from node.base.agents.registry import title_of
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import Access
 from node.jobs.work.ports import JobSite
@@ -33,7 +34,7 @@ async def with_step_config(context: TaskContext, site: JobSite, repository: Repo
     if not step.read_only and _is_auto(context, site, repository):
         task = replace(task, spec=replace(spec, access=Access(optional_auto=True)))
     task, lines = await with_agent_config(context, task, repository, site.first_commit or str(spec.tree))
-    lines = tuple(f"for {KNOWN[spec.agent.agent].title}, {line}" for line in lines)
+    lines = tuple(f"for {title_of(spec.agent.agent)}, {line}" for line in lines)
     note = truncate("; ".join(filter(None, (step.note, *lines))), 400)
     return replace(task, spec=replace(task.spec, step=replace(step, note=note)))
 
@@ -45,11 +46,11 @@ async def left_out_notes(context: TaskContext, site: JobSite) -> list[str]:
     is_auto, notes = _is_auto(context, site, repository), []
     source = ConfigSource(repository, commit=site.first_commit, is_auto=is_auto, by_agent=site.by_agent, is_job=True)
     has_settings = False
-    for agent, known in KNOWN.items():
+    for agent in JOB_AGENTS:
         config, line = await collect_config(context, agent, source)
         has_settings = has_settings or bool(config.files or config.deny or config.model)
         if line:
-            notes.append(f"for {known.title}, {line}")
+            notes.append(f"for {title_of(agent)}, {line}")
     if has_settings:
         notes.append(_EACH_ITS_OWN)
     return notes

@@ -8,13 +8,10 @@ from dataclasses import dataclass
 
 from msgspec.structs import replace
 
-from node.base.agents.catalog import AGENTS, CLAUDE, CODEX
+from node.base.agents.catalog import JOB_AGENTS, job_part
+from node.base.agents.registry import DEFAULT
 from node.jobs.plan.profile import Choice
 from node.jobs.state.actions import RunAgent
-
-OTHER_MODELS = {CLAUDE: ("opus", "sonnet"), CODEX: ("gpt-6.2-astra", "gpt-6.2-sol")}
-"""Models for a reviewer that has the author's agent; the first that is not the author's is taken."""
-_OF_CODEX = re.compile(r"gpt|codex|o[0-9]")
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,11 +49,11 @@ def options_of(action: RunAgent, defaults: Mapping[str, str]) -> tuple[Option, .
     )
     first, fallback = _with_agent(action.choice, wished), action.fallback and _with_agent(action.fallback, "")
     if fallback is not None and not fallback.agent:
-        fallback = replace(fallback, agent=first.agent or CLAUDE)
-    options = [Option(first)] if first.agent else [Option(replace(first, agent=agent)) for agent in AGENTS]
+        fallback = replace(fallback, agent=first.agent or DEFAULT)
+    options = [Option(first)] if first.agent else [Option(replace(first, agent=agent)) for agent in JOB_AGENTS]
     if fallback is not None:
         options.append(Option(fallback, f"runs with its fallback {title(fallback)}: {{why}}", at_quota=True))
-    if action.unlike is not None and action.unlike.agent in AGENTS:
+    if action.unlike is not None and action.unlike.agent in JOB_AGENTS:
         options = _for_reviewer(options, action.unlike, defaults, is_named=bool(first.agent))
     return tuple(options)
 
@@ -69,7 +66,8 @@ def title(choice: Choice) -> str:
 def _with_agent(choice: Choice, wished: str) -> Choice:
     if choice.agent or not (wished or choice.model):
         return choice
-    return replace(choice, agent=wished or (CODEX if _OF_CODEX.match(choice.model) else CLAUDE))
+    makers = (name for name in JOB_AGENTS if (names := job_part(name).model_names) and re.match(names, choice.model))
+    return replace(choice, agent=wished or next(makers, DEFAULT))
 
 
 def _for_reviewer(
@@ -94,12 +92,11 @@ def _for_reviewer(
     effort = options[0].choice.effort
     others = [
         Option(Choice(agent, effort=effort))
-        for agent in AGENTS
+        for agent in JOB_AGENTS
         if agent != author.agent and all(one.choice.agent != agent for one in kept)
     ]
-    model = next(
-        model for model in OTHER_MODELS[author.agent] if model not in (authors or OTHER_MODELS[author.agent][0])
-    )
+    models = job_part(author.agent).review_models
+    model = next(model for model in models if model not in (authors or models[0]))
     same = Choice(author.agent, model, effort)
     return [
         *kept,

@@ -10,7 +10,7 @@ from msgspec import structs
 
 from mesh.base.errors import Usage
 from mesh.base.names import NodeId
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.messages.access import Access
 from node.base.messages.steps import StepSpec
 from node.base.messages.tasks import AskCapacity, TaskSpec
@@ -160,8 +160,8 @@ class ActionRun:
         options = options_of(action, self._shared.defaults) if isinstance(action, RunAgent) else COMMAND
         if before is not None and isinstance(action, RunAgent) and (agent := before.spec.agent) is not None:
             options = (Option(Choice(agent.agent, agent.model, action.choice.effort or agent.effort)),)
-        if unknown := next((one.choice.agent for one in options if one.choice.agent not in ("", *AGENTS)), ""):
-            raise Usage(f"there is no agent {unknown[:40]!r}; write {' or '.join(AGENTS)}")
+        if unknown := next((one.choice.agent for one in options if one.choice.agent not in ("", *JOB_AGENTS)), ""):
+            raise Usage(f"there is no agent {unknown[:40]!r}; write {' or '.join(JOB_AGENTS)}")
         terms = StepSpec(step.job, read_only=step.read_only, is_unproved=step.is_unproved, is_begun=step.is_begun)
         gateway = self._context.clusters.gateway_of(action.placement.on, self._context.directory)
         cluster = before.spec.cluster if before else action.placement.on if gateway else ""

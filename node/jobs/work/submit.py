@@ -18,7 +18,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import TaskId
 from mesh.base.printable import truncate
-from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.agents.catalog import keeps_budget
 from node.base.git.bare import make_bare
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in, take_snapshot
@@ -264,7 +264,7 @@ def spec_for_slot(
     if isinstance(action, RunAgent):
         agent = checked_agent_request(AgentRequest(content.prompt, choice.agent, choice.model, choice.effort))
         cents = 0 if action.budget_usd is None else max(1, min(BUDGET_CENTS_MAX, round(action.budget_usd * 100)))
-        if cents and choice.agent not in KEEPS_BUDGET:
+        if cents and not keeps_budget(choice.agent):
             notes.append(
                 f"{choice.agent} reports its cost only at the end, so its budget is not enforced while it works"
             )
@@ -273,7 +273,7 @@ def spec_for_slot(
             agent.prompt,
             agent.model,
             agent.effort,
-            cents * (choice.agent in KEEPS_BUDGET),
+            cents if keeps_budget(choice.agent) else 0,
             (),
             continues.key.task if continues else None,
         )

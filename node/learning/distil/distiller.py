@@ -28,7 +28,7 @@ from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.readonly_db import read_once
-from node.base.agents.catalog import KNOWN
+from node.base.agents.registry import title_of
 from node.base.storage.state_file import StateFile
 from node.hooks.gate.projects.identity import short_id
 from node.hooks.provider import provider_of
@@ -265,7 +265,7 @@ class SessionDistiller:
                 _log.info("the answer of %s about sessions was no report", agent)
                 lessons = []
             for text, case in ((text, cases[at]) for text, indexes in lessons for at in indexes):
-                origin = f"{KNOWN[agent].title} wrote it from excerpts that include the output of tools."
+                origin = f"{title_of(agent)} wrote it from excerpts that include the output of tools."
                 shown = next((one for one in case.excerpts if one.shows(*trigger_of(text))), case.excerpts[0])
                 await self._suggest(text, case, f"{origin}\n{shown.evidence()}")
         asked = {case.name: (case.seen[0].at_ms, max(1, len(case.seen) - 1)) for case in batch}

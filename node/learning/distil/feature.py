@@ -6,7 +6,7 @@ from typing import Any
 
 import trio
 
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
@@ -54,7 +54,7 @@ class _Distilling:
 
         context = self._node.get(TASKS).context
         return await trio.to_thread.run_sync(
-            lambda: {one for agent in AGENTS for one in providers_here(context, agent)}
+            lambda: {one for agent in JOB_AGENTS for one in providers_here(context, agent)}
         )
 
     async def _ask(self, agent: str, project: str, prompt: str, provider: str) -> str:

@@ -13,8 +13,9 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.agents.catalog import CODEX
-from node.base.agents.event_stream import AgentFinished, Event, EventParser, ModelReply
+from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import ModelTotal, cost_of
+from node.base.agents.task_events import AgentFinished, Event, ModelReply
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry
 from node.base.messages.agents import COST_MICRO_MAX, AgentReport

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.errors import Refused
-from node.base.agents.catalog import KNOWN
+from node.base.agents.catalog import task_part
 from node.base.agents.config import EFFORT, MODEL, Collector, Installation, Origin, Target, is_plain_path, is_within
 from node.base.agents.credentials import Login
 from node.base.messages.agent_config import CONFIG_BYTES_MAX, AgentConfig, ConfigFile
@@ -86,8 +86,6 @@ def install_config(
         Refused: The configuration is lost or invalid, or ``--auto`` has no sandbox.
         OSError: The home cannot be written.
     """
-    from node.base.agents.configs import CONFIG_FORMATS
-
     spec, folder, me = task.spec, context.folder_of(task.key), context.directory.me.name
     agent, tree, notes = agent_of(spec), folder / "tree", []
     config = load_config(context, task) if spec.agent_config else _config_in_tree(agent, tree, cwd)
@@ -104,7 +102,7 @@ def install_config(
     beside = [name for name in (spec.extra_files.names if spec.extra_files else ()) if name.startswith("../")]
     given = [f"{home}/{one.name}" for one in attached] + [os.path.normpath(f"{paths[0]}/{name}") for name in beside]
     target = Target(home, paths, start, given, partial(_list_files, tree), is_own, is_auto, is_review)
-    installation = CONFIG_FORMATS[agent].install(config, target)
+    installation = task_part(agent).config().install(config, target)
     write_home(folder / "home", (*installation.files, *attached))
     if spec.terminal is None:  # A terminal needs it again for a restart.
         (folder / CONFIG).unlink(missing_ok=True)
@@ -124,7 +122,7 @@ def _names_model(task: Task) -> bool:
 
 def _chosen_model(task: Task, config: AgentConfig, login: Login) -> tuple[str, str]:
     """Return the model and effort from home, unless the task names a model or this machine's provider may lack it."""
-    has_own_server = KNOWN[agent_of(task.spec)].address in login.env
+    has_own_server = task_part(agent_of(task.spec)).address in login.env
     is_known = has_own_server if config.has_own_server else login.model in ("", config.model)
     return (config.model, config.effort) if is_known and not _names_model(task) else ("", "")
 
@@ -139,10 +137,8 @@ def _locks(names: Sequence[str], outside: str, inside: str, *, has_mounts: bool)
 
 def _config_in_tree(agent: str, tree: Path, cwd: Path) -> AgentConfig:
     """Collect the tree's written instructions and denials, for a requester that is too old to send any."""
-    from node.base.agents.configs import CONFIG_FORMATS
-
     origin = Origin(os.devnull, os.devnull, str(tree), str(cwd), is_own=False)
-    found, kind = Collector(ProjectFiles(str(tree), listed=None), origin), CONFIG_FORMATS[agent]
+    found, kind = Collector(ProjectFiles(str(tree), listed=None), origin), task_part(agent).config()
     return replace(kind.collect(found), deny=tuple(kind.denials(found)))
 
 

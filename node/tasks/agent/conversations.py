@@ -10,8 +10,9 @@ import errno
 import os
 import shutil
 import stat
-from collections.abc import Container, Iterator
+from collections.abc import Container, Iterator, Sequence
 from contextlib import ExitStack, suppress
+from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
@@ -19,13 +20,15 @@ import trio
 
 from mesh.base.errors import OurFault
 from mesh.base.names import TaskId
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN
+from node.base.agents.catalog import task_part
+from node.base.agents.registry import get_agent
 from node.base.agents.session_files import PLANS, SUBAGENTS, TODOS, TOOL_RESULTS, Place, place_of
 from node.base.messages.agents import AgentReport
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file, open_inner, read_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
+from node.tasks.state.terminal_spec import agent_of
 
 CONVERSATION_FILE = "conversation"
 """Name of the conversation file in the task's directory."""
@@ -36,10 +39,6 @@ CONVERSATION_BYTES_MAX = 64 << 20
 NAMES_MAX = 64
 """Number of file names that are read in each directory of an agent."""
 _CONTINUED = (PLANS, TODOS, TOOL_RESULTS)
-_PLACES = {CODEX: ("sessions", 3)}
-_PLACE = ("projects", 1)
-"""Directory in which an agent stores conversations, relative to its own directory, and the number of levels below it.
-"""
 
 
 async def save_conversation(context: TaskContext, task: Task, session: str) -> bool:
@@ -73,19 +72,19 @@ async def save_session_files(context: TaskContext, task: Task) -> str:
     folder = context.folder_of(task.key)
     try:
         await trio.to_thread.run_sync(
-            _copy_session_files, folder / "home", folder / SESSION_FILES, (*_CONTINUED, SUBAGENTS)
+            _copy_session_files, agent_of(task.spec), folder / "home", folder / SESSION_FILES, (*_CONTINUED, SUBAGENTS)
         )
     except OSError as error:
         return f"not all of the agent's to-dos, tool results and sub-agent transcripts are kept: {error.strerror}. "
     return ""
 
 
-def _copy_session_files(source: Path, target: Path, places: Container[Place | None]) -> None:
+def _copy_session_files(agent: str, source: Path, target: Path, places: Container[Place | None]) -> None:
     """Copy the regular files of some kinds between homes, up to the size of a conversation; raises OSError."""
     room_bytes = CONVERSATION_BYTES_MAX
     try:
         with opened_folder(source) as top:
-            for parent, folders, names, at in os.fwalk(KNOWN[CLAUDE].folder, dir_fd=top):
+            for parent, folders, names, at in os.fwalk(get_agent(agent).folder, dir_fd=top):
                 folders.sort(key=lambda name: name == "projects")  # The large files last.
                 for name in names:
                     path, found = f"{parent}/{name}", os.lstat(name, dir_fd=at)
@@ -113,27 +112,29 @@ def open_conversations(context: TaskContext, task: Task, session: str = "") -> I
         OSError: The agent's directory cannot be opened.
     """
     assert task.spec.agent is not None, "only agents have conversations"
-    place, depth = _PLACES.get(task.spec.agent.agent, _PLACE)
+    agent = task.spec.agent.agent
+    pattern = task_part(agent).conversation.format(session=session or "*")
+    parts = f"home/{get_agent(agent).folder}/{pattern}".split("/")
     with ExitStack() as stack, context.opened(task) as at:
         here = at
-        for name in ("home", KNOWN[task.spec.agent.agent].folder, place):
-            here = open_inner(here, name)
+        while len(parts) > 1 and "*" not in parts[0]:
+            here = open_inner(here, parts.pop(0))
             stack.callback(os.close, here)
-        yield from _open_matching(here, f"{session}.jsonl", depth)
+        yield from _open_matching(here, parts)
 
 
-def _open_matching(at: int, ending: str, depth: int) -> Iterator[int]:
-    """Open the files below a directory, at a given depth, whose names have a given ending."""
+def _open_matching(at: int, parts: Sequence[str]) -> Iterator[int]:
+    """Open the files below a directory that match a pattern for each part of their path."""
     with os.scandir(at) as entries:
-        names = [entry.name for entry in islice(entries, NAMES_MAX)]
+        names = [entry.name for entry in islice(entries, NAMES_MAX) if fnmatchcase(entry.name, parts[0])]
     for name in sorted(names, reverse=True):
         try:
-            if depth == 0 and name.endswith(ending):
+            if len(parts) == 1:
                 yield open_file(at, name)
-            elif depth:
+            else:
                 inner = open_inner(at, name)
                 try:
-                    yield from _open_matching(inner, ending, depth - 1)
+                    yield from _open_matching(inner, parts[1:])
                 finally:
                     os.close(inner)
         except OSError:
@@ -210,8 +211,7 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
     assert before.spec.agent is not None, "only agents have conversations"
     assert before.agent is not None, "earlier_task only returns tasks with a report"
     agent, session = before.spec.agent.agent, before.agent.session
-    place = "sessions/2026/01/01/rollout-2026-01-01T00-00-00-" if agent == CODEX else "projects/kept/"
-    path = f"{KNOWN[agent].folder}/{place}{session}.jsonl"
+    path = f"{get_agent(agent).folder}/{task_part(agent).restored.format(session=session)}"
     try:
         with opened_folder(home) as at, inner_place(at, path.encode(), make=True) as (inside, name):
             fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
@@ -221,7 +221,7 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
             os.fdopen(open_file(kept, CONVERSATION_FILE), "rb") as source,
         ):
             shutil.copyfileobj(source, copy)
-        _copy_session_files(context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
+        _copy_session_files(agent, context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
     except OSError as error:
         raise OurFault(
             f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk"

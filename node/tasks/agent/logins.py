@@ -10,7 +10,7 @@ from dataclasses import replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import KNOWN
+from node.base.agents.registry import get_agent
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
@@ -27,6 +27,14 @@ def _home(environment: Mapping[str, str]) -> Path:
     return Path(environment.get("HOME") or os.path.expanduser("~"))
 
 
+def usual_folder(agent: str, environment: Mapping[str, str], home: str) -> str:
+    """Return the folder that an agent uses in an environment."""
+    known = get_agent(agent)
+    if environment.get(known.folder_variable):
+        return known.default_folder(environment)
+    return os.path.join(home, known.folder)
+
+
 def logins_of(context: TaskContext, agent: str) -> list[tuple[str, Path]]:
     """List the names and folders of an agent's logins here."""
     folders = dict.fromkeys(context.settings.agent_folders.get(agent, ()))
@@ -39,9 +47,9 @@ def login_folder(context: TaskContext, agent: str, login: str) -> Path:
     Raises:
         Refused: No folder has that name, or several have.
     """
-    known, environment = KNOWN[agent], context.environment
+    known, environment = get_agent(agent), context.environment
     if not login:
-        return Path(environment.get(known.folder_variable) or _home(environment) / known.folder)
+        return Path(usual_folder(agent, environment, str(_home(environment))))
     logins, me = logins_of(context, agent), context.directory.me.name
     found = [folder for name, folder in logins if name == login]
     if len(found) > 1:
@@ -70,11 +78,12 @@ def login_variables(context: TaskContext, agent: str, login: str) -> dict[str, s
 
     Keys and the server's address go, because the agent would prefer them to the folder's.
     """
-    known, folder = KNOWN[agent], login_folder(context, agent, login)
+    known, folder = get_agent(agent), login_folder(context, agent, login)
     # With the variable, Claude Code looks for its state and its keychain entry elsewhere, even for the usual folder.
     is_usual = folder == _home(context.environment) / known.folder
     is_set = context.environment.get(known.folder_variable) == str(folder)
-    removed = dict.fromkeys((*(variable for variable, _ in known.keys), known.address))
+    part = known.task
+    removed = dict.fromkeys((*(variable for variable, _ in part.keys), part.address) if part else ())
     return {**removed, known.folder_variable: None if is_usual and not is_set else str(folder)}
 
 

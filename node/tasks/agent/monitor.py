@@ -12,16 +12,9 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import trio
 
-from node.base.agents.event_stream import (
-    AgentFinished,
-    AgentText,
-    Event,
-    EventParser,
-    ModelReply,
-    SessionStarted,
-    ToolUsed,
-)
+from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
+from node.base.agents.task_events import AgentFinished, AgentText, Event, ModelReply, SessionStarted, ToolUsed
 from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
 from node.tasks.agent.conversations import earlier_usage, save_conversation, save_session_files
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED

@@ -16,44 +16,16 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import OurFault, Refused
-from node.base.agents.catalog import (
-    AGENTS,
-    CLAUDE,
-    CODEX,
-    GATE,
-    KNOWN,
-    PLACES,
-    command_of,
-    environment_of,
-    home_files,
-    key_of,
-)
-from node.base.agents.claude.install import UNPROMPTED
-from node.base.agents.config import NOTHING_INSTALLED, Installation
-from node.base.agents.credentials import (
-    KEY_HELPER,
-    KEYCHAIN,
-    KEYRING,
-    LOGIN_BYTES_MAX,
-    RUN_OUT,
-    Login,
-    claude_settings,
-    codex_provider,
-    console_key,
-    subscription_token,
-    task_login,
-    uses_keyring,
-    with_placeholder_keys,
-    works_with_placeholders,
-)
+from node.base.agents.catalog import GATE, PLACES, TASK_AGENTS, task_part
+from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource
+from node.base.agents.parts.task import Launch
+from node.base.agents.registry import get_agent, title_of
 from node.base.config.sandbox_paths import is_below
-from node.base.messages.agents import AgentSpec
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.login_shell import login_shell
-from node.base.system.processes import DARWIN
 from node.tasks.agent.config import install_config
 from node.tasks.agent.conversations import earlier_task, link_earlier_trees, restore_conversation
-from node.tasks.agent.logins import login_folder, login_variables, with_login
+from node.tasks.agent.logins import login_folder, login_variables, usual_folder, with_login
 from node.tasks.agent.task_gate import TaskGate, build_task_gate, has_tools
 from node.tasks.executor.credential_proxy import ProxyCredentials, encode_credentials
 from node.tasks.launcher.bwrap import NETWORK_ON, SYSTEM_FOLDERS
@@ -162,7 +134,7 @@ def program_of(context: TaskContext, agent: str) -> AgentProgram | None:
 def lack_of(context: TaskContext, agent: str, machine: str = "", *, login: str = "") -> tuple[str, str] | None:
     """Call :func:`why_unavailable` for this machine and its settings; ``machine`` replaces its name in the sentence."""
     name = machine or context.directory.me.name
-    if login and agent in AGENTS:
+    if login and agent in TASK_AGENTS:
         return _lack_of_named(context, agent, login)
     return why_unavailable(
         agent, context.environment, context.now_ms(), name, program_name(context, agent), context.settings.token_file
@@ -177,9 +149,9 @@ def _lack_of_named(context: TaskContext, agent: str, login: str) -> tuple[str, s
         return unknown.reason, unknown.message
     if lack is None or lack[0] == "no_agent":
         return lack
-    known, why_not = KNOWN[agent], login_here(context, agent, login).why_not
+    known, part, why_not = get_agent(agent), task_part(agent), login_here(context, agent, login).why_not
     folder = login_variables(context, agent, login)[known.folder_variable]
-    enter = f"{known.folder_variable}={shlex.quote(folder)} {known.enter}" if folder else known.enter
+    enter = f"{known.folder_variable}={shlex.quote(folder)} {part.enter}" if folder else part.enter
     remedy = {
         KEYCHAIN: "put a token of `claude setup-token` as CLAUDE_CODE_OAUTH_TOKEN into `env` of "
         f"{login_folder(context, agent, login)}/settings.json",
@@ -268,51 +240,14 @@ def _interpreter(head: bytes, folder: str, own: Mapping[str, str]) -> str | None
 def login_of(agent: str, own: Mapping[str, str], now_ms: int, token_file: str = "") -> Login:
     """Find the credentials for an agent's service on this machine.
 
-    The user's login is preferred to an API key in the node's environment, since users who pay for both want the login
-    used first. The variables in the settings of Claude Code count as environment. An expired login is not replaced by
-    the key either: it is renewed, and until then no task runs. A token that the user has stored for tasks is preferred
-    to both, and a key with the address of an own server to all.
-
     Args:
         agent: Name of the agent.
         own: Environment of the node.
         now_ms: Wall clock time.
         token_file: File with the stored token of Claude Code; it need not exist.
     """
-    known, home = KNOWN[agent], own.get("HOME", "/")
-    folder = own.get(known.folder_variable) or os.path.join(home, known.folder)
-    variables, has_helper = claude_settings(_read(folder, "settings.json")) if agent == CLAUDE else ({}, False)
-    key = key_of(agent, {**own, **variables})
-    stored = _read(folder, known.login)
-    config = _read(folder, "config.toml") if agent == CODEX else b""
-    provider = codex_provider(config, stored, own)
-    # An address in the environment comes first, but never gets the key of the provider.
-    if provider and (known.address not in key or provider.env["CODEX_API_KEY"] in key.values()):
-        return provider
-    if known.address in key:
-        return Login(env=key)
-    if agent == CLAUDE and (token := subscription_token(_read(token_file))):
-        return Login(env={"CLAUDE_CODE_OAUTH_TOKEN": token})
-    login_file, why_not = task_login(agent, stored, now_ms)
-    if login_file or why_not == RUN_OUT:
-        return Login(login_file, why_not=why_not)
-    if agent == CLAUDE and (own_key := console_key(_read(own.get(known.folder_variable) or home, ".claude.json"))):
-        return Login(env={"ANTHROPIC_API_KEY": own_key})
-    if agent == CODEX and uses_keyring(config):
-        why_not = KEYRING
-    if agent == CLAUDE and DARWIN:
-        why_not = KEYCHAIN
-    return Login(env=key, why_not="" if key else KEY_HELPER if has_helper else why_not)
-
-
-def _read(*path: str) -> bytes:
-    """Read a file of the user's agent; returns nothing if it is missing or exceeds LOGIN_BYTES_MAX."""
-    try:
-        with open(os.path.join(*path), "rb") as file:
-            data = file.read(LOGIN_BYTES_MAX + 1)
-    except OSError:
-        return b""
-    return data if len(data) <= LOGIN_BYTES_MAX else b""
+    home = own.get("HOME", "/")
+    return task_part(agent).login(LoginSource(own, home, usual_folder(agent, own, home), now_ms, token_file))
 
 
 def why_unavailable(
@@ -321,9 +256,9 @@ def why_unavailable(
     """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None
     if it can.
     """
-    if agent not in AGENTS:
+    if agent not in TASK_AGENTS:
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
-    known = KNOWN[agent]
+    known = get_agent(agent)
     if find_program(program or agent, own) is None:
         if program not in ("", agent):  # The path stays on this machine.
             return (
@@ -338,7 +273,7 @@ def why_unavailable(
                 f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH",
             )
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
-    why_not = login_of(agent, own, now_ms, token_file).why_not
+    part, why_not = task_part(agent), login_of(agent, own, now_ms, token_file).why_not
     if why_not == KEYCHAIN:
         store = f"store it{'' if machine == HERE else ', there'}: hivemesh config claude-token"
         return (
@@ -349,13 +284,13 @@ def why_unavailable(
     if why_not == RUN_OUT:
         return (
             "login_over",
-            f"{known.title} on {machine}: {why_not}; run `{known.enter}` there, or `{known.leave}` to use an API key",
+            f"{known.title} on {machine}: {why_not}; run `{part.enter}` there, or `{part.leave}` to use an API key",
         )
     if why_not:
-        keys = " or ".join(variable for variable, _ in known.keys)
+        keys = " or ".join(variable for variable, _ in part.keys)
         remedy = f"start its node with {keys}"
         if why_not != KEY_HELPER:
-            remedy = f"run `{known.enter}` there, or {remedy}"
+            remedy = f"run `{part.enter}` there, or {remedy}"
         if why_not == KEYRING:
             remedy = f'set cli_auth_credentials_store = "file" in its config.toml and {remedy}'
         return "no_login", f"{known.title} on {machine}: {why_not}; {remedy}"
@@ -379,7 +314,7 @@ async def renew_login_of(context: TaskContext, name: str, login: str) -> None:
         return
     own = with_login(context, name, login).environment
     with trio.move_on_after(RENEW_S), suppress(OSError):
-        words = [*program.words, *KNOWN[name].renew]
+        words = [*program.words, *task_part(name).renew]
         await trio.run_process(
             words, env=own, cwd="/", check=False, stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL
         )
@@ -402,11 +337,11 @@ async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | Non
     if (
         lack is None
         and not context.is_mine(task.key.requester)
-        and not works_with_placeholders(login_here(context, name), name)
+        and not task_part(name).works_with_placeholders(login_here(context, name))
     ):
         return (
             "no_login",
-            f"{KNOWN[name].title} on {me} uses a login that cannot be used for other people's tasks; "
+            f"{title_of(name)} on {me} uses a login that cannot be used for other people's tasks; "
             "start its node with an API key in the environment",
         )
     return lack
@@ -422,7 +357,7 @@ def installed(context: TaskContext) -> dict[str, str]:
 
     An expired login counts as usable, since it can be renewed.
     """
-    lacks = {name: lack_of(context, name, HERE) or ("", "") for name in AGENTS}
+    lacks = {name: lack_of(context, name, HERE) or ("", "") for name in TASK_AGENTS}
     return {
         name: "" if reason == "login_over" else sentence
         for name, (reason, sentence) in lacks.items()
@@ -462,61 +397,52 @@ def prepare_agent(
     spec = dataclasses.replace(spec, model=spec.model or config.model, effort=spec.effort or config.effort)
     if config.given:
         spec = dataclasses.replace(spec, prompt="\n".join((spec.prompt, "", GIVEN_NOTE, *config.given)))
-    secrets = tuple(secret.encode() for secret in login.secrets(spec.agent))
+    part = task_part(spec.agent)
+    secrets = tuple(secret.encode() for secret in part.secrets(login))
     credentials = b""
-    if not context.is_mine(task.key.requester) or (
-        KNOWN[spec.agent].address in login.env and has_credential_proxy(context, task)
-    ):
-        login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
+    if not context.is_mine(task.key.requester) or (part.address in login.env and has_credential_proxy(context, task)):
+        login, address, keys = part.with_placeholders(login, context.entropy)
         proxy = ProxyCredentials(address, keys, spec.budget_cents)
         credentials = encode_credentials(proxy)
-        login = dataclasses.replace(login, env={**login.env, KNOWN[spec.agent].address: proxy.inside})
+        login = dataclasses.replace(login, env={**login.env, part.address: proxy.inside})
     before = earlier_task(context, task)
     resume = restore_conversation(context, before, Path(env["HOME"])) if before else ""
     if (step := task.spec.step) is not None:
-        rules = UNPROMPTED if context.sandbox != "none" or step.read_only else ()
         hidden = READER_NOTE * (step.read_only and context.sandbox != "none")
         spec, trees = (
-            dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.{hidden}", rules=rules),
+            dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n$HOME is {inside_home}.{hidden}", rules=()),
             [*trees, inside_home],
         )
     # The node denies an unanswered request, with the reason, before the agent stops waiting.
     wait_s = context.times.permission_s + PATIENCE_S
     start = str(inside / cwd.relative_to(context.folder_of(task.key) / "tree"))
-    files, gate = (
-        home_files(spec, config.installation, wait_s, trees),
-        build_task_gate(context, task, spec.agent, inside_home, start, wait_s, config.installation.denied_paths),
-    )
+    gate = build_task_gate(context, task, spec.agent, inside_home, start, wait_s, config.installation.denied_paths)
     if has_tools(context, task) and spec.caller:
         spec = dataclasses.replace(spec, prompt=f"{spec.prompt}\n\n{CALLER_NOTE}")
-    found = build_agent_setup(
+    sandboxed = context.sandbox != "none"
+    launch = Launch(
         spec,
-        program,
         login,
-        files,
-        env,
+        config.installation,
+        gate.hook,
         start,
-        gate=gate,
-        sandboxed=context.sandbox != "none",
+        inside_home,
+        sandboxed=sandboxed,
+        environ=env,
         resume=resume,
-        own_tmp=context.has_mounts,
-        installed=config.installation,
+        tools=gate.tools,
+        after_call=gate.after_call,
+        wait_s=wait_s,
+        trees=trees,
+        # In its own sandbox an agent could write neither its letters nor a commit.
+        writable=(inside_home, str(context.folder_of(task.key) / "repo")) if step and not sandboxed else (),
+        unprompted=step is not None and (sandboxed or step.read_only),
     )
+    found = build_agent_setup(program, launch, gate, own_tmp=context.has_mounts)
     shell = login_shell(context.environment)
     if re.fullmatch("(/usr)?/bin/(bash|zsh)", shell) and not (step and step.read_only):
         # Without the variable Claude Code prefers zsh.
         found = dataclasses.replace(found, env={**found.env, "SHELL": shell})
-    if step is not None and spec.agent == CODEX and context.sandbox == "none":
-        # In its own sandbox Codex could write neither its letters nor a commit.
-        at, more = found.argv.index(b"--cd"), (inside_home, str(context.folder_of(task.key) / "repo"))
-        found = dataclasses.replace(
-            found,
-            argv=(
-                *found.argv[:at],
-                *(os.fsencode(word) for path in more for word in ("--add-dir", path)),
-                *found.argv[at:],
-            ),
-        )
     return dataclasses.replace(
         found, binds=(*found.binds, *config.binds), secrets=secrets, credentials=credentials, notes=config.notes
     )
@@ -529,63 +455,20 @@ def has_credential_proxy(context: TaskContext, task: Task) -> bool:
     return context.sandbox != "none" and task.caps.network_of(context.settings.network) == NETWORK_ON
 
 
-def build_agent_setup(
-    spec: AgentSpec,
-    program: AgentProgram,
-    login: Login,
-    files: Mapping[str, bytes],
-    env: Mapping[str, str],
-    cwd: str,
-    *,
-    gate: TaskGate,
-    sandboxed: bool,
-    resume: str = "",
-    own_tmp: bool = False,
-    installed: Installation = NOTHING_INSTALLED,
-) -> AgentSetup:
-    """Write the files into a task's home and build the agent's command.
-
-    Args:
-        spec: Specification of the agent task.
-        program: Program of the agent.
-        login: Credentials for its service.
-        files: Further files in the home, by path.
-        env: Environment of the task.
-        cwd: Directory in which the agent starts, as it sees it.
-        gate: The gate before the agent's tool calls.
-        sandboxed: Whether the task runs in a sandbox.
-        resume: Id of the conversation to continue, which is in the home already; empty starts a new one.
-        own_tmp: The task has a ``/tmp`` of its own.
-        installed: The configuration from home.
-
-    Returns:
-        The agent's setup.
+def build_agent_setup(program: AgentProgram, launch: Launch, gate: TaskGate, *, own_tmp: bool = False) -> AgentSetup:
+    """Write the files into a task's home and build the agent's command; ``own_tmp`` if it has a ``/tmp`` of its own.
 
     Raises:
         OurFault: The home cannot be written.
     """
-    known = KNOWN[spec.agent]
-    _write(
-        Path(env["HOME"]),
-        {**files, **gate.files, **({f"{known.folder}/{known.login}": login.file} if login.file else {})},
-        known.folder,
-    )
-    more = {**environment_of(spec.agent, "/tmp" if own_tmp else env["TMPDIR"]), **login.env}
+    part, folder, login = task_part(launch.spec.agent), get_agent(launch.spec.agent).folder, launch.login
+    command = part.launch(launch)
+    login_files = {f"{folder}/{part.login_file}": login.file} if login.file else {}
+    _write(Path(launch.environ["HOME"]), {**command.files, **gate.files, **login_files}, folder)
     return AgentSetup(
-        argv=command_of(
-            spec,
-            program.words,
-            {**env, **more},
-            cwd,
-            gate=gate.hook,
-            sandboxed=sandboxed,
-            resume=resume,
-            tools=gate.tools,
-            after_call=gate.after_call,
-            installed=installed,
-        ),
-        stdin=spec.prompt.encode(),
-        env=more,
+        argv=tuple(map(os.fsencode, (*program.words, *command.arguments))),
+        stdin=launch.spec.prompt.encode(),
+        env={**part.environment("/tmp" if own_tmp else launch.environ["TMPDIR"]), **login.env, **command.environ},
         binds=(*(Bind(path) for path in program.needs), *gate.binds),
     )
 
@@ -596,8 +479,8 @@ def _write(home: Path, files: Mapping[str, bytes], folder: str) -> None:
     """
     try:
         with opened_folder(home) as at:
-            with suppress(FileExistsError):
-                os.mkdir(folder, 0o700, dir_fd=at)
+            with suppress(FileExistsError), inner_place(at, folder.encode(), make=True) as (inside, last):
+                os.mkdir(last, 0o700, dir_fd=inside)
             for name, data in files.items():
                 with inner_place(at, name.encode(), make=True) as (inside, last):
                     fd = os.open(

@@ -20,7 +20,8 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import GATE, HOOK, QUESTIONS, TOOL_S, TaskTools
+from node.base.agents.catalog import GATE, HOOK, QUESTIONS
+from node.base.agents.parts.task import TOOL_S, TaskTools
 from node.base.agents.registry import all_agents, hook_of
 from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.config.run_settings import RunSettings

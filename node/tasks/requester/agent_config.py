@@ -14,7 +14,7 @@ import trio
 from mesh.base.codec import encode
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly, one_line
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import JOB_AGENTS, task_part
 from node.base.agents.config import Collector, Origin, Unusable
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository, find_repository
@@ -176,7 +176,7 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
         is_auto=source.is_auto,
         is_review=source.is_review,
     )
-    others = {name: str(login_folder(context, name, "")) for name in AGENTS if source.is_job and name != agent}
+    others = {name: str(login_folder(context, name, "")) for name in JOB_AGENTS if source.is_job and name != agent}
     listed, blobs = [], None
     try:
         if (repository := source.repository) is not None:
@@ -200,16 +200,24 @@ async def collect_config(context: TaskContext, agent: str, source: ConfigSource)
 def _collect(
     agent: str, origin: Origin, listed: list[str], blobs: _Blobs | None, by_agent: bool, others: Mapping[str, str]
 ) -> tuple[AgentConfig, str]:
-    from node.base.agents.configs import CONFIG_FORMATS, denials_for
-
-    kind = CONFIG_FORMATS[agent]
+    kind = task_part(agent).config()
     found = Collector(ProjectFiles(origin.top, listed, follows_own_links=not by_agent), origin)
-    deny = tuple(denials_for(agent, found, others))  # Those of the work tree hold for every commit.
+    deny = tuple(_denials_for(agent, found, others))  # Those of the work tree hold for every commit.
     if blobs is not None:
         found.files = ProjectFiles(origin.top, listed, blobs.entries, blobs.read, follows_own_links=not by_agent)
-        deny = _joined(denials_for(agent, found, others), deny)
+        deny = _joined(_denials_for(agent, found, others), deny)
     config = replace(kind.collect(found), deny=deny, is_of_commit=blobs is not None)
     return config, left_out_line(found, may_add_auto=origin.is_own and not by_agent)
+
+
+def _denials_for(agent: str, found: Collector, others: Mapping[str, str]) -> list[str]:
+    """List an agent's denials, with the files that other agents may not read; ``others`` has their folders."""
+    patterns = []
+    for name, folder in others.items():
+        kind = task_part(name).config()
+        patterns += kind.unreadable_paths(kind.denials(Collector(found.files, replace(found.origin, folder=folder))))
+    own = task_part(agent).config()
+    return [*own.denials(found), *own.deny_reading(found, patterns)]
 
 
 def _joined(earlier: Sequence[str], present: Sequence[str]) -> tuple[str, ...]:

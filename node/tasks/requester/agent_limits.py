@@ -16,7 +16,7 @@ import trio
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused
 from mesh.base.names import TaskId
-from node.base.agents.catalog import KEEPS_BUDGET
+from node.base.agents.catalog import keeps_budget
 from node.base.config.policy_rules import duration_text
 from node.base.messages.agents import AgentSpec
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent, ProcessKey
@@ -176,7 +176,7 @@ async def _budget_left_cents(context: TaskContext, parent: Task | None) -> int |
 def _limited_agent(spec: AgentSpec, left_cents: int | None) -> AgentSpec:
     """Lower an agent's budget, and remove permissions that a user gave the task that is continued or retried."""
     spec = dataclasses.replace(spec, rules=())
-    if spec.agent not in KEEPS_BUDGET:
+    if not keeps_budget(spec.agent):
         if left_cents is not None:
             raise _refusal(f"the calling agent has a budget, and {spec.agent} does not report its cost")
         return spec

@@ -14,7 +14,7 @@ import trio
 from mesh.base.errors import PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import Member
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import TASK_AGENTS
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, DEFAULT_ACCESS, Access
 from node.base.messages.agents import LOGIN_REVISION, AgentSpec
@@ -110,10 +110,11 @@ def read_requirements(texts: Sequence[str]) -> tuple[Requirement, ...]:
 
 def _read_requirement(text: str) -> Requirement:
     what, _, value = text.partition("=")
-    if text == "gpu" or (what, value in SYSTEMS) == ("os", True) or (what, value in AGENTS) == ("agent", True):
+    if text == "gpu" or (what, value in SYSTEMS) == ("os", True) or (what, value in TASK_AGENTS) == ("agent", True):
         return Requirement(what, value)
     raise Usage(
-        f"--where does not know {text[:40]!r}", hint=f"write os={'|'.join(SYSTEMS)}, gpu or agent={'|'.join(AGENTS)}"
+        f"--where does not know {text[:40]!r}",
+        hint=f"write os={'|'.join(SYSTEMS)}, gpu or agent={'|'.join(TASK_AGENTS)}",
     )
 
 

@@ -10,8 +10,9 @@ from dataclasses import dataclass
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import plain_usd
-from node.base.agents.catalog import AGENTS, CLAUDE, KEEPS_BUDGET
+from node.base.agents.catalog import TASK_AGENTS, keeps_budget, task_part
 from node.base.agents.config import EFFORT, MODEL
+from node.base.agents.registry import DEFAULT
 from node.base.config.policy_rules import TaskCaps
 from node.base.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
 from node.base.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
@@ -58,8 +59,8 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
     Raises:
         Usage: A value is invalid; the message names it.
     """
-    if agent_request.agent not in AGENTS:
-        raise Usage(f"there is no agent {agent_request.agent[:40]!r}", hint=f"--agent {' or '.join(AGENTS)}")
+    if agent_request.agent not in TASK_AGENTS:
+        raise Usage(f"there is no agent {agent_request.agent[:40]!r}", hint=f"--agent {' or '.join(TASK_AGENTS)}")
     check_prompt(agent_request.prompt)
     if agent_request.model and not MODEL.fullmatch(agent_request.model):
         raise Usage(f"{agent_request.model[:40]!r} is not a valid model name", hint="--model opus, for example")
@@ -80,13 +81,17 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
         raise Usage(
             "--allow needs a permission rule in the agent's own syntax", hint="--allow Bash, --allow 'Bash(make *)'"
         )
-    if agent_request.agent == CLAUDE and (invalid := next((rule for rule in rules if not _RULE.fullmatch(rule)), "")):
+    if (
+        rules
+        and task_part(agent_request.agent).asks_permissions
+        and (invalid := next((rule for rule in rules if not _RULE.fullmatch(rule)), ""))
+    ):
         raise Usage(
             f"--allow {invalid[:40]!r} is not a permission rule and would never match",
             hint=f"--allow {_corrected_rule(invalid)}",
         )
     budget_cents = _cents(agent_request.budget_usd)
-    if agent_request.agent not in KEEPS_BUDGET and (rules or budget_cents):
+    if not keeps_budget(agent_request.agent) and (rules or budget_cents):
         word, why = (
             ("--allow", "asks for no permissions in a task: only its sandbox limits it")
             if rules
@@ -181,9 +186,9 @@ def limit_budget(spec: AgentSpec, caps: TaskCaps) -> AgentSpec:
 
 def agent_taking(option: str, last: str, why: str) -> tuple[str, str]:
     """Return the choice of :func:`last_agent`, or another agent if that one cannot take ``--allow`` or a budget."""
-    if last in KEEPS_BUDGET:
+    if keeps_budget(last):
         return last, why
-    return min(KEEPS_BUDGET), f"{last} does not take {option}"
+    return next(filter(keeps_budget, TASK_AGENTS)), f"{last} does not take {option}"
 
 
 def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str, str]:
@@ -196,12 +201,12 @@ def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str,
     Returns:
         Name of the agent, and the reason for the choice.
     """
-    known = sorted((at_ms, where == project, agent) for at_ms, where, agent in used if agent in AGENTS)
+    known = sorted((at_ms, where == project, agent) for at_ms, where, agent in used if agent in TASK_AGENTS)
     here = [agent for _, same, agent in known if same]
     if here:
         return here[-1], f"last used in {project}"
     return (
         (known[-1][2], "last used on this machine")
         if known
-        else (CLAUDE, "the default, since no agent was used on this machine yet")
+        else (DEFAULT, "the default, since no agent was used on this machine yet")
     )

@@ -13,7 +13,7 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.printable import truncate
-from node.base.agents.event_stream import Event
+from node.base.agents.task_events import Event
 from node.base.messages.hold import MACHINE, PROJECT, Hold
 from node.base.messages.spend import FleetUse
 from node.base.operations.call import Call

@@ -8,7 +8,8 @@ from collections.abc import Iterable
 from fnmatch import translate
 from pathlib import Path
 
-from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
+from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS, task_part
+from node.base.agents.registry import get_agent
 from node.base.agents.session_files import place_of
 from node.hooks.undo.build_output import is_tool_folder
 from node.hooks.undo.loss import Loss
@@ -17,11 +18,11 @@ from node.tasks.environment.installers import INSTALLERS
 from node.tasks.state.left_output import parents
 
 _OF_TOOLS = (
-    *(f"home/{name}" for name in (GATE, QUESTIONS, ".claude.json*", ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
+    *(f"home/{name}" for name in (GATE, QUESTIONS, ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
     *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
     *(f"home/.local/{name}" for name in ("lib", "share", "state")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
-    *(f"tmp/{name}" for name in (".*", "claude-*/started", "claude-*-cwd", "codex-*", "hsperfdata_*", "jest*")),
+    *(f"tmp/{name}" for name in (".*", "hsperfdata_*", "jest*")),
     *(f"tmp/{name}" for name in ("*-compile-cache*", "go-build*", "pytest-of-*", "tsx-*", "gather.????????")),
 )
 """Caches and state of tools and of the collect step, by their paths in a task's folder."""
@@ -38,9 +39,10 @@ def find_home_files(folder: Path, kept: Iterable[str] = (), *, with_conversation
     Raises:
         NotSaved: The search took too long.
     """
-    patterns = (*_OF_TOOLS, *(f"home/{name[2:]}" for name in kept if name.startswith("~/")))
+    own = [pattern for name in TASK_AGENTS for pattern in task_part(name).own_files]
+    patterns = (*_OF_TOOLS, *own, *(f"home/{name[2:]}" for name in kept if name.startswith("~/")))
     is_of_tool = re.compile("|".join(map(translate, patterns))).match
-    of_agents = tuple(f"home/{agent.folder}/" for agent in KNOWN.values())
+    of_agents = tuple(f"home/{get_agent(name).folder}/" for name in TASK_AGENTS)
 
     def is_work(path: str) -> bool:
         name = path.removeprefix(f"{folder}/")

@@ -11,7 +11,8 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
+from node.base.agents.catalog import GATE, QUESTIONS
+from node.base.agents.registry import get_agent
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.config.task_environment import task_environment
@@ -356,7 +357,7 @@ def _agent_setup_binds(folder: Path, task: Task, keep: Iterable[str]) -> Iterato
     names = [
         name[2:]
         for name in keep
-        if name.startswith("~/") and name[2:].split("/")[0] not in (KNOWN[agent].folder, GATE, QUESTIONS)
+        if name.startswith("~/") and name[2:].split("/")[0] not in (get_agent(agent).folder, GATE, QUESTIONS)
     ]
     with opened_folder(folder / "home") as at:
         for name in names:

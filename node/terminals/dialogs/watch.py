@@ -14,7 +14,7 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.names import unbase32
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
-from node.base.agents.catalog import AGENTS
+from node.base.agents.catalog import TERMINAL_AGENTS
 from node.base.agents.transcript import one_line
 from node.base.messages.inbox import DIALOG, QUESTION, SCREEN, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -249,4 +249,4 @@ def _agent_below(executor: int) -> str:
     """Name the first agent among the processes of a terminal; blocks."""
     table = process_table()
     names = (table.name(pid) for pid in (descendants(executor) if executor else ()))
-    return next((agent for name in names for agent in AGENTS if name.startswith(agent)), "")
+    return next((agent for name in names for agent in TERMINAL_AGENTS if name.startswith(agent)), "")

@@ -2,14 +2,14 @@
 
 from __future__ import annotations
 
-import json
 import os
 import shlex
 from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import Any
 
-from node.base.agents.catalog import CLAUDE, codex_hooks
+from node.base.agents.catalog import terminal_part
+from node.base.agents.parts.terminal import Start
 from node.base.messages.terminals import TerminalSpec
 from node.base.operations.caller import AGENT_MARKS, TASK_MARK
 from node.base.system.login_shell import login_shell, start_options
@@ -132,20 +132,6 @@ def agent_arguments(
         options: Further options; the user's own follow them, and so win.
         first: This is not a restart, so the prompt is sent.
     """
-    fork = spec.fork and resume == spec.resume
-    if spec.agent == CLAUDE:
-        words = ["--settings", json.dumps(hooks)] if hooks else []
-        words += ["--resume", resume, *["--fork-session"] * fork] if resume else []
-        words += ["--effort", spec.effort] if spec.effort else []
-    else:
-        # Codex's shared server would do the work outside the terminal, or be ended with it.
-        words = [*(["fork" if fork else "resume"] if resume else []), "--no-daemon"]
-        handlers = {event: groups[0]["hooks"][0] for event, groups in hooks["hooks"].items()} if hooks else {}
-        words += ["-c", "features.hooks=true", "-c", codex_hooks(handlers)] if handlers else []
-        words += ["-c", f"model_reasoning_effort={json.dumps(spec.effort)}"] if spec.effort else []
-        words += [resume] if resume else []
-    words += [*options, *(["--model", spec.model] if spec.model else []), *spec.options]
-    if first and spec.prompt:
-        # A single word could be one of the agent's own commands.
-        words += ["--", spec.prompt if len(spec.prompt.split()) > 1 else f"{spec.prompt} "]
-    return words
+    fork = spec.fork and bool(resume) and resume == spec.resume
+    start = Start(spec.prompt if first else "", spec.model, spec.effort, resume, fork, options, spec.options, hooks)
+    return terminal_part(spec.agent).arguments(start)

@@ -10,7 +10,8 @@ from pathlib import Path
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import one_line
-from node.base.agents.catalog import CLAUDE, KNOWN
+from node.base.agents.catalog import terminal_part
+from node.base.agents.registry import get_agent
 from node.base.config.sandbox_paths import is_below
 from node.base.home.paths import Home
 from node.base.messages.terminals import SHELL, TerminalSpec
@@ -69,10 +70,11 @@ class TerminalJobs:
             return
         if spec.login:
             login_folder(context, agent, spec.login)
-        has_settings = agent == CLAUDE and any(word.partition("=")[0] == "--settings" for word in spec.options)
+        part = terminal_part(agent)
+        has_settings = part.hooks_option and any(word.partition("=")[0] == part.hooks_option for word in spec.options)
         if has_settings and (sandboxed or not self._has_plugin(agent, terminal_login(context, spec))):
             raise Usage(
-                "--settings would replace the hooks by which HiveMesh applies your rules",
+                f"{part.hooks_option} would replace the hooks by which HiveMesh applies your rules",
                 hint="leave it out, or add --there" if sandboxed else "install them first: hivemesh init",
             )
         if not sandboxed and find_executable(program_name(context, agent), context.environment):
@@ -97,7 +99,7 @@ class TerminalJobs:
         if spec.agent == SHELL or task.text_id in self.first_prompts:
             return ""
         folder = (
-            self.context.folder_of(task.key) / "home" / KNOWN[spec.agent].folder
+            self.context.folder_of(task.key) / "home" / get_agent(spec.agent).folder
             if state.sandboxed
             else user_folder(self.context, spec)
         )

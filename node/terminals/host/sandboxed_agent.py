@@ -13,10 +13,9 @@ from dataclasses import replace
 from pathlib import Path
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import CLAUDE, CODEX, KNOWN, environment_of
-from node.base.agents.claude.install import SETTINGS_FILE
-from node.base.agents.config import Installation
-from node.base.agents.credentials import Login, with_placeholder_keys
+from node.base.agents.catalog import task_part, terminal_part
+from node.base.agents.parts.terminal import Sandbox
+from node.base.agents.registry import get_agent
 from node.base.home.lock import write_note
 from node.base.messages.agent_config import ConfigFile
 from node.hooks.command import hooks_of
@@ -40,8 +39,6 @@ from node.terminals.host.command import agent_arguments
 HOOKS_FOLDER = "hooks"
 """Folder in a terminal's own with its hook, rules and socket; read-only in the sandbox."""
 INSIDE_HOOKS = "/hivemesh"
-_KEY_END_CHARS = 20
-"""Characters at the end of an API key by which Claude Code remembers that its user approved it."""
 
 
 def prepare_sandboxed_agent(
@@ -67,7 +64,7 @@ def prepare_sandboxed_agent(
     program, login, known = (
         program_of(context, spec.agent),
         login_here(context, spec.agent, spec.login),
-        KNOWN[spec.agent],
+        task_part(spec.agent),
     )
     if program is None or login.why_not:
         reason, sentence = lack_of(context, spec.agent, login=spec.login) or (
@@ -80,24 +77,25 @@ def prepare_sandboxed_agent(
     spec = replace(spec, effort=spec.effort or config.effort)
     credentials = b""
     if known.address in login.env and has_credential_proxy(context, task):
-        login, address, keys = with_placeholder_keys(login, spec.agent, context.entropy)
+        login, address, keys = known.with_placeholders(login, context.entropy)
         proxy = ProxyCredentials(address, keys, 0)
         credentials, login = encode_credentials(proxy), replace(login, env={**login.env, known.address: proxy.inside})
     start = str(tree / cwd.relative_to(folder / "tree"))
-    files = _claude_files(login, start, installed) if spec.agent == CLAUDE else _codex_files(login)
-    write_home(folder / "home", (ConfigFile(name, data) for name, data in files.items()))
+    levels = [one for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree")]
+    has_settings = any(os.path.lexists(one / get_agent(spec.agent).folder) for one in levels)
+    sandbox = Sandbox(login, installed, str(tree), start, has_settings, bool(spec.options))
+    command = terminal_part(spec.agent).in_sandbox(sandbox)
+    write_home(folder / "home", (ConfigFile(name, data) for name, data in command.files.items()))
     _write_hooks(context, task, start, installed.denied_paths)
     hooks = hooks_of(
         spec.agent, lambda event: [PYTHON, "-I", "-S", f"{INSIDE_HOOKS}/start.py", event], f"{INSIDE_HOOKS}/start.py"
     )
-    options = ["--setting-sources", "user", "--strict-mcp-config", "--permission-mode", "acceptEdits"]
-    if spec.agent == CODEX:
-        has_settings = any(
-            os.path.lexists(one / known.folder) for one in (cwd, *cwd.parents) if one.is_relative_to(folder / "tree")
-        )
-        options = _codex_options(login, tree, start, has_settings=has_settings, has_options=bool(spec.options))
     arguments = agent_arguments(
-        spec, resume, {**installed.fixed_settings, **hooks}, [*installed.options, *options], first=state.attempt == 1
+        spec,
+        resume,
+        {**installed.fixed_settings, **hooks},
+        [*installed.options, *command.arguments],
+        first=state.attempt == 1,
     )
     hooks_folder = str(folder / HOOKS_FOLDER)
     binds = (
@@ -106,7 +104,7 @@ def prepare_sandboxed_agent(
         Bind(hooks_folder, INSIDE_HOOKS),
         *python_binds(context.settings.sandbox_read, f"{hooks_folder}/empty"),
     )
-    env = {**environment_of(spec.agent, "/tmp"), **login.env}
+    env = {**known.environment("/tmp"), **login.env, **command.environ}
     return AgentSetup(
         tuple(map(os.fsencode, (*program.words, *arguments))),
         env=env,
@@ -114,48 +112,6 @@ def prepare_sandboxed_agent(
         credentials=credentials,
         notes=config.notes,
     )
-
-
-def _claude_files(login: Login, start: str, installed: Installation) -> dict[str, bytes]:
-    approved = [key[-_KEY_END_CHARS:] for key in [login.env.get("ANTHROPIC_API_KEY", "")] if key]
-    state = {
-        "hasCompletedOnboarding": True,
-        "customApiKeyResponses": {"approved": approved},
-        "projects": {start: {"hasTrustDialogAccepted": True}},
-    }
-    known = KNOWN[CLAUDE]
-    settings = {**installed.user_settings, "model": login.model} if login.model else installed.user_settings
-    files = {".claude.json": json.dumps(state).encode(), SETTINGS_FILE: json.dumps(settings).encode()}
-    return files | ({f"{known.folder}/{known.login}": login.file} if login.file else {})
-
-
-def _codex_files(login: Login) -> dict[str, bytes]:
-    """Return Codex's login; on a terminal it reads a key only from that file."""
-    known = KNOWN[CODEX]
-    return {
-        f"{known.folder}/{known.login}": login.file
-        or json.dumps({"auth_mode": "apikey", "OPENAI_API_KEY": login.env.get("CODEX_API_KEY")}).encode()
-    }
-
-
-def _codex_options(login: Login, tree: Path, start: str, *, has_settings: bool, has_options: bool) -> list[str]:
-    """Return Codex's options; its own sandbox cannot be made inside ours. It asks before it opens an untrusted tree, so
-    one without settings is trusted.
-    """
-    trust = "untrusted" if has_settings else "trusted"
-    projects = ",".join(
-        f'{json.dumps(folder, ensure_ascii=False)}={{trust_level="{trust}"}}'
-        for folder in dict.fromkeys((str(tree), start))
-    )
-    settings = ["check_for_update_on_startup=false", "analytics.enabled=false", f"projects={{{projects}}}"]
-    settings += [
-        f"openai_base_url={json.dumps(address)}" for address in [login.env.get(KNOWN[CODEX].address)] if address
-    ]
-    settings += [f"model={json.dumps(login.model)}"] if login.model else []
-    modes = ["--sandbox", "danger-full-access", "--ask-for-approval", "on-request"]
-    if has_options:  # Codex refuses an option that is given twice, but lets one override a setting.
-        modes = ["-c", 'sandbox_mode="danger-full-access"', "-c", 'approval_policy="on-request"']
-    return [*modes, *(word for one in settings for word in ("-c", one))]
 
 
 def _write_hooks(context: TaskContext, task: Task, start: str, denied_paths: Sequence[str]) -> None:

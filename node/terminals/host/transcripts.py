@@ -11,7 +11,7 @@ from fnmatch import fnmatchcase
 from itertools import islice
 from pathlib import Path
 
-from node.base.agents.catalog import CLAUDE
+from node.base.agents.catalog import terminal_part
 from node.base.messages.terminals import TerminalSpec
 from node.tasks.agent.logins import login_folder, logins_of
 from node.tasks.state.context import TaskContext
@@ -25,18 +25,15 @@ _FOLDER = re.compile(rb'"cwd": ?("(?:[^"\\\n]|\\.){1,4096}")')
 
 def find_transcript(agent: str, folder: Path, session: str) -> Path | None:
     """Return the newest transcript of a valid session id below an agent's folder, which may be that of a sandbox."""
-    if agent == CLAUDE:
-        found = [
-            path
-            for project in islice(_walk(f"{folder}/projects", 0), NAMES_MAX)
-            if os.path.lexists(path := f"{project}/{session}.jsonl")
-        ]
-    else:
-        found = [
-            path
-            for path in islice(_walk(f"{folder}/sessions", 3), NAMES_MAX)
-            if fnmatchcase(os.path.basename(path), f"rollout-*-{session}.jsonl*")
-        ]
+    if not (pattern := terminal_part(agent).transcript.format(session=session)):
+        return None
+    found = [str(folder)]
+    for part in pattern.split("/"):
+        if "*" in part:
+            paths = islice((path for one in found for path in _paths_in(one)), NAMES_MAX)
+            found = [path for path in paths if fnmatchcase(os.path.basename(path), part)]
+        else:
+            found = [path for one in found if os.path.lexists(path := f"{one}/{part}")]
     with suppress(OSError):
         return max(map(Path, found), key=lambda path: path.lstat().st_mtime_ns, default=None)
     return None
@@ -55,15 +52,11 @@ def user_folder(context: TaskContext, spec: TerminalSpec) -> Path:
     return login_folder(context, spec.agent, terminal_login(context, spec))
 
 
-def _walk(folder: str, depth: int) -> Iterator[str]:
-    """Yield the paths in a folder and in some levels below it, one by one: with links, a few names make
-    endless paths.
-    """
+def _paths_in(folder: str) -> Iterator[str]:
+    """Yield the paths in a folder one by one: with links, a few names make endless paths."""
     with suppress(OSError), os.scandir(folder) as entries:
         for entry in entries:
             yield entry.path
-            if depth:
-                yield from _walk(entry.path, depth - 1)
 
 
 def folder_of_transcript(path: Path) -> Path | None:

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
+from node.base.agents.move_files import AgentFolders
 from node.base.git.command import Git
 from node.base.journal.journal import Journal
 from node.base.peers.rights import SPEAK, RightSettings, may
@@ -15,7 +16,6 @@ from node.sessions.watcher import Watcher
 from node.tasks.state.context import TaskContext
 from node.terminals.host.host import TerminalHost
 from node.terminals.move.records import Key, Records
-from node.terminals.move.transcripts import AgentFolders
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 from pathlib import Path
 
+from node.base.agents.move_files import AgentFolders
 from node.base.features import Feature, Node
 from node.base.git.command import Git
 from node.base.operations.operation import Operation
@@ -15,15 +16,14 @@ from node.terminals.feature import HOST, TERMINALS
 from node.terminals.move.context import MoveContext
 from node.terminals.move.handlers import CHECKOUT_S, MoveHandlers
 from node.terminals.move.records import Records
-from node.terminals.move.service import Moves
-from node.terminals.move.transcripts import AgentFolders
+from node.terminals.move.service import Moves, movable_folders
 
 
 def _open(node: Node, nursery: Supervisor) -> MoveHandlers:
     terminals, host = node.get(TERMINALS), node.get(HOST)
 
     def agent_folders(agent: str) -> AgentFolders:
-        return AgentFolders(agent, node.live.current.agent_folders[agent])
+        return movable_folders(agent, node.live.current.agent_folders.get(agent, ()))
 
     context = MoveContext(
         records=Records(node.home.gate_dir, terminals.machine_name),

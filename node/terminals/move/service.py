@@ -5,8 +5,10 @@ left.
 from __future__ import annotations
 
 import logging
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
+from pathlib import Path
 from typing import TypeVar
 
 import trio
@@ -15,13 +17,14 @@ from mesh.base.codec import Struct
 from mesh.base.errors import BAD_NAME, MeshError, OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming
+from node.base.agents.move_files import AgentFolders, is_uuid
+from node.base.agents.registry import all_agents, title_of
 from node.base.messages.move import MOVE_MESSAGES, Claim, Done, Expect, Locate, Location, Marked, Offer, Release
 from node.base.peers.purposes import PURPOSE_MOVE
 from node.base.peers.serving import listen, serve
 from node.base.supervisor import run_supervised
 from node.base.system.remove import remove_folder
 from node.base.wakeup import Wakeup
-from node.hooks.protocol import CLAUDE, CODEX
 from node.sessions.show.detail import NoSuchSession, pick
 from node.terminals.move import state
 from node.terminals.move.context import MoveContext, Tell, sandboxed
@@ -29,7 +32,6 @@ from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import REPLY_S, Exchange, failure, open_exchange
 from node.terminals.move.source import Source
 from node.terminals.move.target import Target
-from node.terminals.move.transcripts import is_uuid
 
 KEPT_MS = 90 * 86_400_000
 """Age at which the record of a session without a transcript is deleted."""
@@ -43,9 +45,16 @@ Reply = TypeVar("Reply")
 _log = logging.getLogger(__name__)
 
 
+def movable_folders(agent: str, folders: Sequence[Path]) -> AgentFolders:
+    """Return the access to an agent's conversations; raises Refused if they cannot move."""
+    able = {one.name: found for one in all_agents() if one.terminal and (found := one.terminal.movable(folders))}
+    if agent not in able:
+        raise Refused(f"only sessions of {' and '.join(map(title_of, able))} can move", reason="agent")
+    return able[agent]
+
+
 def _check_session(agent: str, session: str) -> None:
-    if agent not in (CLAUDE, CODEX):
-        raise Refused("only sessions of Claude Code and Codex can move", reason="agent")
+    movable_folders(agent, ())
     if not is_uuid(session):
         raise Usage(f"{session!r} is not the id of a session", reason=BAD_NAME, hint="see hivemesh fleet --all")
 

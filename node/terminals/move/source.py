@@ -15,6 +15,7 @@ import trio
 from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.printable import escaped_exactly
+from node.base.agents.move_files import FILES_MAX, TOOL_RESULTS, Stamp, stamp
 from node.base.agents.transcript import fit
 from node.base.git.command import GitFailed
 from node.base.git.repository import NO_TREE, Repository, find_repository
@@ -39,7 +40,6 @@ from node.terminals.move.remote import REPLY_S, WORK_S, Exchange, open_exchange
 from node.terminals.move.scratch import on_disk, open_scratch
 from node.terminals.move.session_files import may_travel, written_and_unsent
 from node.terminals.move.snapshots import extended, keep
-from node.terminals.move.transcripts import FILES_MAX, TOOL_RESULTS, Stamp, stamp
 from node.terminals.terminal import Terminal
 
 LOOK_S = 1.0

@@ -14,6 +14,7 @@ import trio
 
 from mesh.base.errors import MeshError, PeerFault, Refused
 from mesh.base.names import NodeId
+from node.base.agents.move_files import MAIN, check_size, fork_id, is_uuid
 from node.base.agents.transcript import fit
 from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marked, Offer, Part, Want
 from node.base.messages.terminals import SHELL, TerminalSpec
@@ -27,8 +28,6 @@ from node.terminals.move.receive_tree import TreeReceiver, check_space, check_tr
 from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import WORK_S, Exchange
 from node.terminals.move.scratch import open_scratch
-from node.terminals.move.session_files import list_outdated
-from node.terminals.move.transcripts import MAIN, check_name_untrusted, check_size, fork_id, is_uuid
 from node.terminals.terminal import free_name
 
 EXPECTED_MAX = 64
@@ -166,7 +165,7 @@ class Target:
     async def _keep_outdated(self, key: Key, files: dict[str, Path], exchange: Exchange) -> None:
         """Set aside the plan and the to-dos that a returning session replaces."""
         context, folders = self.context, self.context.agent_folders(key[0])
-        paths = await trio.to_thread.run_sync(lambda: list_outdated(folders.plan_and_todos(key[1]), files))
+        paths = await trio.to_thread.run_sync(folders.outdated, key[1], files)
         loss = Loss(map(str, paths), ignored=())
         if paths and (copy := await keep_only_copies(context.tasks.undo_dir, loss, "hivemesh session move")):
             here = context.name(context.me)
@@ -187,7 +186,7 @@ class Target:
             file = stack.enter_context((scratch / "pack").open("wb"))
             while not isinstance(message := await exchange.receive(WORK_S), Done):
                 if isinstance(message, Part) and message.name not in files:
-                    check_name_untrusted(agent, message.name)
+                    self.context.agent_folders(agent).check_name_untrusted(message.name)
                     size = size if files else 0
                     files[message.name] = scratch / f"file-{len(files)}"
                     stack.close()

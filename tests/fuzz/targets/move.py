@@ -6,11 +6,12 @@ import json
 import os
 
 from mesh.base.errors import PeerFault
+from node.base.agents.claude.move import ClaudeFolders
+from node.base.agents.claude.move_rows import ClaudeRows, clean_sidecar_untrusted
+from node.base.agents.codex.move_rows import CodexRows
 from node.base.messages.move import MOVE_MESSAGES, Offer, Tree
 from node.base.messages.transfer import PackEnd
 from node.terminals.move.receive_tree import check_tree_untrusted
-from node.terminals.move.transcript_filter import RowFilter, clean_sidecar_untrusted
-from node.terminals.move.transcripts import check_name_untrusted
 from tests.fuzz.target import Target
 
 _CLAUDE = (
@@ -27,8 +28,7 @@ _CODEX = (
 
 def _rows(data: bytes) -> None:
     lines = data.split(b"\n")
-    for agent in ("claude", "codex"):
-        rows = RowFilter(agent, "s", "/here")
+    for rows in (ClaudeRows("s", "/here"), CodexRows("s", "/here", "s", "")):
         rows.have(lines[-1])
         for line in filter(None, map(rows.take_untrusted, lines)):
             assert line.count(b"\n") == 1
@@ -37,7 +37,7 @@ def _rows(data: bytes) -> None:
 
 def _name(data: bytes) -> None:
     name = data.decode(errors="replace")
-    check_name_untrusted("claude", name)
+    ClaudeFolders(()).check_name_untrusted(name)
     assert os.path.normpath(f"/in/{name}") == f"/in/{name}"
 
 
@@ -53,13 +53,13 @@ _OFFER = MOVE_MESSAGES.encode(
     Offer(bytes(16), bytes(16), "shop", "api", Tree((40 * "a",), 40 * "b", "main", b"src/cart", PackEnd()))
 )
 MOVE: dict[str, Target] = {
-    "node.terminals.move.transcript_filter.RowFilter.take_untrusted": Target(
-        _rows, (_CLAUDE, _CODEX), through=("node.terminals.move.transcript_filter.parse_row_untrusted",)
+    "node.base.agents.move_rows.RowFilter.take_untrusted": Target(
+        _rows, (_CLAUDE, _CODEX), through=("node.base.agents.move_rows.parse_row_untrusted",)
     ),
-    "node.terminals.move.transcript_filter.clean_sidecar_untrusted": Target(
+    "node.base.agents.claude.move_rows.clean_sidecar_untrusted": Target(
         clean_sidecar_untrusted, (b'{"agentType":"Explore","permissionMode":"auto"}',)
     ),
-    "node.terminals.move.transcripts.check_name_untrusted": Target(
+    "node.base.agents.move_files.AgentFolders.check_name_untrusted": Target(
         _name, (b"subagents/agent-a1.meta.json", b"tool-results/a.txt")
     ),
     "node.terminals.move.receive_tree.check_tree_untrusted": Target(_tree, (_OFFER,)),

@@ -7,7 +7,7 @@ from contextlib import suppress
 from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from node.base.agents import config
-from node.base.agents.configs import CONFIG_FORMATS
+from node.base.agents.catalog import TASK_AGENTS, task_part
 from node.base.config.model_endpoint import Endpoint
 from node.base.messages.agent_config import AgentConfig, ConfigFile
 from node.base.messages.steps import HomeFile, StepFiles, StepReport
@@ -24,7 +24,7 @@ def _step_files(data: bytes) -> None:
 
 def _agent_config(data: bytes) -> None:
     target = config.Target("/home/task", ["/tree/a"], ".", (), lambda _: (), is_auto=True)
-    for kind in CONFIG_FORMATS.values():
+    for kind in (task_part(name).config() for name in TASK_AGENTS):
         with suppress(Refused):
             for one in kind.install(read_config_untrusted(data), target).files:
                 assert one.name.startswith((".claude/", ".codex/", ".agents/"))

@@ -16,6 +16,7 @@ class _Claude(Agent):
     folder_variable = "CLAUDE_CONFIG_DIR"
     login_signs = (".credentials.json", ".claude.json", "projects/-*/*.jsonl")
     instruction_files = ("CLAUDE.md", "CLAUDE.local.md")
+    works_in_jobs = True
     project_paths = (".claude/",)
 
 

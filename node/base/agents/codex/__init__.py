@@ -15,6 +15,7 @@ class _Codex(Agent):
     folder_variable = "CODEX_HOME"
     login_signs = ("auth.json", "installation_id", "sessions/*/*/*/rollout-*")
     instruction_files = ("AGENTS.md", "AGENTS.override.md")
+    works_in_jobs = True
     project_paths = (".codex/",)
 
 

@@ -11,7 +11,8 @@ from typing import Any, ClassVar
 from rich.ansi import AnsiDecoder
 from textual import events
 
-from node.base.agents.event_stream import AgentFinished, AgentText, AgentWarning, EventParser, ToolUsed
+from node.base.agents.event_stream import EventParser
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.cli.console import shown
 from node.cli.table import machine
 from node.cli.tasks.task_report import answer_text, result, state

@@ -7,7 +7,10 @@ import json
 
 import pytest
 
-from node.base.agents.credentials import Login, task_login, with_placeholder_keys, works_with_placeholders
+from node.base.agents.catalog import task_part
+from node.base.agents.claude import login as claude_login
+from node.base.agents.codex import login as codex_login
+from node.base.agents.credentials import Login
 
 NOW_MS = 1_800_000_000_000
 
@@ -39,7 +42,7 @@ def codex(until_s: int, **held: object) -> bytes:
 
 
 def test_claude_gets_no_refresh_token():
-    lent, why_not = task_login("claude", claude(), NOW_MS)
+    lent, why_not = claude_login.task_login(claude(), NOW_MS)
     assert json.loads(lent)["claudeAiOauth"] == {
         "accessToken": "open",
         "refreshToken": None,
@@ -50,13 +53,13 @@ def test_claude_gets_no_refresh_token():
 
 
 def test_codex_gets_no_refresh_token():
-    lent, _ = task_login("codex", codex(NOW_MS // 1000 + 3600), NOW_MS)
+    lent, _ = codex_login.task_login(codex(NOW_MS // 1000 + 3600), NOW_MS)
     found = json.loads(lent)
     assert found["tokens"]["refresh_token"] == ""
     assert found["last_refresh"].startswith("2027-"), "it would renew what it last renewed long ago"
     assert b"RENEWS" not in lent
     assert (
-        json.loads(task_login("codex", b'{"OPENAI_API_KEY": "sk-1", "tokens": null}', NOW_MS)[0])["OPENAI_API_KEY"]
+        json.loads(codex_login.task_login(b'{"OPENAI_API_KEY": "sk-1", "tokens": null}', NOW_MS)[0])["OPENAI_API_KEY"]
         == "sk-1"
     )
 
@@ -67,7 +70,7 @@ def test_codex_gets_no_refresh_token():
 def test_codex_uses_the_login_that_its_user_chose(mode: dict[str, str], used: str):
     """A ChatGPT login may have an API key beside it; a task that used the key would cost money."""
     both = json.dumps(json.loads(codex(NOW_MS // 1000 + 3600)) | {"OPENAI_API_KEY": "sk-1"} | mode).encode()
-    found = json.loads(task_login("codex", both, NOW_MS)[0])
+    found = json.loads(codex_login.task_login(both, NOW_MS)[0])
     assert (found["auth_mode"], found["OPENAI_API_KEY"], "tokens" in found) == (
         used,
         *(("sk-1", False) if used == "apikey" else (None, True)),
@@ -75,17 +78,19 @@ def test_codex_uses_the_login_that_its_user_chose(mode: dict[str, str], used: st
 
 
 def test_every_secret_is_replaced_by_a_placeholder():
-    real = Login(task_login("claude", claude(accessToken="sk-ant-oat01-secret"), NOW_MS)[0])
-    task, address, keys = with_placeholder_keys(real, "claude", lambda count: bytes(count))
+    real = Login(claude_login.task_login(claude(accessToken="sk-ant-oat01-secret"), NOW_MS)[0])
+    task, address, keys = task_part("claude").with_placeholders(real, lambda count: bytes(count))
     (stand_in,) = keys
     assert (keys[stand_in], address) == ("sk-ant-oat01-secret", "https://api.anthropic.com")
     assert stand_in.startswith("sk-ant-oat01-"), "the agent tells kinds of keys by that"
     assert json.loads(task.file)["claudeAiOauth"]["accessToken"] == stand_in
     keyed = Login(env={"ANTHROPIC_API_KEY": "k", "ANTHROPIC_BASE_URL": "http://gateway/x"})
-    task, address, keys = with_placeholder_keys(keyed, "claude", lambda count: bytes(count))
+    task, address, keys = task_part("claude").with_placeholders(keyed, lambda count: bytes(count))
     assert (task.env, address) == ({"ANTHROPIC_API_KEY": next(iter(keys))}, "http://gateway/x")
-    assert works_with_placeholders(Login(b'{"OPENAI_API_KEY": "k"}'), "codex")
-    assert not works_with_placeholders(Login(task_login("codex", codex(NOW_MS // 1000 + 3600), NOW_MS)[0]), "codex")
+    assert task_part("codex").works_with_placeholders(Login(b'{"OPENAI_API_KEY": "k"}'))
+    assert not task_part("codex").works_with_placeholders(
+        Login(codex_login.task_login(codex(NOW_MS // 1000 + 3600), NOW_MS)[0])
+    )
 
 
 @pytest.mark.parametrize(
@@ -103,6 +108,6 @@ def test_every_secret_is_replaced_by_a_placeholder():
     ],
 )
 def test_a_missing_login_has_a_reason(agent: str, data: bytes, why: str):
-    lent, why_not = task_login(agent, data, NOW_MS)
+    lent, why_not = {"claude": claude_login, "codex": codex_login}[agent].task_login(data, NOW_MS)
     assert lent == b""
     assert why in why_not

@@ -9,15 +9,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.base.agents import event_stream as telling
-from node.base.agents.event_stream import (
-    LINE_BYTES_MAX,
-    AgentFinished,
-    AgentText,
-    AgentWarning,
-    EventParser,
-    ModelReply,
-    ToolUsed,
-)
+from node.base.agents.event_stream import LINE_BYTES_MAX, EventParser
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, Event, ModelReply, ToolUsed
 
 TREE = "/home/ana/.local/share/hivemesh/tasks/abc234-2/tree"
 CLAUDE = [
@@ -85,7 +78,7 @@ CODEX = [
 ]
 
 
-def told(agent: str, *records: object) -> list[telling.Event]:
+def told(agent: str, *records: object) -> list[Event]:
     return EventParser(agent).take_untrusted(b"".join(json.dumps(record).encode() + b"\n" for record in records))
 
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-from pathlib import Path
 
 import msgspec
 import pytest
@@ -169,7 +168,9 @@ def test_the_lists_of_both_agents_are_read():
 
 @pytest.mark.skipif("HIVEMESH_AGENTS" not in os.environ, reason="needs Claude Code and Codex in HIVEMESH_AGENTS")
 async def test_the_real_agents_list_their_models(tmp_path):
-    found = await ask_agents({"PATH": PLACES, "HOME": str(tmp_path)}, Path(tmp_path, "absent"))
+    found = await ask_agents(
+        {"PATH": PLACES, "HOME": str(tmp_path)}, dict.fromkeys(("claude", "codex"), (tmp_path / "absent",))
+    )
     assert "high" in found["claude:opus"]
     assert any(name.startswith("codex:gpt") for name in found)
 

@@ -12,8 +12,8 @@ from mesh.base.codec import encode
 from mesh.base.db import Database, StorageFull
 from mesh.base.names import project_from
 from node.base.agents import price_list
-from node.base.agents.event_stream import ModelReply
 from node.base.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
+from node.base.agents.task_events import ModelReply
 from node.limits.spend import store
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import DISTRUST_S, Calendar

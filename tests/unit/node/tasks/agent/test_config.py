@@ -8,11 +8,11 @@ from pathlib import Path
 
 import pytest
 
+from node.base.agents.catalog import JOB_AGENTS, task_part
 from node.base.agents.claude.markdown import make_passive
 from node.base.agents.claude.permissions import placed_rules, portable_rules
 from node.base.agents.codex.rules import read_rules
 from node.base.agents.config import Collector, Origin, Target
-from node.base.agents.configs import CONFIG_FORMATS
 from node.base.messages.agent_config import INSTRUCTIONS_BYTES_MAX, AgentConfig, ConfigFile
 from node.tasks.agent.config import _config_in_tree
 from node.tasks.agent.config_files import ProjectFiles
@@ -34,14 +34,14 @@ def _collect(
         for name in files
         if name.startswith("shop/") and "local" not in name and not name.endswith((".env", ".mcp.json"))
     ]
-    top, kind = f"{home}/shop", CONFIG_FORMATS[agent]
+    top, kind = f"{home}/shop", task_part(agent).config()
     found = Collector(
         ProjectFiles(top, listed), Origin(str(home), f"{home}/.{agent}", top, top, is_own=is_own, is_auto=is_auto)
     )
     return repr(kind.collect(found)), kind.denials(found), left_out_line(found, may_add_auto=is_own)
 
 
-@pytest.mark.parametrize("agent", CONFIG_FORMATS)
+@pytest.mark.parametrize("agent", JOB_AGENTS)
 def test_another_person_gets_denials_and_no_personal_file(tmp_path: Path, agent: str):
     personal = ("CLAUDE.md", "AGENTS.md", "rules/a.md", "skills/a/SKILL.md", "agents/a.md", "prompts/a.md")
     files = {
@@ -57,7 +57,7 @@ def test_another_person_gets_denials_and_no_personal_file(tmp_path: Path, agent:
     assert line.startswith("left out on another person's machine: your personal files")
 
 
-@pytest.mark.parametrize("agent", CONFIG_FORMATS)
+@pytest.mark.parametrize("agent", JOB_AGENTS)
 def test_a_project_fetches_no_file_that_is_not_sent(tmp_path: Path, agent: str):
     files = {
         **dict.fromkeys(("key.md", "shop/.env", "outside/SKILL.md"), "private"),
@@ -91,7 +91,7 @@ def test_the_tree_of_an_older_requester_gives_its_instructions_and_denials(tmp_p
     assert ("public" in repr(config), "private" in repr(config), config.deny) == (True, False, ("WebFetch",))
 
 
-@pytest.mark.parametrize("agent", CONFIG_FORMATS)
+@pytest.mark.parametrize("agent", JOB_AGENTS)
 def test_without_auto_a_worker_installs_nothing_that_grants_or_runs(agent: str):
     names = (".profile", ".claude.json", ".claude/settings.json", ".codex/config.toml", ".codex/rules/a.rules")
     files = [ConfigFile(name, b"active") for name in (*names, ".claude/skills/a/.claude-plugin/plugin.json")]
@@ -99,7 +99,7 @@ def test_without_auto_a_worker_installs_nothing_that_grants_or_runs(agent: str):
     files.append(ConfigFile(".codex/agents/a.toml", b'name = "a"\n[mcp_servers.active]'))
     settings = '{"allow": ["active"], "hooks": {"Stop": ["active"]}, "servers": {"a": {"command": "active"}}}'
     config = AgentConfig(tuple(files), ('prefix_rule(["active"])',) if agent == "codex" else (), settings)
-    installed = CONFIG_FORMATS[agent].install(config, Target("/home/task", ["/tree/shop"], ".", (), lambda _: ()))
+    installed = task_part(agent).config().install(config, Target("/home/task", ["/tree/shop"], ".", (), lambda _: ()))
     assert "active" not in repr(installed)
 
 

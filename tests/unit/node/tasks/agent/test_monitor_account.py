@@ -4,8 +4,8 @@ from __future__ import annotations
 
 import pytest
 
-from node.base.agents.event_stream import AgentFinished, AgentText, Event, ModelReply
 from node.base.agents.pricing import PRICES
+from node.base.agents.task_events import AgentFinished, AgentText, Event, ModelReply
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED

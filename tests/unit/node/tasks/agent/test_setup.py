@@ -9,9 +9,10 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault
-from node.base.agents.catalog import command_of, home_files
+from node.base.agents.catalog import task_part
 from node.base.agents.config import NOTHING_INSTALLED
 from node.base.agents.credentials import Login
+from node.base.agents.parts.task import Launch
 from node.base.messages.agents import AgentSpec
 from node.tasks.agent.setup import build_agent_setup, find_program, login_of, why_unavailable
 from node.tasks.agent.task_gate import TaskGate
@@ -112,10 +113,10 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     spec = AgentSpec("claude", "--help\nfix it", "opus", "high", 250, ("Bash(make *)",))
     program = find_program("claude", own)
     assert program is not None
-    files = home_files(spec, NOTHING_INSTALLED, 60)
-    found = build_agent_setup(
-        spec, program, login_of("claude", own, NOW_MS), files, env, "/tree/shop", gate=GATE, sandboxed=True
+    launch = Launch(
+        spec, login_of("claude", own, NOW_MS), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", environ=env
     )
+    found = build_agent_setup(program, launch, GATE)
     assert found.stdin == b"--help\nfix it"
     words = found.argv
     assert words[:2] == (os.fsencode(tmp_path / "bin/claude"), b"-p")
@@ -127,7 +128,7 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     assert login.stat().st_mode & 0o777 == 0o600
     assert found.env["DISABLE_AUTOUPDATER"] == "1"
     with pytest.raises(OurFault):
-        build_agent_setup(spec, program, Login(), files, env, "/tree/shop", gate=GATE, sandboxed=True)
+        build_agent_setup(program, launch, GATE)
 
 
 @pytest.mark.parametrize("name", [".claude", "asks"])
@@ -140,17 +141,10 @@ def test_links_in_a_home_are_not_followed(tmp_path: Path, own: dict[str, str], n
     (tmp_path / "home").mkdir()
     (tmp_path / "home" / name).symlink_to(own["HOME"])
     spec = AgentSpec("claude", "fix it", rules=("Bash",))
+    env = {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"}
+    launch = Launch(spec, Login(), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", environ=env)
     with pytest.raises(OurFault):
-        build_agent_setup(
-            spec,
-            program,
-            Login(),
-            home_files(spec, NOTHING_INSTALLED, 60),
-            {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"},
-            "/tree/shop",
-            gate=GATE,
-            sandboxed=True,
-        )
+        build_agent_setup(program, launch, GATE)
     assert os.listdir(own["HOME"]) == []
 
 
@@ -158,7 +152,8 @@ def test_codex_uses_its_own_sandbox_only_outside_of_ours():
     spec = AgentSpec("codex", "fix it", "m", "high")
     env = {"OPENAI_BASE_URL": 'http://a"b'}
     for sandboxed, word in ((True, b"danger-full-access"), (False, b"workspace-write")):
-        words = command_of(spec, ("/codex",), env, "/tree/shop", gate=GATE.hook, sandboxed=sandboxed)
+        launch = Launch(spec, Login(env=env), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", sandboxed)
+        words = [word.encode() for word in task_part("codex").launch(launch).arguments]
         assert words[words.index(b"--sandbox") + 1] == word
         assert b'approval_policy="never"' in words, (
             "else the model requests approvals, which are all rejected without a reason"
@@ -270,7 +265,7 @@ def test_a_program_that_a_setting_names_is_never_replaced_by_the_usual_one(tmp_p
 def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(
     tmp_path: Path, own: dict[str, str], monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("node.tasks.agent.setup.DARWIN", True)
+    monkeypatch.setattr("node.base.agents.claude.login.DARWIN", True)
     put(tmp_path / "bin/claude")
     put(tmp_path / "bin/codex")
     file = str(tmp_path / "claude.token")
@@ -285,7 +280,7 @@ def test_on_a_mac_claude_code_needs_a_stored_token_and_no_other_login(
     put(Path(file), b"sk-ant-oat01-secret\n")
     assert why_unavailable("claude", own, NOW_MS, "mini", token_file=file) is None
     login = login_of("claude", {**own, "ANTHROPIC_API_KEY": "sk-1"}, NOW_MS, file)
-    assert (login.env, login.secrets("claude")) == (
+    assert (login.env, task_part("claude").secrets(login)) == (
         {"CLAUDE_CODE_OAUTH_TOKEN": "sk-ant-oat01-secret"},
         ("sk-ant-oat01-secret",),
     )

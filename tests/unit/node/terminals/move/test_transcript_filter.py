@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import json
 
-from node.terminals.move.transcript_filter import RowFilter, clean_sidecar_untrusted
+from node.base.agents.claude.move_rows import ClaudeRows, clean_sidecar_untrusted
+from node.base.agents.codex.move_rows import CodexRows
 
 
 def added(agent: str, own: list[dict], received: list[dict]) -> list[dict]:
-    rows = RowFilter(agent, "session", "/here", provider="mine")
+    rows = ClaudeRows("session", "/here") if agent == "claude" else CodexRows("session", "/here", "session", "mine")
     for row in own:
         rows.have(json.dumps(row).encode())
     return [json.loads(line) for row in received if (line := rows.take_untrusted(json.dumps(row).encode()))]
@@ -112,7 +113,7 @@ def test_codex_gets_back_only_new_rows_also_equal_ones():
 
 
 def test_lines_that_are_no_rows_are_dropped():
-    rows = RowFilter("claude", "session", "/here")
+    rows = ClaudeRows("session", "/here")
     assert not any(
         map(
             rows.take_untrusted,

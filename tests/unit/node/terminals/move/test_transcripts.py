@@ -9,9 +9,12 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import PeerFault, Refused
-from node.terminals.move import transcripts
+from node.base.agents import move_files
+from node.base.agents.claude.move import ClaudeFolders
+from node.base.agents.codex.move import CodexFolders
+from node.base.agents.move_files import MAIN, fork_id, is_uuid
+from node.terminals.move.service import movable_folders
 from node.terminals.move.session_files import may_travel
-from node.terminals.move.transcripts import MAIN, AgentFolders, check_name_untrusted, fork_id, is_uuid
 from tests.process.lessons import SECRETS
 
 SESSION, OTHER, HELPER = (f"0000000{number}-0000-7000-8000-000000000000" for number in range(3))
@@ -51,11 +54,11 @@ def rollout(home: Path, thread: str, *rows: dict, **meta: object) -> Path:
 def test_a_name_cannot_leave_the_sessions_folder(name: str):
     for agent in ("claude", "codex"):
         with pytest.raises(PeerFault):
-            check_name_untrusted(agent, name)
+            movable_folders(agent, ()).check_name_untrusted(name)
 
 
 def test_an_installation_that_was_cut_off_is_completed_and_replaces_nothing(tmp_path: Path):
-    source, target = (AgentFolders("claude", [tmp_path / name]) for name in "ab")
+    source, target = (ClaudeFolders([tmp_path / name]) for name in "ab")
     main = write(tmp_path / f"a/projects/x/{SESSION}.jsonl", said("1"), said("2"))
     write(main.with_suffix("") / "subagents/agent-a1.jsonl", said("3"))
     result = write(main.with_suffix("") / "tool-results/long.txt", {"first": 1})
@@ -76,14 +79,14 @@ def test_an_installation_that_was_cut_off_is_completed_and_replaces_nothing(tmp_
 def test_a_fork_of_codex_is_read_with_the_history_in_its_parents_file(tmp_path: Path):
     parent = rollout(tmp_path, OTHER, {"n": 1}, {"n": "after the fork"})
     base = {"thread_id": OTHER, "end_byte_offset": parent.read_bytes().index(b'{"n": "after')}
-    lines = AgentFolders("codex", [tmp_path]).read(rollout(tmp_path, SESSION, {"n": 2}, history_base=base))
+    lines = CodexFolders([tmp_path]).read(rollout(tmp_path, SESSION, {"n": 2}, history_base=base))
     assert [json.loads(line).get("n") for line in lines] == [None, 1, 2]
     with pytest.raises(Refused, match="forks"):
-        list(AgentFolders("codex", [tmp_path]).read(rollout(tmp_path, OTHER, history_base=base)))
+        list(CodexFolders([tmp_path]).read(rollout(tmp_path, OTHER, history_base=base)))
 
 
 def test_a_sub_agent_of_codex_cannot_take_the_id_of_another_session(tmp_path: Path):
-    folders = AgentFolders("codex", [tmp_path])
+    folders = CodexFolders([tmp_path])
     rollout(tmp_path, OTHER, session_id=OTHER)
     rollout(tmp_path, HELPER, session_id=SESSION)
     folders.check_free(SESSION, [MAIN, HELPER])
@@ -93,7 +96,7 @@ def test_a_sub_agent_of_codex_cannot_take_the_id_of_another_session(tmp_path: Pa
 
 
 def test_a_session_that_codex_has_loaded_is_seen(tmp_path: Path):
-    folders = AgentFolders("codex", [tmp_path])
+    folders = CodexFolders([tmp_path])
     with write(tmp_path / f"thread-writer-locks/{SESSION}.lock").open() as lock:
         assert not folders.is_loaded(SESSION)
         fcntl.flock(lock, fcntl.LOCK_EX)
@@ -101,7 +104,7 @@ def test_a_session_that_codex_has_loaded_is_seen(tmp_path: Path):
 
 
 def test_default_mode_keeps_stricter_settings_of_codex_only(tmp_path: Path):
-    folders = AgentFolders("codex", [tmp_path])
+    folders = CodexFolders([tmp_path])
     (tmp_path / "config.toml").write_text('approval_policy = "never"\nsandbox_mode = "danger-full-access"')
     assert folders.default_mode() == ("--ask-for-approval", "on-request", "--sandbox", "workspace-write")
     (tmp_path / "config.toml").write_text('approval_policy = "untrusted"\nsandbox_mode = "read-only"')
@@ -109,11 +112,11 @@ def test_default_mode_keeps_stricter_settings_of_codex_only(tmp_path: Path):
 
 
 def test_limits_refuse_and_never_cut(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
-    folders, main = AgentFolders("claude", [tmp_path]), write(tmp_path / f"projects/x/{SESSION}.jsonl", said("1"))
-    monkeypatch.setattr(transcripts, "LINE_BYTES_MAX", 10)
+    folders, main = ClaudeFolders([tmp_path]), write(tmp_path / f"projects/x/{SESSION}.jsonl", said("1"))
+    monkeypatch.setattr(move_files, "LINE_BYTES_MAX", 10)
     with pytest.raises(Refused, match="one of its rows"):
         list(folders.read(main))
-    monkeypatch.setattr(transcripts, "CONVERSATION_BYTES_MAX", 10)
+    monkeypatch.setattr(move_files, "CONVERSATION_BYTES_MAX", 10)
     with pytest.raises(Refused, match="it is larger"):
         folders.files(SESSION, ())
 
@@ -125,7 +128,7 @@ def test_the_ids_of_forks_differ():
 
 
 def test_a_sender_cannot_name_another_plan_and_a_secret_one_stays(tmp_path: Path):
-    source, target = (AgentFolders("claude", [tmp_path / name]) for name in "ab")
+    source, target = (ClaudeFolders([tmp_path / name]) for name in "ab")
     write(tmp_path / f"a/projects/x/{SESSION}.jsonl", said("1") | {"slug": "taken"})
     plan, foreign = (write(tmp_path / f"{name}/plans/taken.md", {"of": name}) for name in "ab")
     history = write(tmp_path / f"a/file-history/{SESSION}/x@v1", {}).parent

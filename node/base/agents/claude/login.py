@@ -1,0 +1,95 @@
+"""Finds the credentials with which Claude Code works in a task."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from typing import Any
+
+from node.base.agents.credentials import (
+    KEY_HELPER,
+    KEYCHAIN,
+    RUN_OUT,
+    Login,
+    LoginSource,
+    key_of,
+    login_file_for_task,
+    optional_integer,
+    read_login_file,
+    required_text,
+)
+from node.base.system.processes import DARWIN
+
+LOGIN_FILE = ".credentials.json"
+KEYS = tuple((name, name) for name in ("CLAUDE_CODE_OAUTH_TOKEN", "ANTHROPIC_AUTH_TOKEN", "ANTHROPIC_API_KEY"))
+ADDRESS = "ANTHROPIC_BASE_URL"
+
+
+def find_login(source: LoginSource) -> Login:
+    """Choose among the user's credentials.
+
+    The login is preferred to an API key in the node's environment, since users who pay for both want the login used
+    first. The variables in the settings count as environment. An expired login is not replaced by the key either: it is
+    renewed, and until then no task runs. A token that the user has stored for tasks is preferred to both, and a key
+    with the address of an own server to all.
+    """
+    variables, has_helper = claude_settings(read_login_file(source.folder, "settings.json"))
+    key = key_of(KEYS, ADDRESS, {**source.environ, **variables})
+    if ADDRESS in key:
+        return Login(env=key)
+    if token := subscription_token(read_login_file(source.token_file)):
+        return Login(env={"CLAUDE_CODE_OAUTH_TOKEN": token})
+    login_file, why_not = task_login(read_login_file(source.folder, LOGIN_FILE), source.now_ms)
+    if login_file or why_not == RUN_OUT:
+        return Login(login_file, why_not=why_not)
+    if own_key := console_key(read_login_file(source.environ.get("CLAUDE_CONFIG_DIR") or source.home, ".claude.json")):
+        return Login(env={"ANTHROPIC_API_KEY": own_key})
+    if key:
+        return Login(env=key)
+    if has_helper:
+        return Login(why_not=KEY_HELPER)
+    return Login(why_not=KEYCHAIN if DARWIN else why_not)
+
+
+def task_login(data: bytes, now_ms: int) -> tuple[bytes, str]:
+    """Create a task's login file from the user's own, as :func:`login_file_for_task` describes."""
+    return login_file_for_task(_without_renewal, data, now_ms)
+
+
+def _without_renewal(found: Any) -> tuple[object, int | None]:
+    held = found["claudeAiOauth"]
+    kept = {name: held[name] for name in ("expiresAt", "scopes", "subscriptionType", "rateLimitTier") if name in held}
+    return {
+        "claudeAiOauth": {**kept, "accessToken": required_text(held["accessToken"]), "refreshToken": None}
+    }, optional_integer(kept.get("expiresAt"))
+
+
+def claude_settings(data: bytes) -> tuple[Mapping[str, str], bool]:
+    """Read the variables in a user's settings of Claude Code, and whether a program supplies the API key
+    (``apiKeyHelper``).
+
+    Args:
+        data: Content of ``settings.json``; empty if it does not exist.
+    """
+    try:
+        found = json.loads(data)
+        env = {name: value for name, value in found.get("env", {}).items() if isinstance(value, str)}
+        return env, bool(found.get("apiKeyHelper"))
+    except (ValueError, AttributeError, RecursionError):
+        return {}, False
+
+
+def subscription_token(data: bytes) -> str:
+    """Read a token of ``claude setup-token``, which a terminal may have broken into lines; empty for anything else."""
+    found = re.fullmatch(rb"sk-ant-oat[A-Za-z0-9_-]{1,400}", b"".join(data.split()))
+    return found[0].decode() if found else ""
+
+
+def console_key(data: bytes) -> str:
+    """Return the API key of a Claude Console login from ``.claude.json``; empty without one."""
+    try:
+        key = json.loads(data).get("primaryApiKey")
+    except (ValueError, AttributeError, RecursionError):
+        return ""
+    return key if isinstance(key, str) else ""

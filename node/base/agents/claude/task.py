@@ -1,0 +1,168 @@
+"""Claude Code in a task. It reads only the user's settings, in the task's own home."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from node.base.agents.catalog import HOOK, QUESTIONS
+from node.base.agents.claude.login import ADDRESS, KEYS, LOGIN_FILE, claude_settings, find_login
+from node.base.agents.claude.output import read_line
+from node.base.agents.credentials import Login, LoginSource, read_login_file
+from node.base.agents.parts.task import Command, JobPart, Launch
+from node.base.agents.task_events import Event
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from node.base.agents.config import ConfigFormat
+    from node.base.agents.program_run import ProgramRun
+
+SERVER = r"""
+# MCP server with one tool that never answers. Claude Code requests permissions only if such a tool exists; the hook gives the answer.
+while IFS= read -r line; do
+  id=$(printf '%s' "$line" | sed -nE 's/.*"id":("[^"]*"|[0-9]+).*/\1/p')
+  case $line in
+    *'"method":"tools/call"'* | *'"method":"notifications/'*) continue ;;
+    *'"method":"initialize"'*)
+      found='"result":{"protocolVersion":"2025-06-18","capabilities":{"tools":{}},"serverInfo":{"name":"hivemesh","version":"1"}}' ;;
+    *'"method":"tools/list"'*) found='"result":{"tools":[{"name":"person","description":"Asks a person.","inputSchema":{"type":"object"}}]}' ;;
+    *) found='"error":{"code":-32601,"message":"not here"}' ;;
+  esac
+  printf '{"jsonrpc":"2.0","id":%s,%s}\n' "$id" "$found"
+done
+"""  # noqa: E501
+_PROMPT_SERVER = {
+    "hivemesh_prompts": {"command": "/bin/sh", "args": ["-c", f'exec /bin/sh "$HOME/{QUESTIONS}/server"']}
+}
+
+
+class _Task(JobPart):
+    keys = KEYS
+    address = ADDRESS
+    server = "https://api.anthropic.com"
+    login_file = LOGIN_FILE
+    enter = "claude"
+    leave = "claude auth logout"
+    renew = ("auth", "status")
+    keeps_budget = True
+    asks_permissions = True
+    conversation = "projects/*/{session}.jsonl"
+    restored = "projects/kept/{session}.jsonl"
+    own_files = ("home/.claude.json*", "tmp/claude-*/started", "tmp/claude-*-cwd")
+    review_models = ("opus", "sonnet")
+
+    def login(self, source: LoginSource) -> Login:
+        return find_login(source)
+
+    def reader(self) -> Callable[[Any], list[Event]]:
+        return read_line
+
+    def config(self) -> ConfigFormat:
+        from node.base.agents.claude import collect, install, permissions
+        from node.base.agents.config import ConfigFormat
+
+        return ConfigFormat(
+            collect.denials, collect.collect, install.install, permissions.unreadable_paths, permissions.deny_reading
+        )
+
+    def launch(self, launch: Launch) -> Command:
+        return Command(_arguments(launch), _home_files(launch))
+
+    def environment(self, temporary: str) -> dict[str, str]:
+        switched_on = (
+            "DISABLE_TELEMETRY",
+            "DISABLE_ERROR_REPORTING",
+            "DISABLE_AUTOUPDATER",
+            "CLAUDE_CODE_DISABLE_NONESSENTIAL_TRAFFIC",
+        )
+        return {
+            **dict.fromkeys(switched_on, "1"),
+            "CLAUDE_CODE_MCP_TOOL_IDLE_TIMEOUT": "0",
+            "CLAUDE_CODE_TMPDIR": temporary,
+        }
+
+    def secrets(self, login: Login) -> tuple[str, ...]:
+        tokens = [json.loads(login.file)["claudeAiOauth"]["accessToken"]] if login.file else []
+        return (*super().secrets(login), *tokens)
+
+    async def list_models(self, program: str, environ: Mapping[str, str], folder: Path) -> bytes:
+        from node.base.agents.claude.ask import list_models
+
+        return await list_models(program, lambda temporary: {**environ, **self.environment(temporary)})
+
+    async def without_tools(self, program: ProgramRun, login: Login, folder: Path) -> tuple[Sequence[str], str] | None:
+        from node.base.agents.claude.ask import without_tools
+
+        return await without_tools(program, login)
+
+    def replaces_keys(self, login: Login) -> bool:
+        return bool(login.file or login.env)
+
+    def variables_in_settings(self, folder: Path) -> Mapping[str, str]:
+        return claude_settings(read_login_file(str(folder), "settings.json"))[0]
+
+
+def _arguments(launch: Launch) -> list[str]:
+    """Build the arguments. The hooks are among them, because the agent could change a file of settings."""
+    spec, hooks, resume, installed = launch.spec, launch.hooks, launch.resume, launch.installed
+    server = launch.tools.server if launch.tools else ()
+    servers = _PROMPT_SERVER | ({"hivemesh": {"command": server[0], "args": list(server[1:])}} if server else {})
+    settings = {
+        **installed.fixed_settings,
+        "disableAllHooks": False,
+        "hooks": {event: [{"hooks": [dict(hook)]}] for event, hook in hooks.items()},
+    }
+    if server:
+        settings["permissions"] = {**settings.get("permissions", {}), "allow": ["mcp__hivemesh"]}
+    words = [
+        "-p",
+        "--output-format",
+        "stream-json",
+        "--verbose",
+        "--setting-sources",
+        "user",
+        "--permission-mode",
+        "acceptEdits",
+    ]
+    words += [
+        "--strict-mcp-config",
+        "--mcp-config",
+        json.dumps({"mcpServers": servers}),
+        "--permission-prompt-tool",
+        "mcp__hivemesh_prompts__person",
+    ]
+    words += [*installed.options, "--settings", json.dumps(settings, ensure_ascii=False)]
+    words += ["--model", spec.model] if spec.model else []
+    words += ["--effort", spec.effort] if spec.effort else []
+    words += ["--max-budget-usd", f"{spec.budget_cents / 100:.2f}"] if spec.budget_cents else []
+    return words + (["--resume", resume] if resume else [])
+
+
+def _home_files(launch: Launch) -> dict[str, bytes]:
+    """Create the settings, and the hook for permission requests."""
+    from node.base.agents.claude.install import SETTINGS_FILE, UNPROMPTED
+
+    installed, wait_s = launch.installed, launch.wait_s
+    rules = UNPROMPTED if launch.unprompted else launch.spec.rules
+    # The hook stops waiting by itself, long before the agent would end it.
+    asks = {
+        "type": "command",
+        "command": f'exec /bin/sh "$HOME/{QUESTIONS}/ask" {int(wait_s)}',
+        "timeout": int(wait_s * 2),
+    }
+    allow = [*rules, *installed.user_settings.get("permissions", {}).get("allow", ())]
+    settings = {
+        **installed.user_settings,
+        "permissions": {"allow": allow, "additionalDirectories": list(launch.trees)},
+        "hooks": {"PermissionRequest": [{"matcher": "", "hooks": [asks]}]},
+    }
+    return {
+        SETTINGS_FILE: json.dumps(settings).encode(),
+        f"{QUESTIONS}/ask": HOOK.encode(),
+        f"{QUESTIONS}/server": SERVER.encode(),
+    }
+
+
+PART = _Task()

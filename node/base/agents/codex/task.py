@@ -1,0 +1,120 @@
+"""Codex in a task. It ignores the settings of a project that is not trusted."""
+
+from __future__ import annotations
+
+import hashlib
+import json
+import re
+from collections.abc import Callable, Mapping, Sequence
+from typing import TYPE_CHECKING, Any
+
+from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, find_login
+from node.base.agents.codex.output import read_line
+from node.base.agents.credentials import Login, LoginSource
+from node.base.agents.parts.task import Command, Handler, JobPart, Launch
+from node.base.agents.task_events import Event
+
+if TYPE_CHECKING:
+    from pathlib import Path
+
+    from node.base.agents.config import ConfigFormat
+    from node.base.agents.program_run import ProgramRun
+
+
+class _Task(JobPart):
+    keys = KEYS
+    address = ADDRESS
+    server = "https://api.openai.com/v1"
+    login_file = LOGIN_FILE
+    enter = "codex login"
+    leave = "codex logout"
+    renew = ("mcp", "list")
+    usage_in_transcripts = True
+    conversation = "sessions/*/*/*/*{session}.jsonl"
+    restored = "sessions/2026/01/01/rollout-2026-01-01T00-00-00-{session}.jsonl"
+    own_files = ("tmp/codex-*",)
+    review_models = ("gpt-6.2-astra", "gpt-6.2-sol")
+    model_names = "gpt|codex|o[0-9]"
+
+    def login(self, source: LoginSource) -> Login:
+        return find_login(source)
+
+    def reader(self) -> Callable[[Any], list[Event]]:
+        return read_line
+
+    def config(self) -> ConfigFormat:
+        from node.base.agents.codex import collect, install, profiles
+        from node.base.agents.config import ConfigFormat
+
+        return ConfigFormat(
+            collect.denials, collect.collect, install.install, profiles.unreadable_paths, profiles.deny_reading
+        )
+
+    def launch(self, launch: Launch) -> Command:
+        return Command(_arguments(launch))
+
+    def secrets(self, login: Login) -> tuple[str, ...]:
+        found = json.loads(login.file or b"{}")
+        held = found.get("tokens") or found
+        tokens = (held.get(name) for name in ("access_token", "id_token", "OPENAI_API_KEY"))
+        return (*super().secrets(login), *(one for one in tokens if isinstance(one, str)))
+
+    def works_with_placeholders(self, login: Login) -> bool:
+        return b'"tokens"' not in login.file  # It reads the account from the token of a ChatGPT login.
+
+    async def list_models(self, program: str, environ: Mapping[str, str], folder: Path) -> bytes:
+        from node.base.agents.codex.ask import list_models
+
+        return await list_models(program, environ, folder)
+
+    async def without_tools(self, program: ProgramRun, login: Login, folder: Path) -> tuple[Sequence[str], str] | None:
+        from node.base.agents.codex.ask import without_tools
+
+        return await without_tools(program, login, folder)
+
+
+def _arguments(launch: Launch) -> list[str]:
+    spec, tools, resume, env = launch.spec, launch.tools, launch.resume, {**launch.environ, **launch.login.env}
+    words = [
+        "exec",
+        "--json",
+        "--skip-git-repo-check",
+        "--sandbox",
+        "danger-full-access" if launch.sandboxed else "workspace-write",
+    ]
+    words += [word for path in launch.writable for word in ("--add-dir", path)]
+    # Without --cd a resumed conversation runs its commands in the directory of the earlier task, which is gone.
+    words += ["--cd", launch.start, "-c", 'approval_policy="never"']
+    words += ["-c", "check_for_update_on_startup=false", "-c", "analytics.enabled=false"]
+    words += ["-c", "features.hooks=true", "-c", codex_hooks(launch.hooks), *launch.installed.options]
+    if tools and (server := tools.server):
+        command, arguments = (json.dumps(value, ensure_ascii=False) for value in (server[0], server[1:]))
+        words += [
+            "-c",
+            f"mcp_servers.hivemesh={{command={command},args={arguments},tool_timeout_sec={tools.call_s},"
+            f'default_tools_approval_mode="approve"}}',
+        ]
+    words += ["-c", f"openai_base_url={json.dumps(env[ADDRESS])}"] if ADDRESS in env else []
+    words += ["--model", spec.model] if spec.model else []
+    words += ["-c", f"model_reasoning_effort={json.dumps(spec.effort)}"] if spec.effort else []
+    return [*words, *(["resume", resume] if resume else []), "-"]
+
+
+def codex_hooks(handlers: Mapping[str, Handler]) -> str:
+    """Write the setting that gives Codex one hook an event and trusts each by its hash; the option that trusts all
+    hooks could also trust the tree's.
+    """
+    hooks, states = [], []
+    for event, handler in handlers.items():
+        name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", event).lower()
+        identity = {"event_name": name, "hooks": [{**handler, "async": False}]}
+        digest = hashlib.sha256(
+            json.dumps(identity, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
+        ).hexdigest()
+        fields = ",".join(f"{key}={json.dumps(value, ensure_ascii=False)}" for key, value in handler.items())
+        hooks.append(f"{event}=[{{hooks=[{{{fields}}}]}}]")
+        states.append(f'"/<session-flags>/config.toml:{name}:0:0"={{enabled=true,trusted_hash="sha256:{digest}"}}')
+    return f"hooks={{{','.join(hooks)},state={{{','.join(states)}}}}}"
+
+
+PART = _Task()
