@@ -11,7 +11,7 @@ import pytest
 from tests.browser.fleet import Agent, start_machines
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser, open_browser
-from tests.fakes.phones import Authority
+from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
 from tests.process.nodes import Network
 from tests.process.prompts import reply, verb
@@ -64,3 +64,18 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         assert not page.has("button", "always")
         page.click(".request:not(.over) button", "Deny")
         assert "not on Friday" in reply(hook)["message"]
+
+        page.log_in(laptop)
+        page.go("machines")
+        page.click("button", "Pair a phone")
+        page.click(".consent", "cancel tasks")
+        page.click(".phones button", "Show the code")
+        page.find(".qr img")
+        Visitor(browser.evaluate("document.querySelector('.qr').href"), authority).login()
+        page.find(".phones", "Paired phone")
+        page.click(".phones button", "Revoke")
+        page.confirm()
+        page.lacks(".phones", "pixel")
+        assert [(one["name"], one["say"], one["manage"]) for one in verb(laptop, "phone.list")] == [
+            ("phone", False, True)
+        ]

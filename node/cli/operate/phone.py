@@ -109,7 +109,8 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, may_say: 
     """Describe a way, by default the best, and ask at most one question; returns the arguments for ``phone``."""
     offer: Any = call(console.home, "phone.way", way, timeout_s=None)
     for paragraph in offer["text"]:
-        console.warn(f"{shown(paragraph)}\n")
+        console.warn(shown(paragraph))
+        console.warn("")
     if may_ask and not offer["text"]:
         may_say = may_say or console.ask("May this phone also answer questions and write to agents?")
     elif may_ask:
@@ -170,7 +171,7 @@ def _print_code(found: Mapping[str, Any], console: Console) -> None:
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
     if fingerprint := found.get("fingerprint"):
         console.warn("at the browser's warning, compare the certificate's SHA-256 fingerprint:")
-        console.warn(f"  {fingerprint[:47]}\n  {fingerprint[48:]}")
+        console.warn(f"  {fingerprint[:47]}\n  {fingerprint[48:]}", quotes=True)
     if found.get("say"):
         console.note("whoever scans it can write to your agents as you")
 

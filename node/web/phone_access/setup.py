@@ -9,6 +9,7 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, TypeVar
 
+import msgspec
 import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
@@ -77,7 +78,7 @@ class Setup:
             except MeshError as error:
                 if relay.is_mere_relay:
                     notes.append(f"Your relay cannot be used: {error.message}; {error.hint}".removesuffix("; "))
-        return self._offer_lan("", notes or ["A relay adds these; see: hivemesh help phone"])
+        return self._offer_lan("", notes or ["With a relay you get all three; see: hivemesh help phone"])
 
     async def _offer_relay(self, relay: Member, call: Call) -> dict[str, Any]:
         way = self._relay_way(relay, call)
@@ -145,7 +146,9 @@ class Setup:
 
 
 def _saved(path: Path, kind: type[Way]) -> StateFile[Way | None]:
-    return StateFile(str(path), None, lambda fields: kind(**fields), lambda way: asdict(way) if way else None)
+    return StateFile(
+        str(path), None, lambda fields: msgspec.convert(fields, kind), lambda way: asdict(way) if way else None
+    )
 
 
 async def open_setup(node: Node, nursery: Supervisor) -> Setup:

@@ -78,6 +78,12 @@ function tally(rows) {
   return h("p.tally", counts.map(([status, number, label]) => h("span", dot(number ? status : ""), h("b", number), label)));
 }
 
+function onRelay() {
+  const members = state.peers.filter((one) => one.mine && one.state === "live" && one.roles.includes("member")).slice(0, 3).map((one) => one.name);
+  return state.status.mesh.roles.join() === "relay" &&
+    empty("This machine only relays", `It cannot see your sessions. Open the dashboard on ${members.join(" or ") || "one of your other machines"}.`);
+}
+
 export function sessionsView(node, id, part) {
   const isChosen = (row) => row.node === node && [row.session, row.terminal].includes(id);
   const present = state.sessions.map(withRequests);
@@ -89,7 +95,7 @@ export function sessionsView(node, id, part) {
   const chosen = known.find(isChosen);
   const rows = matching("sessions", withEnded ? known : present, texts).toSorted(inOrder);
   const wanted = draft("sessions").trim();
-  const none = !wanted && (unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there."));
+  const none = !wanted && (onRelay() || unheard(away(), "sessions") || empty("No sessions yet", "Start Claude Code or Codex on one of your machines. To answer their prompts here, run ", h("code", "hivemesh init"), " there."));
   const toggle = button("Older", () => ((withEnded = !withEnded), redraw()), { class: "toggle", "aria-pressed": String(withEnded) });
   return [
     h("div.pane.master",

@@ -11,6 +11,7 @@ from importlib import import_module
 from pathlib import Path
 from typing import Any
 
+import msgspec
 import trio
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
@@ -76,7 +77,9 @@ class Certificates:
 
     def __init__(self, folder: Path, ports: RemotePorts) -> None:
         self._file, self._account_file, self._ports = folder / "relay.pem", folder / "account.pem", ports
-        self._attempts = StateFile(str(folder / "orders.json"), Attempts(), lambda fields: Attempts(**fields), asdict)
+        self._attempts = StateFile(
+            str(folder / "orders.json"), Attempts(), lambda fields: msgspec.convert(fields, Attempts), asdict
+        )
         self._advised_ms: int | None = None
         self._advice_due_ms = 0
         self.current: Certificate | None = None

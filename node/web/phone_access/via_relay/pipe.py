@@ -12,7 +12,7 @@ from mesh.base.ports import Channel
 
 PIECE_BYTES = 32 * 1024
 BYTES_S = 1 << 20
-"""Bytes a second in each direction of a connection; a faster sender waits."""
+"""Bytes a second that each end takes from its socket; a faster sender waits."""
 IDLE_S = 330.0
 """Seconds without a byte after which a connection is closed; a request may take 300."""
 SEND_S = 20.0

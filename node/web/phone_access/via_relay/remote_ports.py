@@ -37,8 +37,8 @@ def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
         message = f"{relay} may not open {port}"
         hint = (
             f"to let its users open ports from {state.port} up, run there: "
-            f"echo net.ipv4.ip_unprivileged_port_start={state.port} | sudo tee /etc/sysctl.d/50-hivemesh.conf "
-            "| sudo sysctl -p -"
+            f"`echo net.ipv4.ip_unprivileged_port_start={state.port} | sudo tee /etc/sysctl.d/50-hivemesh.conf "
+            "| sudo sysctl -p -`"
         )
     elif state.refusal == "taken":
         message = f"another program on {relay} uses {port}"
