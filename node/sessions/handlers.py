@@ -18,7 +18,7 @@ from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
 from mesh.records.kinds import SESSION
-from node.base.agents.extras import QUOTAS
+from node.base.agents.registry import names_with
 from node.base.agents.transcript import encodable
 from node.base.messages.sessions import (
     DIFF_REVISION,
@@ -380,7 +380,7 @@ class SessionHandlers:
 def no_session(row: dict[str, Any]) -> Usage:
     """Explain why the row of a terminal has no session; Codex begins one only at its first prompt."""
     name, id_ = row["terminal_name"], row["terminal"][:8]
-    if row["agent"] in QUOTAS and row["status"] != "ended":
+    if row["agent"] in names_with("hook") and row["status"] != "ended":
         return Usage(
             f"the agent in the terminal {name} has no session yet",
             reason=NOT_FOUND,

@@ -21,8 +21,8 @@ from mesh.base.errors import Damaged, OurFault
 from mesh.link.ticks import next_tick
 from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.pricing import PRICES, PriceTable
+from node.base.agents.registry import names_with
 from node.hooks.event import HookEvent
-from node.hooks.protocol import EVENTS
 from node.sessions.processes.openers import Openers
 from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, ProcessLook
@@ -303,7 +303,7 @@ class Watcher:
 
     def terminal_closes(self, session: str) -> None:
         """Note that the terminal of a session is about to be closed, so that its end is no surprise."""
-        for agent in EVENTS:
+        for agent in names_with("hook"):
             if (log := self._listing.log((agent, session))) is not None:
                 log.close(self._clock().wall_ms)
 
@@ -313,7 +313,7 @@ class Watcher:
         An agent that resumes a session leaves no trace until its first dialogs are answered, so no check of the
         processes sees it come or go.
         """
-        if agent in EVENTS:
+        if agent in names_with("hook"):
             self._load_missing((agent, session))
             self._listing.note_gone((agent, session), self._clock().wall_ms)
             self._due.set()
@@ -455,7 +455,7 @@ class Watcher:
         def look() -> tuple[ProcessLook, dict[str, int]]:
             if self._shared is not None:
                 self._shared.take(started_ms, heard_ms, self._clock().wall_ms)
-            expected = {agent: at_ms for agent in EVENTS if (at_ms := self._hooks_since(agent)) is not None}
+            expected = {agent: at_ms for agent in names_with("hook") if (at_ms := self._hooks_since(agent)) is not None}
             retries: dict[str, int] = {}
             for agent, sessions in thinking.items():
                 retries |= sessions_of(agent).retries(self._folders.get(agent, ()), sessions, now.wall_ms)

@@ -1,8 +1,8 @@
 """Sample homes of agents with their true token totals, and a reader of homes for tests.
 
-``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0 and opencode 1.19.5 against a local
-stand-in for their models. Paths are renamed, and long texts and the inner objects of bookkeeping lines are cut. The
-other homes are made here.
+``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0, Copilot CLI 1.0.102 and opencode
+1.19.5 against a local stand-in for their models. ``opencode2.sql`` is a database of 1.19.5 that 2.2.5 has taken over.
+Paths are renamed, and long texts and the inner objects of bookkeeping lines are cut. The other homes are made here.
 """
 
 from __future__ import annotations
@@ -20,6 +20,7 @@ from pathlib import Path
 from hive.redaction.redact import redact
 from mesh.base.clock import Now
 from mesh.base.db import Database
+from node.base.agents.registry import names_with
 from node.base.agents.transcript import Row
 from node.sessions.transcripts import store
 from node.sessions.transcripts.ingest import ReadPass, Transcripts
@@ -30,7 +31,7 @@ from tests.fakes.transcripts import START_MS, Claude, claude_usage
 
 RECORDED = Path(__file__).with_name("recorded")
 CCUSAGE = shutil.which("ccusage", path=PLACES)
-AGENTS = ("claude", "codex", "gemini", "opencode")
+AGENTS = names_with("sessions")
 Tokens = tuple[int, ...]
 """Input, output, cache read and cache write."""
 
@@ -40,7 +41,7 @@ class Home:
 
     def __init__(self, folder: Path) -> None:
         self.folder = folder
-        self.claude, self.codex, self.gemini, self.opencode = (folder / agent for agent in AGENTS)
+        self.claude, self.codex, self.opencode = folder / "claude", folder / "codex", folder / "opencode"
         self.now = Now(START_MS, 0.0)
         self.open()
 
@@ -86,11 +87,11 @@ def ccusage_tokens(claude: Path) -> Tokens:
     return tuple(totals[f"{name}Tokens"] for name in ("input", "output", "cacheRead", "cacheCreation"))
 
 
-def recorded(folder: Path) -> None:
+def recorded(folder: Path, opencode: str = "opencode.sql") -> None:
     shutil.copytree(RECORDED, folder, dirs_exist_ok=True)
     (folder / "opencode").mkdir()
     with closing(sqlite3.connect(folder / "opencode/opencode.db")) as database:
-        database.executescript(f"PRAGMA journal_mode=WAL; BEGIN; {(RECORDED / 'opencode.sql').read_text()} COMMIT")
+        database.executescript(f"PRAGMA journal_mode=WAL; BEGIN; {(RECORDED / opencode).read_text()} COMMIT")
 
 
 def _two_replies() -> Claude:

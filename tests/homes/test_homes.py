@@ -114,7 +114,7 @@ async def test_sessions_in_terminals_with_titles_refusals_and_failures(real):
         ("touch y", "approve"),
     }
     assert [(one.subject, one.verdict) for one in answers if one.agent == "opencode"] == [("touch z", "deny")]
-    assert len(store.sessions_since(real.database.reader, 0, 99)) == 9
+    assert len(store.sessions_since(real.database.reader, 0, 99)) == 11
 
 
 async def test_reading_while_the_files_grow_gives_the_same_sessions(real, tmp_path_factory):
@@ -136,7 +136,7 @@ async def test_reading_while_the_files_grow_gives_the_same_sessions(real, tmp_pa
                 whole.helpers,
                 0,
             )
-        assert len(store.sessions_since(growing.database.reader, 0, 99)) == 9
+        assert len(store.sessions_since(growing.database.reader, 0, 99)) == 11
 
 
 async def test_exit_after_an_interruption_is_no_prompt_and_notes_are_no_title(home):
@@ -232,7 +232,11 @@ def test_a_bad_value_in_any_field_costs_only_that_field(tmp_path, value):
                     reducer.apply(row)
                     assert "\\ud83d" not in repr(row), path
                 encode(reducer.freeze(str))
-                if whole[0].usage and not counted & set(path[-2:]) and path not in (("message",), ("payload",)):
+                if (
+                    whole[0].usage
+                    and not counted & set(path[-2:])
+                    and path not in (("message",), ("payload",), ("data",))
+                ):
                     assert rows[0].usage.output == whole[0].usage.output, path
     recorded(tmp_path)
     with closing(sqlite3.connect(tmp_path / "opencode/opencode.db")) as database:
@@ -300,7 +304,7 @@ async def test_a_long_opencode_session_is_read_in_parts_and_its_database_stays_a
     recorded(home.folder)
     before = (home.opencode / "opencode.db").read_bytes()
     assert len(await home.read()) == 4
-    assert (home.tokens("opencode", OPENCODE)[1], home.session(OPENCODE).seen.costs[0].micro) == (140, 61_458)
+    assert (home.tokens("opencode", OPENCODE)[1], home.session(OPENCODE).seen.costs[0].micro) == (140, 80_532)
     assert (home.opencode / "opencode.db").read_bytes() == before
 
 
@@ -417,6 +421,10 @@ def minimal(home, agent, sent="3", at=START_MS):
             "tmp/p/chats/a.jsonl",
             {"sessionId": "s"},
             {"type": "gemini", "id": "m", "tokens": {"input": "SENT", "output": 4}},
+        ),
+        "copilot": (
+            "session-state/s/events.jsonl",
+            {"type": "session.usage_record", "id": "m", "data": {"usage": {"inputTokens": "SENT", "outputTokens": 4}}},
         ),
     }[agent]
     text = "".join(json.dumps(line | {"timestamp": stamp(at)}) + "\n" for line in lines)

@@ -30,10 +30,11 @@ QUESTION_TOOLS = frozenset(
 """Tools that ask the user a question instead of a permission; the hive learns nothing from the answers."""
 
 _EDIT_TOOLS = frozenset(
-    {"Edit", "MultiEdit", "Write", "NotebookEdit", "replace", "write_file", "edit", "multiedit", "write"}
+    {"Edit", "MultiEdit", "Write", "NotebookEdit", "replace", "write_file", "edit", "multiedit", "write", "create"}
 )
 _PATCH_TOOLS = frozenset({"apply_patch", "patch", "exec_command"})
-_OLD, _NEW = ("old_string", "oldString"), ("new_string", "newString", "content", "new_source")
+_OLD = ("old_string", "oldString", "old_str")
+_NEW = ("new_string", "newString", "new_str", "content", "new_source", "file_text")
 _PATCH_PATH = re.compile(r"^\*\*\* (?:(?:Add|Update|Delete) File|Move to): ([^\r\n]+)", re.MULTILINE)
 
 
@@ -71,7 +72,7 @@ def _patch(tool: str, arguments: dict[str, Any]) -> str:
 def edited_paths(tool: str, arguments: dict[str, Any]) -> tuple[str, ...]:
     """Return the files that a call of any agent's editing tool changes, as written there; they may be relative."""
     if tool in _EDIT_TOOLS:
-        path = _first(arguments, "file_path", "filePath", "notebook_path")
+        path = _first(arguments, "file_path", "filePath", "notebook_path", "path")
         return (path[:PATH_CHARS_MAX],) if path else ()
     if tool in _PATCH_TOOLS:
         return tuple(

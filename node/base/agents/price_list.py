@@ -59,6 +59,14 @@ gemini-3.8-flash    0.75   3.75    0.075       -         -
 gemini-3.7-flash    0.75   3.75    0.075       -         -
 gemini-3.6-flash    0.75   3.75    0.075       -         -
 gemini-3.5-flash    1.50   9       0.15        -         -
+gemini-3.5-flash-lite    0.30  2.50  0.03      -         -
+gemini-3.1-pro-preview   2     12    0.20      -         -
+gemini-3.1-pro-preview-customtools  2     12    0.20   -  -
+gemini-3.1-flash-lite               0.25  1.50  0.025  -  -
+gemini-3.1-flash-lite-preview       0.25  1.50  0.025  -  -
+gemini-3-flash-preview   0.50  3     0.05      -         -
+gemini-2.5-flash-lite    0.10  0.40  0.01      -         -
+gemini-2.5-pro      1.25   10      0.125       -         -
 gemini-2.5-flash    0.30   2.50    0.03        -         -
 gpt-6-cyber         20     100     2           25        -
 gpt-5.6-cyber       12.50  75      1.25        15.625    -
@@ -87,6 +95,7 @@ _GPT_LONG = (
     *("gpt-6.3-astra", "gpt-6.2-astra", "gpt-6.2-sol", "gpt-6.1-sol", "gpt-6.1-terra", "gpt-6-astra", "gpt-6-sol"),
     *("gpt-6-luna", "gpt-5.6", "gpt-5.6-sol", "gpt-5.6-terra", "gpt-5.6-luna", "gpt-5.5", "gpt-5.4"),
 )
+_GEMINI_LONG = ("gemini-3.1-pro-preview", "gemini-3.1-pro-preview-customtools", "gemini-2.5-pro")
 FAST_PCT = {
     **dict.fromkeys(
         ("claude-fable-5-2", "claude-opus-5-6", "claude-opus-5-5", "claude-opus-5", "claude-opus-4-8"), 200
@@ -97,7 +106,11 @@ FAST_PCT = {
     "gpt-5-mini": 180,
 }
 """Price of a model's fast mode, in percent of its standard price."""
-LONG = {"claude-haiku-5-5": (100_000, 500, 500), **dict.fromkeys(_GPT_LONG + _PREMIUM_LONG, (272_000, 200, 150))}
+LONG = {
+    "claude-haiku-5-5": (100_000, 500, 500),
+    **dict.fromkeys(_GPT_LONG + _PREMIUM_LONG, (272_000, 200, 150)),
+    **dict.fromkeys(_GEMINI_LONG, (200_000, 200, 150)),
+}
 """Tokens of a prompt above which the whole request costs more, and the percentages for its input and its output."""
 US_PCT = 110
 """Price of Claude's inference in the United States only, in percent."""

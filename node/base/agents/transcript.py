@@ -161,7 +161,7 @@ class ToolResult:
         failed: The call ended with an error, or was refused.
         text: Start of the output, not redacted.
         subagent: Id of the sub-agent that the call started.
-        ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
+        ran: False if the agent may have dropped the call before its hooks, as with invalid input or an unknown tool.
         output: The whole output, not redacted.
         complete: It ran to its end: it was not refused, stopped, or left running in the background.
         blocked: A hook's script did not let it run, and the output says why.
@@ -231,6 +231,7 @@ class Row(msgspec.Struct, gc=False):
         closed: The agent ended the session in order.
         named: The user chose the title.
         requested: The name by which the agent asked for ``model``.
+        dialog: Id of a call, and whether its permission dialog has opened or closed.
     """
 
     kind: Kind
@@ -271,6 +272,7 @@ class Row(msgspec.Struct, gc=False):
     closed: bool = False
     named: bool = False
     requested: str | None = None
+    dialog: tuple[str, bool] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -333,7 +335,7 @@ def _integer(digits: str) -> int | None:
 
 
 _START = re.compile(
-    rb'\{"(?:parentUuid"|timestamp"|type":"(?:user|assistant|system)"|type": |id":"[\w-]{1,64}","timestamp")'
+    rb'\{"(?:parentUuid"|timestamp"|type":"(?:user|assistant|system|\w+\.\w+)"|type": |id":"[\w-]{1,64}","timestamp")'
 )
 SALVAGE_TRIES_MAX = 8
 """Positions in an unreadable line where a complete record may start; further ones are not tried."""

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import names_with
 from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.home.lock import lock_holder
 from node.cli.agents.everywhere import Machines, ask_machines, print_reach, shared_lines, widening_command
@@ -33,7 +34,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--quota", metavar="PERCENT", help="percent of a subscription's quota instead")
     parser.add_argument("--per", choices=("session", "task", "project", "day", "week"), help="what the amount is for")
     parser.add_argument("--project", metavar="P", help="only this project")
-    parser.add_argument("--agent", choices=("claude", "codex"), help="only this agent")
+    parser.add_argument("--agent", choices=names_with("hook"), help="only this agent")
     parser.add_argument("--then", choices=("ask", "pause", "stop", "end"), help="action at the limit; default: pause")
     parser.add_argument("--remove", action="store_true", help="remove the limit that matches the other options")
     parser.set_defaults(act=_limit)

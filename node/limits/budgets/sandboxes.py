@@ -10,7 +10,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from node.base.agents.catalog import GATE
-from node.base.agents.extras import QUOTAS
+from node.base.agents.registry import names_with
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.pauses import EVERY_SESSION, LIMITS, PAUSES
 from node.limits.budgets.limit_lines import Subject
@@ -114,7 +114,7 @@ class Sandboxes:
             if task.state == "running"
             and task.spec.agent is None
             and not task.spec.access.as_me
-            and any(os.fsdecode(os.path.basename(word)) in QUOTAS for word in task.spec.argv[:1])
+            and any(os.fsdecode(os.path.basename(word)) in names_with("hook") for word in task.spec.argv[:1])
         ]
 
     def tree_limits(self, task: Task) -> list[str]:

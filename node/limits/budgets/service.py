@@ -16,6 +16,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from node.base.agents.extras import QUOTAS
 from node.base.agents.formats import sessions_of
+from node.base.agents.registry import names_with
 from node.base.config.project_names import names_of
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent, HookReply
@@ -235,7 +236,9 @@ class Budgets:
             for one in callers
         ]
         running = (
-            state for key, state in listed.items() if state.alive and key not in self._callers and key[0] in QUOTAS
+            state
+            for key, state in listed.items()
+            if state.alive and key not in self._callers and key[0] in names_with("hook")
         )
         return found + [
             (Subject(state.body.agent, state.body.session, state.body.project), self._own, None) for state in running

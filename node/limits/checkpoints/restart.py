@@ -15,7 +15,7 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused
-from node.hooks.protocol import EVENTS
+from node.base.agents.registry import names_with
 from node.limits.checkpoints.checkpoint import restart_prompt
 from node.limits.checkpoints.service import Checkpoints
 from node.sessions.transcripts.store import Key
@@ -79,8 +79,8 @@ class Restarts:
             raise Refused("it is no session here, or a delegated task, which ends with its turn", reason="no_session")
         if state.body.status == "ended":
             raise Refused("it has ended", reason="ended")
-        if key[0] not in EVENTS or self.checkpoints.of_agent(key[1]):
-            raise Refused("only a person's sessions of Claude Code and Codex have checkpoints", reason="agent")
+        if key[0] not in names_with("hook") or self.checkpoints.of_agent(key[1]):
+            raise Refused("only a person's sessions of agents with hooks have checkpoints", reason="agent")
 
     def _terminal(self, key: Key) -> Terminal | None:
         return next((one for one in self.host.terminals.local() if one.alive and (one.agent, one.session) == key), None)

@@ -16,11 +16,12 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.errors import MeshError, OurFault
 from node.base.agents.formats import sessions_of
+from node.base.agents.registry import names_with
 from node.base.agents.transcript import BadLine, Kind, Row
 from node.base.journal.journal import Journal
 from node.base.supervisor import Supervisor
 from node.hooks.event import HookEvent, HookReply
-from node.hooks.protocol import EVENTS, SESSION_START, USER_PROMPT
+from node.hooks.protocol import SESSION_START, USER_PROMPT
 from node.hooks.server import Hooks, ReplyRank
 from node.limits.checkpoints.checkpoint import Checkpoint, build_checkpoint, checkpoint_text, restart_token
 from node.limits.checkpoints.store import FILES_MAX, CheckpointStore
@@ -185,7 +186,7 @@ class Checkpoints:
                 full = {
                     (body.agent, body.session)
                     for body in bodies
-                    if (body.context_pct or 0) >= FULL_PCT and body.agent in EVENTS
+                    if (body.context_pct or 0) >= FULL_PCT and body.agent in names_with("hook")
                 }
                 for key in full - before:
                     self._save_soon(key, "context")
@@ -206,6 +207,8 @@ class Checkpoints:
 
 def _read_rows(agent: str, path: str) -> list[Row]:
     """Read the events at both ends of a transcript."""
+    if sessions_of(agent).database_name:
+        return last_rows(agent, path, HEAD_BYTES + TAIL_BYTES)
     rows: list[Row] = []
     with suppress(OSError, BadLine), open_transcript(path) as file:
         head = file.read(HEAD_BYTES + TAIL_BYTES + 1) if file else b""

@@ -14,7 +14,7 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, MeshError, Refused, 
 from mesh.base.ids import find_by_id
 from mesh.base.names import base32, typed_project
 from mesh.base.ports import Member
-from node.base.agents.extras import QUOTAS
+from node.base.agents.registry import names_with
 from node.base.messages.hold import FLEET, MACHINE, PROJECT, REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldEnd
 from node.base.operations.call import Call
 from node.base.peers.rights import BRAKE, roles_for
@@ -118,7 +118,7 @@ class HoldHandlers:
     def _pausable_sessions(self) -> list[str]:
         """List ``AGENT:SESSION`` of the running sessions whose hooks can pause them; a delegated agent has no holds."""
         running = (row for row in self.sessions() if row["session"] and row["status"] != "ended" and not row["task"])
-        targets = {f"{row['agent']}:{row['session']}" for row in running if row["agent"] in QUOTAS}
+        targets = {f"{row['agent']}:{row['session']}" for row in running if row["agent"] in names_with("hook")}
         return sorted(one for one in targets if one == plain(one, TARGET_BYTES_MAX))
 
     def _find_session(self, text: str) -> str:

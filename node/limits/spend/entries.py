@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping
+from collections.abc import Container, Iterable, Mapping
 from dataclasses import dataclass, replace
 
 from mesh.base.printable import escaped
@@ -36,11 +36,15 @@ def name_of(text: str) -> str:
     return fit(escaped(text), NAME_BYTES_MAX)
 
 
-def priced(tallies: Iterable[tuple[int, ModelTotal]], table: PriceTable) -> dict[Place, Amount]:
-    """Apply the prices to tokens by slot."""
+def priced(
+    tallies: Iterable[tuple[int, ModelTotal]], table: PriceTable, stated: Container[str] = ()
+) -> dict[Place, Amount]:
+    """Apply the prices to tokens by slot; for the ``stated`` models the agent's own figure replaces a missing one."""
     found: dict[Place, Amount] = {}
     for slot, total in tallies:
         cost, place = cost_of([total], table), (slot, name_of(total.model) or "unknown")
+        if total.model in stated and not table.doubts(total.model):
+            cost = replace(cost, unpriced=())
         old, tokens = (
             found.get(place, Amount()),
             total.input + total.output + total.cache_read + total.write_5m + total.write_1h,

@@ -302,7 +302,7 @@ class FleetLedger:
         for one in accounts:
             session = name_of(one.session)
             booked = store.booked(connection, one.agent, session)
-            amounts = settle(booked, priced(one.tallies, self.prices.table), one.stated_micro)
+            amounts = settle(booked, priced(one.tallies, self.prices.table, one.stated_models), one.stated_micro)
             amounts |= gap(booked, one.gap_slot)
             store.put_own(connection, one.agent, session, name_of(one.project), amounts, now_ms)
             slots += [slot for slot, _ in amounts]

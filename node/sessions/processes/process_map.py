@@ -17,7 +17,7 @@ from node.sessions.status.session_list import Candidate, Listing
 from node.sessions.status.status_rules import SETTLE_MS, Life
 from node.sessions.transcripts.store import Key
 
-_CLOSED = Life("gone", "no terminal shows it; Codex still has the session loaded")
+_CLOSED = Life("gone", "no terminal shows it; the agent still has the session loaded")
 
 
 class RunningSessions:

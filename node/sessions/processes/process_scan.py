@@ -282,10 +282,11 @@ class AgentProcesses:
     def _agent_of(self, pid: int) -> str | None:
         name = self._table.name(pid).lstrip(".")
         if name.startswith(("node", "MainThread")):
-            script = next((word for word in self._table.command(pid)[0][1:] if not word.startswith("-")), "")
-            return next(
-                (agent for agent, part in self._parts.items() if os.path.basename(script) in part.scripts), None
-            )
+            program, *words = self._table.command(pid)[0] or [""]
+            script = os.path.basename(next((word for word in words if not word.startswith("-")), ""))
+            if found := next((agent for agent, part in self._parts.items() if script in part.scripts), None):
+                return found
+            name = os.path.basename(program)  # A program that has Node.js built in.
         prefixes = ((agent, part.process_prefix) for agent, part in self._parts.items())
         return next((agent for agent, prefix in prefixes if prefix and name.startswith(prefix)), None)
 
@@ -295,13 +296,18 @@ class AgentProcesses:
         role = part.role_of(self._table.name(pid), arguments)
         # Codex also reads the transcripts of earlier sessions as it starts.
         files = self._table.open_files(pid, only_writable=True) if part.keeps_open else []
-        paths = sorted({path for path in files if path.startswith(self._open_roots) and path.endswith(".jsonl")})
+        paths = sorted(
+            {found for path in files if path.startswith(self._open_roots) and (found := part.transcript_of(path))}
+        )
         if role.helper:
             terminal = False
         elif part.keeps_open:
             terminal = facts.in_terminal and (bool(paths) or not self._has_other_home(agent, pid))
         else:  # Gemini CLI starts itself again as its own child.
-            terminal = all(self._agent_of(child) != agent for child in self._table.children(pid))
+            terminal = all(
+                self._agent_of(child) != agent or part.role_of("", self._table.command(child)[0]).helper
+                for child in self._table.children(pid)
+            )
         if not (paths or terminal):
             return
         life = replace(self._alive(agent, pid, facts, now), children_shared=len(paths) > 1)

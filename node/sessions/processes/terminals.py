@@ -87,4 +87,8 @@ def assign(
 
 
 def _fits(terminal: AgentTerminal, session: Candidate) -> bool:
-    return terminal.agent == session.key[0] and session.pid == (terminal.pid if terminal.standalone else None)
+    if terminal.agent != session.key[0]:
+        return False
+    if sessions_of(terminal.agent).by_folder:  # Only a hook names the process of such a session.
+        return session.pid in (None, terminal.pid)
+    return session.pid == (terminal.pid if terminal.standalone else None)

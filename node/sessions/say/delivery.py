@@ -19,14 +19,14 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from node.base.agents.formats import sessions_of
-from node.base.agents.registry import title_of
+from node.base.agents.registry import find_hook, title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
 from node.base.messages.say import TEXT_BYTES_MAX
 from node.base.supervisor import Supervisor, explain, open_supervisor, run_supervised
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
-from node.hooks.protocol import EVENTS, USER_PROMPT
+from node.hooks.protocol import IDLE, STOP, USER_PROMPT
 from node.hooks.server import Hooks
 from node.sessions.delivery.service import HOOK_START_S, RETRY_S, SESSIONS_MAX, Delivery, Key, SenderRank
 from node.sessions.say.queue import Entry, MessageQueue
@@ -132,7 +132,8 @@ class SayDelivery:
         state = self._state((agent, session))
         if state is None or state.body.status == "ended":
             raise Refused("this session has ended", reason="ended")
-        if agent not in EVENTS:
+        hook = find_hook(agent)
+        if hook is None or not (IDLE in hook.events or hook.can(STOP, "continue")):
             raise Refused(f"sessions of {title_of(agent)} take no messages", reason="agent")
         if not (self.delivery.can_wake((agent, session)) or self.delivery.has_hooks(agent) or state.source == "hook"):
             raise Refused(
@@ -169,6 +170,8 @@ class SayDelivery:
         if busy := _BUSY.get(self._status(key)):
             return busy
         if not self.delivery.can_wake(key):
+            if (hook := find_hook(key[0])) and IDLE not in hook.events:
+                return f"{title_of(key[0])} cannot be woken; it gets the message at the end of its next turn"
             return (
                 "no hook waits in this session; it gets the message at the end of its next turn, "
                 "if it began after `hivemesh init`"

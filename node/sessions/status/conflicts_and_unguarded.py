@@ -4,6 +4,7 @@ hooks.
 
 from __future__ import annotations
 
+import bisect
 from collections import defaultdict
 from collections.abc import Hashable, Iterable, Iterator, Mapping
 from typing import NamedTuple
@@ -24,6 +25,8 @@ HOOK_MS = 1_500
 """Age of a running call at which its hook event is due."""
 GRACE_MS = 900
 """Time from noticing a call without a hook event until the mark, because the event may be waiting on the socket."""
+CLOCK_SLACK_MS = 1_000
+"""Time by which a hook event without a call's id may lie outside the call's times in the transcript."""
 UNGUARDED_MS = 10 * 60_000
 """Least time for which a session stays unguarded although its hooks work again, unless it is started anew."""
 
@@ -72,6 +75,7 @@ def conflicts(edits: Iterable[FileEdit], now_ms: int) -> dict[Key, FileEdit]:
 class _Missed(NamedTuple):
     call_id: str
     at_ms: int
+    ended_ms: int
     noticed_ms: int
 
 
@@ -88,20 +92,33 @@ class GuardCheck:
         self.expected_ms: dict[str, int] = {}
         self.arrived_ms: Mapping[Key, int] = {}
         self._heard: dict[str, int] = {}  # Of all sessions, because a fork's transcript repeats its parent's calls.
+        self._nameless: dict[str, list[int]] = {}  # Sorted times of the events without an id, by agent.
         self._forgotten_ms = 0
         self._last_ms: dict[Key, int] = {}
         self._missed: dict[Key, _Missed] = {}
 
     def hear(self, key: Key, call_id: str, at_ms: int) -> None:
         """Record that a call has passed the hook."""
-        self._heard[call_id] = at_ms
+        if call_id:
+            self._heard[call_id] = at_ms
+        else:
+            times = self._nameless.setdefault(key[0], [])
+            bisect.insort(times, at_ms)
+            if len(times) > HEARD_MAX:
+                self._forgotten_ms = max(self._forgotten_ms, times.pop(0) + CLOCK_SLACK_MS)
         self._last_ms[key] = max(at_ms, self._last_ms.get(key, 0))
         if len(self._heard) > HEARD_MAX:
             self._forgotten_ms = max(self._forgotten_ms, self._heard.pop(next(iter(self._heard))))
 
+    def _is_heard(self, agent: str, call_id: str, at_ms: int, ended_ms: int) -> bool:
+        """Check for a call's event; if the agent's hooks get no id, any event between its start and end counts."""
+        times = self._nameless.get(agent, ())
+        first = bisect.bisect_left(times, at_ms - CLOCK_SLACK_MS)
+        return call_id in self._heard or (first < len(times) and times[first] <= ended_ms + CLOCK_SLACK_MS)
+
     def mark(self, key: Key, at_ms: int) -> None:
         """Restore a mark from before the node's start."""
-        self._missed[key] = _Missed("-", at_ms, 0)
+        self._missed[key] = _Missed("-", at_ms, 0, 0)
 
     def forget(self, key: Key) -> None:
         """Drop a session."""
@@ -124,41 +141,44 @@ class GuardCheck:
             if evidence.last_active_ms > since_ms
             else []
         )
-        if missed and missed.call_id and missed.call_id not in self._heard and missed.at_ms > mended_ms:
-            found.append((missed.at_ms, missed.call_id))
+        if missed and missed.call_id and missed.at_ms > mended_ms and not self._is_heard(key[0], *missed[:3]):
+            found.append((missed.at_ms, missed.call_id, missed.ended_ms))
         if not found:
             return False
-        at_ms, call_id = max(found, key=lambda call: (bool(call[1]), call[0]))
-        self._missed[key] = missed = _Missed(call_id, at_ms, missed.noticed_ms if missed else now_ms)
+        at_ms, call_id, ended_ms = max(found, key=lambda call: (bool(call[1]), call[0]))
+        self._missed[key] = missed = _Missed(call_id, at_ms, ended_ms, missed.noticed_ms if missed else now_ms)
         return now_ms - missed.noticed_ms >= GRACE_MS
 
-    def _unheard(self, key: Key, evidence: Evidence, now_ms: int) -> Iterator[tuple[int, str]]:
-        """List time and id of the calls without a hook event; the id is empty for one that has not finished."""
+    def _unheard(self, key: Key, evidence: Evidence, now_ms: int) -> Iterator[tuple[int, str, int]]:
+        """List start, id and end of the calls without a hook event; the id is empty for one that has not finished."""
         for actor, seen in [(MAIN, evidence.seen), *((sub.id, sub.seen) for sub in evidence.subagents)]:
             copied_ms = (seen.turn_ms or 0) if seen.forked else 0
             for call in seen.finished:
                 if (
                     call.ran
-                    and call.call_id not in self._heard
+                    and not self._is_heard(key[0], call.call_id, call.at_ms, call.ended_ms)
                     and sessions_of(key[0]).is_hooked(call.tool)
                     and call.at_ms > copied_ms
                 ):
-                    yield call.at_ms, call.call_id
+                    yield call.at_ms, call.call_id, call.ended_ms
             if (at_ms := self._running_unheard(key, actor, seen, evidence)) is not None and now_ms - at_ms >= HOOK_MS:
-                yield at_ms, ""
+                yield at_ms, "", now_ms
 
     def _running_unheard(self, key: Key, actor: str, seen: TranscriptState, evidence: Evidence) -> int | None:
         """Return the time of an open call that is past its hook, as a dialog or a process shows; later calls may be
         queued.
         """
+        part = sessions_of(key[0])
+        if not (part.status_folder or part.command_variable):
+            return None  # A new child process may be the hook itself.
         life, call = evidence.life, next(iter(seen.open_calls), None)
         if (
             call is None
             or call.call_id in self._heard
-            or not sessions_of(key[0]).is_hooked(call.tool)
+            or not part.is_hooked(call.tool)
             or self._last_ms.get(key, 0) >= call.at_ms
         ):
             return None
         due_ms = max([call.at_ms, *(finished.ended_ms for finished in seen.finished)])
-        process_ms = life.commands.get(actor) if sessions_of(key[0]).command_variable else life.newest_child_ms
+        process_ms = life.commands.get(actor) if part.command_variable else life.newest_child_ms
         return due_ms if ((life.word_ms if life.word == "waiting" else process_ms) or 0) >= due_ms else None

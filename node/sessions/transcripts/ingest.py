@@ -9,7 +9,7 @@ from __future__ import annotations
 import functools
 import logging
 from collections.abc import Callable, Iterable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import accumulate
 from pathlib import Path
 
@@ -19,7 +19,7 @@ from mesh.base.clock import Now
 from mesh.base.db import Connection, Database, SqlError
 from mesh.base.errors import Damaged, MeshError, OurFault
 from mesh.base.printable import escaped
-from node.base.agents.formats import AgentFolders
+from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.transcript import fit
 from node.base.supervisor import contained
 from node.sessions.transcripts import deleted_files, store, token_usage
@@ -36,7 +36,7 @@ from node.sessions.transcripts.store import (
     StoredSubagent,
 )
 from node.sessions.transcripts.stored_text import redacted_name, redacted_subject
-from node.sessions.transcripts.transcript_state import VERSION, Redact
+from node.sessions.transcripts.transcript_state import VERSION, Redact, with_cost
 from node.sessions.transcripts.workspace import read_place
 
 PASS_BYTES_MAX = 48 << 20
@@ -150,8 +150,12 @@ class Transcripts:
             for one in found
             if one.id
         )
+        seen = position.state
+        if found and not position.helper and sessions_of(key[0]).knows_prices:  # Each sub-agent states its own cost.
+            costs = (cost for one in found for cost in one.state.costs)
+            seen = replace(seen, costs=functools.reduce(with_cost, costs, seen.costs))
         return StoredSession(
-            *key, position.state, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents
+            *key, seen, store.totals_of(reader, *key), row.last_ms, row.helpers, row.bad, deleted, subagents
         )
 
     async def read(self, now: Now) -> ReadPass:

@@ -25,8 +25,6 @@ from node.base.system.files import database_stamp
 from node.base.system.inotify import FolderWatches
 from node.sessions.transcripts.reader import TranscriptFile
 
-DEPTH_MAX = 5
-"""Depth of folders below an agent's transcript folder that are scanned; deeper ones are ignored."""
 FILES_MAX = 400_000
 """Transcripts that are tracked; beyond it, with a warning, only those changed in the last day, up to twice as many."""
 FOLDERS_MAX = 200_000
@@ -231,7 +229,7 @@ class TranscriptScan:
         while pending:
             path = pending.popleft()
             agent, parts = self._parts(path)
-            if not agent or len(parts) > DEPTH_MAX or (len(parts) > 1 and parts[-1] in _NO_TRANSCRIPTS):
+            if not agent or len(parts) > sessions_of(agent).depth or (len(parts) > 1 and parts[-1] in _NO_TRANSCRIPTS):
                 continue
             if path not in self._folders and len(self._folders) >= FOLDERS_MAX:
                 self._troubles["folders"] = (

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.db import Connection
+from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import ModelTotal
 from node.base.agents.transcript import TokenUsage
 from node.sessions.transcripts import store
@@ -34,6 +35,7 @@ class Account:
         stated_micro: The agent's own figure, without the share of replies that are charged elsewhere.
         tallies: Slot and tokens.
         gap_slot: The latest slot, if the transcripts show that there was use which they do not record; else None.
+        stated_models: Models whose cost is known from the agent's own figure, also without a price here.
     """
 
     id: int
@@ -44,6 +46,7 @@ class Account:
     stated_micro: int
     tallies: Sequence[tuple[int, ModelTotal]]
     gap_slot: int | None = None
+    stated_models: frozenset[str] = frozenset()
 
 
 def _counts(usage: TokenUsage) -> tuple[int, ...]:
@@ -145,6 +148,11 @@ def changed(connection: Connection, limit: int, now_ms: int) -> list[Account]:
         ]
         own = micro * min(output, sum(total.output for _, total in tallies)) // max(output, 1) if copied else micro
         position = store.main_position(connection, agent, session)
+        costs = []
+        if position and not copied and sessions_of(agent).knows_prices:
+            files = {one.path: one for one in (position, *store.helper_positions(connection, agent, session))}
+            costs = [cost for one in files.values() for cost in one.state.costs]
+            own = max(own, sum(cost.micro for cost in costs))
         if own and not tallies and position:
             tallies = [(position.last_ms // SLOT_MS, ModelTotal("unknown", *_NONE))]
         name = project or (store.stored_project(position.state) if position else None) or ""
@@ -153,7 +161,8 @@ def changed(connection: Connection, limit: int, now_ms: int) -> list[Account]:
         gap_slot = None
         if position is not None and not own and _is_incomplete(connection, position, since_ms):
             gap_slot = max((slot for slot, _ in tallies), default=min(position.last_ms, now_ms) // SLOT_MS)
-        found.append(Account(number, changes, agent, session, name, own, tallies, gap_slot))
+        models = frozenset(cost.model for cost in costs)
+        found.append(Account(number, changes, agent, session, name, own, tallies, gap_slot, models))
     return found
 
 
@@ -208,9 +217,9 @@ def doubts(connection: Connection, agent: str, session: str) -> tuple[bool, bool
         (agent, session),
     ).get
     # Codex writes the count of a reply after its calls, so the first reply may be without one.
-    return shrunk, store.is_gone(connection, position.path) or (
-        position.state.turns > 1 and position.size > 0 and not is_counted
-    )
+    state = position.state
+    is_due = state.turns > 2 and bool(state.finished) if sessions_of(agent).counts_after_calls else state.turns > 1
+    return shrunk, store.is_gone(connection, position.path) or (is_due and position.size > 0 and not is_counted)
 
 
 def prune(connection: Connection, now_ms: int) -> None:

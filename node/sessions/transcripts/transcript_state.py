@@ -372,7 +372,9 @@ class TranscriptReducer:
             and (row.named or not self.named)
         ):
             self.title, self.named = row.text, row.named
-        self.costs = _with_cost(self.costs, row.cost) if row.cost else row.costs or self.costs
+        if row.dialog and (call := self.pending.get(row.dialog[0])):
+            self.pending[call.call_id] = replace(call, asks=row.dialog[1])
+        self.costs = with_cost(self.costs, row.cost) if row.cost else row.costs or self.costs
 
     def _update_usage(self, row: Row, own: bool) -> None:
         if row.context_tokens is not None and own:
@@ -662,7 +664,7 @@ class TranscriptReducer:
         )
 
 
-def _with_cost(costs: tuple[StatedCost, ...], more: StatedCost) -> tuple[StatedCost, ...]:
+def with_cost(costs: tuple[StatedCost, ...], more: StatedCost) -> tuple[StatedCost, ...]:
     """Add the cost of a reply to that of its model."""
     same = [more, *(cost for cost in costs if cost.model == more.model)]
     total = StatedCost(

@@ -47,8 +47,9 @@ def real_lines() -> dict[str, list[str]]:
     two.ran(call_id)
     two.aborted(call_id)
     two.ended()
+    copilot = max(RECORDED.glob("copilot/**/events.jsonl")).read_text().splitlines()[:12]
     gemini = min(RECORDED.glob("gemini/**/session-*.jsonl")).read_text().splitlines()[:9]
-    return {"claude": one.lines, "codex": two.lines, "gemini": gemini}
+    return {"claude": one.lines, "codex": two.lines, "gemini": gemini, "copilot": copilot}
 
 
 LINES = real_lines()
@@ -173,8 +174,9 @@ def take_signal(data: bytes) -> None:
 def take_message(data: bytes) -> None:
     message, *parts = data.split(b"\n")
     reducer = TranscriptReducer("opencode")
-    for row in opencode.parse_message_untrusted("m", message, parts, copied=False).rows:
-        reducer.apply(row)
+    for kind in ("", "assistant", "user", "idle", "compaction"):
+        for row in opencode.parse_message_untrusted("m", message, parts, copied=False, kind=kind).rows:
+            reducer.apply(row)
     encode(reducer.freeze(str))
 
 
@@ -188,6 +190,8 @@ MESSAGE = (
 )
 
 SESSIONS = {
+    "node.base.agents.copilot.transcript.parse_line_untrusted": transcript("copilot"),
+    "node.base.agents.copilot.transcript.parse_sidecar_untrusted": sidecar("copilot", b'name: "a"\nuser_named: true'),
     "node.base.agents.gemini.transcript.parse_line_untrusted": transcript("gemini"),
     "node.base.agents.opencode.transcript.parse_message_untrusted": Target(take_message, (MESSAGE,)),
     "node.base.agents.claude.records.load_record_untrusted": Target(

@@ -8,6 +8,8 @@ import os
 from node.base.agents.gemini import transcript
 from node.base.agents.parts.sessions import SessionsPart
 
+_HOOKED = frozenset({"run_shell_command", "write_file", "replace", "read_file", "grep_search", "glob", "web_fetch"})
+
 
 class _Sessions(SessionsPart):
     roots = ("tmp",)
@@ -25,6 +27,9 @@ class _Sessions(SessionsPart):
     def earlier_files(self, path: str) -> str:
         """A log that is begun while a session resumes has no first line, but the names of its logs end alike."""
         return f"{glob.escape(os.path.dirname(path))}/session-*-{glob.escape(path.rpartition('-')[2])}"
+
+    def is_hooked(self, tool: str) -> bool:
+        return tool in _HOOKED or tool.startswith("mcp_")
 
 
 PART = _Sessions()

@@ -13,6 +13,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.calls import tool_call
+from node.base.agents.pricing import priced_name
 from node.base.agents.transcript import (
     LINE_BYTES_MAX,
     PATH_CHARS_MAX,
@@ -103,7 +104,8 @@ def _usage(message: dict[str, Any]) -> TokenUsage | None:
     sent, output = sent or count(tokens.get("cached")) or 0, output or 0
     read = min(count(tokens.get("cached")) or 0, sent)
     sent, output = sent - read + (count(tokens.get("tool")) or 0), output + (count(tokens.get("thoughts")) or 0)
-    return TokenUsage(message_id, word(message.get("model")) or "", sent, output, read, 0, 0)
+    model = priced_name(word(message.get("model")) or "", None, None, sent + read)
+    return TokenUsage(message_id, model, sent, output, read, 0, 0)
 
 
 def _reply(message: dict[str, Any], text: str, at_ms: int | None) -> list[Row]:
@@ -138,6 +140,7 @@ def _result(call_id: str, call: dict[str, Any]) -> ToolResult:
     failed = call["status"] != "success" or (type(output) is str and _EXIT_CODE.search(output[-200:]) is not None)
     text = word(call.get("resultDisplay"), TEXT_CHARS_MAX) or word(output, TEXT_CHARS_MAX) or ""
     verdict, whole = "deny" if call["status"] == "cancelled" else None, word(output, LINE_BYTES_MAX) or ""
+    ran = call["status"] == "success"  # An error does not say whether it came before the hooks.
     return ToolResult(
-        call_id, verdict, failed, text, word(call.get("agentId"), 64), output=whole.removeprefix("Output: ")
+        call_id, verdict, failed, text, word(call.get("agentId"), 64), ran, output=whole.removeprefix("Output: ")
     )

@@ -3,16 +3,20 @@
 A session counts as a transcript with the path ``DATABASE/ID``. Only the tables of sessions, messages and parts are
 queried; others hold the user's credentials. Columns are read as bytes, since they need not be UTF-8. All functions
 block.
+
+Version 2 copies the sessions of version 1 to tables of its own, with the same ids, and version 1 can go on using the
+old tables. So each session is read from the tables in which it was updated last.
 """
 
 from __future__ import annotations
 
+import heapq
 import os
 import re
 from collections.abc import Callable, Iterator
 from contextlib import closing
 from pathlib import Path
-from typing import Any, TypeVar
+from typing import Any, NamedTuple, TypeVar
 
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
@@ -38,17 +42,47 @@ T = TypeVar("T")
 _ID = re.compile(rb"[\w-]{1,64}\Z")
 _DATA = f"iif(octet_length(data) <= {LINE_BYTES_MAX}, CAST(data AS BLOB), x'')"
 _MESSAGES = (
-    "SELECT time_created, CAST(id AS BLOB) FROM message WHERE session_id=? AND typeof(time_created)='integer' AND "
-    "length(id) <= 200"
+    "SELECT time_created, CAST(id AS BLOB) FROM {0.messages} WHERE session_id=? "
+    "AND typeof(time_created)='integer' AND length(id) <= 200"
 )
 _AFTER = " AND (time_created, id) > (?, CAST(? AS TEXT)) ORDER BY time_created, id LIMIT ?"
 _SESSIONS = """
     SELECT CAST(s.id AS BLOB), s.parent_id IS NOT NULL, s.updated, (
         SELECT total(m.time_updated + octet_length(m.data)
-            + (SELECT total(time_updated + octet_length(data)) FROM part WHERE message_id=m.id))
-        FROM (SELECT * FROM message WHERE session_id=s.id ORDER BY time_created DESC, id DESC LIMIT 8) m)
-    FROM (SELECT id, parent_id, CAST(time_updated AS INTEGER) AS updated FROM session ORDER BY time_updated DESC LIMIT ?) s
+            + (SELECT total(time_updated + octet_length(data)) FROM {0.parts} WHERE message_id=m.id))
+        FROM (SELECT * FROM {0.messages} WHERE session_id=s.id ORDER BY time_created DESC, id DESC LIMIT 8) m)
+    FROM (SELECT id, parent_id, CAST(time_updated AS INTEGER) AS updated FROM {0.sessions} ORDER BY time_updated DESC LIMIT ?) s
 """  # noqa: E501
+
+
+class _Tables(NamedTuple):
+    """The tables of one version, and SQL for the order of parts, the type of a message and a sub-agent's role."""
+
+    sessions: str
+    messages: str
+    parts: str
+    order: str
+    kind: str
+    role: str
+
+
+_VERSIONS = (
+    _Tables("session_v2", "session_message", "session_part", "ordinal", "type", "agent"),
+    _Tables("session", "message", "part", "id", "''", "''"),
+)
+
+
+def _versions(connection: Connection) -> list[_Tables]:
+    found = [tables for tables in _VERSIONS if connection.table_exists("main", tables.sessions)]
+    return found or [_VERSIONS[0]]  # Its queries fail with the name of the missing table.
+
+
+def _tables_of(connection: Connection, session: str) -> _Tables:
+    def updated_ms(tables: _Tables) -> int:
+        query = f"SELECT CAST(time_updated AS INTEGER) FROM {tables.sessions} WHERE id=? LIMIT 1"
+        return connection.execute(query, (session,)).get or 0
+
+    return max(_versions(connection), key=updated_ms)
 
 
 def _query(database: str, work: Callable[[Connection], T]) -> T:
@@ -69,12 +103,16 @@ def list_sessions(database: str, limit: int) -> list[Listed]:
     Raises:
         BadLine: The database is locked, damaged or has other tables.
     """
-    rows: list[Any] = _query(database, lambda connection: connection.execute(_SESSIONS, (limit,)).fetchall())
-    return [
-        Listed(session.decode(), bool(helper), min(instant_ms(updated, 1) or 0, 1 << 43), hash(checksum or 0))
-        for session, helper, updated, checksum in rows
-        if _ID.match(session or b"")
-    ]
+
+    def work(connection: Connection) -> list[Any]:
+        return [row for one in _versions(connection) for row in connection.execute(_SESSIONS.format(one), (limit,))]
+
+    found: dict[bytes, Listed] = {}
+    for session, helper, updated, checksum in _query(database, work):
+        updated_ms = min(instant_ms(updated, 1) or 0, 1 << 43)
+        if _ID.match(session or b"") and (session not in found or updated_ms > found[session].updated_ms):
+            found[session] = Listed(session.decode(), bool(helper), updated_ms, hash(checksum or 0))
+    return heapq.nlargest(limit, found.values(), key=lambda one: one.updated_ms)
 
 
 def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row], None]) -> MessagesRead | None:
@@ -88,21 +126,24 @@ def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row
     database, session = os.path.split(path)
 
     def work(connection: Connection) -> MessagesRead | None:
-        head = _session_rows(connection, session)
+        tables = _tables_of(connection, session)
+        head = _session_rows(connection, tables, session)
         if not head:
             return None
         for row in head:
             take(row)
-        keys: list[Any] = connection.execute(_MESSAGES + _AFTER, (session, *cursor, MESSAGES_MAX + 1)).fetchall()
+        keys: list[Any] = connection.execute(
+            _MESSAGES.format(tables) + _AFTER, (session, *cursor, MESSAGES_MAX + 1)
+        ).fetchall()
         read = MessagesRead(cursor)
         for at, key in enumerate(keys):
             if at == MESSAGES_MAX or read.bytes_read >= budget_bytes:
                 read.more = True
                 break
-            message = _message(connection, key, read, copied=key[0] < (head[0].at_ms or 0))
+            message = _message(connection, tables, key, read, copied=key[0] < (head[0].at_ms or 0))
             for row in message.rows:
                 take(row)
-            if not _is_settled(connection, message, keys[at + 1 :]):
+            if not _is_settled(connection, tables, message, keys[at + 1 :]):
                 break
             read.cursor, read.bad = key, read.bad + message.bad
         return read
@@ -110,13 +151,13 @@ def read_after(path: str, cursor: Cursor, budget_bytes: int, take: Callable[[Row
     return _query(database, work)
 
 
-def _is_settled(connection: Connection, message: opencode.Message, later: list[Cursor]) -> bool:
+def _is_settled(connection: Connection, tables: _Tables, message: opencode.Message, later: list[Cursor]) -> bool:
     """Return whether a message is final. Prompts may queue up behind an incomplete reply; another reply means it was
     abandoned.
     """
     if message.complete or not message.reply:
         return message.complete or bool(later)
-    return any(_message(connection, key, MessagesRead(key)).reply for key in later)
+    return any(_message(connection, tables, key, MessagesRead(key)).reply for key in later)
 
 
 def last_rows(path: str, bytes_max: int) -> list[Row]:
@@ -124,11 +165,12 @@ def last_rows(path: str, bytes_max: int) -> list[Row]:
     database, session = os.path.split(path)
 
     def work(connection: Connection) -> list[Row]:
+        tables = _tables_of(connection, session)
         keys: list[Any] = connection.execute(
-            _MESSAGES + " ORDER BY time_created DESC, id DESC LIMIT ?", (session, MESSAGES_MAX)
+            _MESSAGES.format(tables) + " ORDER BY time_created DESC, id DESC LIMIT ?", (session, MESSAGES_MAX)
         ).fetchall()
         read = MessagesRead((0, b""))
-        messages = [_message(connection, key, read) for key in keys if read.bytes_read < bytes_max]
+        messages = [_message(connection, tables, key, read) for key in keys if read.bytes_read < bytes_max]
         return [row for message in reversed(messages) for row in message.rows]
 
     try:
@@ -147,9 +189,12 @@ def each_row(path: str) -> Iterator[Row]:
     cursor: Cursor = (-1, b"")
 
     def page(connection: Connection) -> list[tuple[Cursor, opencode.Message]]:
-        keys: list[Any] = connection.execute(_MESSAGES + _AFTER, (session, *cursor, MESSAGES_MAX)).fetchall()
+        tables = _tables_of(connection, session)
+        keys: list[Any] = connection.execute(
+            _MESSAGES.format(tables) + _AFTER, (session, *cursor, MESSAGES_MAX)
+        ).fetchall()
         read = MessagesRead(cursor)
-        return [(key, _message(connection, key, read)) for key in keys if read.bytes_read < PAGE_BYTES]
+        return [(key, _message(connection, tables, key, read)) for key in keys if read.bytes_read < PAGE_BYTES]
 
     # An id that is no text compares above its own text, so that a page may not advance.
     while (messages := _query(database, page)) and messages[-1][0] != cursor:
@@ -157,39 +202,48 @@ def each_row(path: str) -> Iterator[Row]:
         yield from (row for _, message in messages for row in message.rows)
 
 
-def _session_rows(connection: Connection, session: str) -> list[Row]:
+def _session_rows(connection: Connection, tables: _Tables, session: str) -> list[Row]:
     texts = ", ".join(
-        f"CAST(substr(coalesce({name}, ''), 1, 4096) AS BLOB)" for name in ("directory", "title", "permission")
+        f"CAST(substr(coalesce({name}, ''), 1, 4096) AS BLOB)"
+        for name in ("directory", "title", "permission", tables.role)
     )
     row = connection.execute(
-        f"SELECT {texts}, CAST(time_created AS INTEGER) FROM session WHERE id=? LIMIT 1", (session,)
+        f"SELECT {texts}, CAST(time_created AS INTEGER) FROM {tables.sessions} WHERE id=? LIMIT 1", (session,)
     ).get
     if row is None:
         return []
     lineage = [session]
     while len(lineage) <= LINEAGE_MAX:
         parent = connection.execute(
-            "SELECT CAST(parent_id AS BLOB) FROM session WHERE id=? LIMIT 1", (lineage[-1],)
+            f"SELECT CAST(parent_id AS BLOB) FROM {tables.sessions} WHERE id=? LIMIT 1", (lineage[-1],)
         ).get
         if not _ID.match(parent or b"") or parent.decode() in lineage:
             break
         lineage.append(parent.decode())
-    folder, title, permission = ((text or b"").decode(errors="replace") for text in row[:3])
-    return opencode.session_rows(lineage, folder, title, permission, row[3])
+    folder, title, permission, role = ((text or b"").decode(errors="replace") for text in row[:4])
+    return opencode.session_rows(lineage, folder, title, permission, role, row[4])
 
 
-def _message(connection: Connection, key: Cursor, read: MessagesRead, *, copied: bool = False) -> opencode.Message:
+def _message(
+    connection: Connection, tables: _Tables, key: Cursor, read: MessagesRead, *, copied: bool = False
+) -> opencode.Message:
     """Read a message, then its parts: if it is complete, so are they."""
 
-    def records(table: str, column: str) -> Iterator[bytes]:
+    def records(table: str, column: str, order: str) -> Iterator[bytes]:
         for (data,) in connection.execute(
-            f"SELECT {_DATA} FROM {table} WHERE {column}=CAST(? AS TEXT) ORDER BY id LIMIT ?", (key[1], PARTS_MAX)
+            f"SELECT {_DATA} FROM {table} WHERE {column}=CAST(? AS TEXT) ORDER BY {order} LIMIT ?", (key[1], PARTS_MAX)
         ):
             read.bytes_read += len(data)
             yield data
 
     read.messages += 1
-    data = b"".join(records("message", "id"))
+    data = b"".join(records(tables.messages, "id", "id"))
+    query = f"SELECT CAST(substr({tables.kind}, 1, 32) AS BLOB) FROM {tables.messages} WHERE id=CAST(? AS TEXT) LIMIT 1"
+    kind = (connection.execute(query, (key[1],)).get or b"").decode(errors="replace")
     return opencode.parse_message_untrusted(
-        key[1].decode(errors="replace"), data, records("part", "message_id"), copied=copied
+        key[1].decode(errors="replace"),
+        data,
+        records(tables.parts, "message_id", tables.order),
+        copied=copied,
+        kind=kind,
     )

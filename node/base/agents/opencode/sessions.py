@@ -2,11 +2,18 @@
 
 from __future__ import annotations
 
-from node.base.agents.parts.sessions import SessionDatabase, SessionsPart
+from collections.abc import Sequence
+
+from node.base.agents.parts.sessions import ProcessRole, SessionDatabase, SessionsPart
+
+_HOOKED = frozenset({"shell", "bash", "write", "edit", "patch", "apply_patch", "read", "grep", "glob", "webfetch"})
 
 
 class _Sessions(SessionsPart):
     database_name = "opencode.db"
+    id_chars = 13  # An id begins with the time.
+    counts_after_calls = True
+    knows_prices = True
     by_folder = True
     process_prefix = "opencode"
 
@@ -17,6 +24,13 @@ class _Sessions(SessionsPart):
 
     def states_answers(self, *, attended: bool) -> bool:
         return attended  # Without a person, opencode refuses in the same words.
+
+    def is_hooked(self, tool: str) -> bool:
+        return tool in _HOOKED
+
+    def role_of(self, name: str, arguments: Sequence[str]) -> ProcessRole:
+        is_service = "serve" in arguments and "--service" in arguments  # The terminals of version 2 share it.
+        return ProcessRole(helper=is_service, server=is_service, shared=is_service)
 
 
 PART = _Sessions()

@@ -1,8 +1,9 @@
 """Parser for the rows of opencode's database.
 
-Based on version 1.19. A session has messages, and a message has parts; both are JSON, and are updated in place while
+Based on versions 1.19 and 2.2.
+A session has messages, and a message has parts; both are JSON, and are updated in place while
 the model replies and its tools run. A sub-agent is a session with a parent. A fork copies the messages with new ids and
-their old times.
+their old times. Version 2 may keep the parts inside the message, and ends each turn with a message ``idle``.
 """
 
 from __future__ import annotations
@@ -13,6 +14,7 @@ from dataclasses import dataclass
 from typing import Any
 
 from node.base.agents.calls import tool_call
+from node.base.agents.pricing import priced_name
 from node.base.agents.transcript import (
     LINE_BYTES_MAX,
     PATH_CHARS_MAX,
@@ -28,6 +30,8 @@ from node.base.agents.transcript import (
     instant_ms,
     load_object_untrusted,
     mapping,
+    objects,
+    text_of,
     word,
 )
 
@@ -53,7 +57,7 @@ class Message:
     bad: int
 
 
-def session_rows(lineage: list[str], folder: str, title: str, permission: str, created_ms: Any) -> list[Row]:
+def session_rows(lineage: list[str], folder: str, title: str, permission: str, role: str, created_ms: Any) -> list[Row]:
     """Convert the columns of a session to events; ``lineage`` is its id, followed by those of its parents."""
     helper, named = len(lineage) > 1, _ROLE.match(title)
     start = Row(
@@ -65,7 +69,7 @@ def session_rows(lineage: list[str], folder: str, title: str, permission: str, c
         person=False if _NO_QUESTIONS in permission else None,
         subagent=lineage[0],
         started_by=lineage[1] if len(lineage) > 2 else None,
-        role=named[2] if named else None,
+        role=word(named[2] if named else role) if helper else None,
     )
     return (
         [start]
@@ -74,7 +78,9 @@ def session_rows(lineage: list[str], folder: str, title: str, permission: str, c
     )
 
 
-def parse_message_untrusted(message_id: str, data: bytes, parts: Iterable[bytes], *, copied: bool) -> Message:
+def parse_message_untrusted(
+    message_id: str, data: bytes, parts: Iterable[bytes], *, copied: bool, kind: str = ""
+) -> Message:
     """Parse a message.
 
     Args:
@@ -82,17 +88,26 @@ def parse_message_untrusted(message_id: str, data: bytes, parts: Iterable[bytes]
         data: Its record; may be any bytes.
         parts: The records of its parts, in order; may be any bytes.
         copied: A fork has copied it, so its tokens were spent by another session.
+        kind: Its type in version 2; version 1 has a role in the record.
     """
     try:
         message = load_object_untrusted(data)
     except BadLine:
         return Message([], False, False, 1)
     at_ms, done_ms = (instant_ms(mapping(message.get("time")).get(name), 1) for name in ("created", "completed"))
-    text, tools, bad = _parts(parts, at_ms)
-    if message.get("role") != "assistant":
-        prompt = bool(text) and message.get("role") == "user"
+    if kind == "idle":
+        return Message([_idle(message, at_ms)], False, True, 0)
+    records, bad = _records(parts)
+    text, tools = _content(records or objects(message.get("content")), at_ms, is_first_version=not kind)
+    role = kind or message.get("role")
+    if role == "compaction":
+        usage = _usage(message_id, message, _model(message) or "unknown", copied=copied)
+        return Message(usage, message.get("status") == "running", bool(usage), bad)
+    if role != "assistant":
+        text = text or word(message.get("text"), PROSE_CHARS_MAX) or ""
+        prompt = bool(text) and role == "user"
         return Message([Row(Kind.PROMPT, at_ms, text=text, message_id=message_id)] if prompt else [], False, False, bad)
-    model = word(message.get("modelID"))
+    model = _model(message)
     # A reply is stored before the model is asked; until it has content, the last event is still what it replies to.
     rows = [
         Row(Kind.REPLY if text or tools else Kind.CONTEXT, at_ms, model=model, text=text, message_id=message_id),
@@ -100,19 +115,40 @@ def parse_message_untrusted(message_id: str, data: bytes, parts: Iterable[bytes]
     ]
     if done_ms is not None:
         rows += _usage(message_id, message, model or "unknown", copied=copied)
-        rows += _end(message, tools, done_ms)
+        # A session that was converted from version 1 has no ``idle``.
+        if not kind or message.get("finish") == "stop":
+            rows += _end(message, tools, done_ms)
     return Message(rows, True, done_ms is not None, bad)
 
 
-def _parts(parts: Iterable[bytes], at_ms: int | None) -> tuple[str, list[Row], int]:
-    """Return the prose of a message, the events of its tool calls, and the number of invalid parts."""
-    texts, rows, bad = [], [], 0
+def _model(message: dict[str, Any]) -> str | None:
+    return word(message.get("modelID") or mapping(message.get("model")).get("id"))
+
+
+def _idle(message: dict[str, Any], at_ms: int | None) -> Row:
+    if message.get("outcome") == "interrupted":
+        return Row(Kind.INTERRUPTED, at_ms)
+    text = word(mapping(message.get("error")).get("message"), TEXT_CHARS_MAX) or ""
+    return Row(Kind.ENDED, at_ms, text=text, failed=message.get("outcome") == "failed")
+
+
+def _records(parts: Iterable[bytes]) -> tuple[list[dict[str, Any]], int]:
+    """Return the valid parts, and the number of the others."""
+    records, bad = [], 0
     for data in parts:
         try:
-            part = load_object_untrusted(data)
+            records.append(load_object_untrusted(data))
         except BadLine:
             bad += 1
-            continue
+    return records, bad
+
+
+def _content(parts: list[dict[str, Any]], at_ms: int | None, *, is_first_version: bool) -> tuple[str, list[Row]]:
+    """Return the prose of a message, and the events of its tool calls."""
+    texts, rows = [], []
+    # Version 1 stores a command that the user typed after "!" like a call, but outside a step of the model.
+    by_model = not is_first_version or any(part.get("type") == "step-start" for part in parts)
+    for part in parts:
         if (
             part.get("type") == "text"
             and part.get("synthetic") is not True
@@ -120,11 +156,24 @@ def _parts(parts: Iterable[bytes], at_ms: int | None) -> tuple[str, list[Row], i
         ):
             texts.append(text)
         elif part.get("type") == "tool":
-            rows += _tool(part, at_ms)
-    return "\n".join(texts)[:PROSE_CHARS_MAX], rows, bad
+            rows += _tool(part if is_first_version else _as_first_version(part), at_ms, by_model=by_model)
+    return "\n".join(texts)[:PROSE_CHARS_MAX], rows
 
 
-def _tool(part: dict[str, Any], at_ms: int | None) -> list[Row]:
+def _as_first_version(part: dict[str, Any]) -> dict[str, Any]:
+    """Give the fields of a tool call of version 2 the names that they had in version 1."""
+    state, times = mapping(part.get("state")), mapping(part.get("time"))
+    more = mapping(state.get("metadata"))
+    renamed = {
+        "time": {"start": times.get("created"), "end": times.get("completed")},
+        "error": mapping(state.get("error")).get("message"),
+        "output": text_of(state.get("content"), LINE_BYTES_MAX),
+        "metadata": {"sessionId": more.get("sessionID")} | more,
+    }
+    return {"callID": part.get("id"), "tool": part.get("name"), "state": state | renamed}
+
+
+def _tool(part: dict[str, Any], at_ms: int | None, *, by_model: bool) -> list[Row]:
     call_id, tool, state = word(part.get("callID")), word(part.get("tool")), mapping(part.get("state"))
     status, times, more = state.get("status"), mapping(state.get("time")), mapping(state.get("metadata"))
     if not (call_id and tool) or status not in ("running", "completed", "error"):
@@ -137,7 +186,7 @@ def _tool(part: dict[str, Any], at_ms: int | None) -> list[Row]:
     if status == "running":
         return [call]
     error = word(state.get("error"), TEXT_CHARS_MAX) or ""
-    verdict = "deny" if error.startswith(("The user rejected", "The user dismissed")) else None
+    verdict = "deny" if error.startswith(("The user rejected", "The user dismissed", "The user declined")) else None
     text = error or word(state.get("output"), TEXT_CHARS_MAX) or ""
     result = ToolResult(
         call_id, verdict, status == "error" or bool(count(more.get("exit"))), text, word(more.get("sessionId"), 64)
@@ -146,6 +195,7 @@ def _tool(part: dict[str, Any], at_ms: int | None) -> list[Row]:
         word(state.get("output"), LINE_BYTES_MAX) or error,
         not error.startswith(("The user ", "Tool execution")),
     )
+    result.ran = by_model and status == "completed"  # An error does not say whether it came before the hooks.
     result.feedback = error.partition("feedback: ")[2] if verdict else ""
     return [call, Row(Kind.RESULTS, instant_ms(times.get("end"), 1) or at_ms, results=(result,))]
 
@@ -158,6 +208,7 @@ def _usage(message_id: str, message: dict[str, Any], model: str, *, copied: bool
     total = sent + output + thought + read + written
     if copied or not total:
         return []
+    name = priced_name(model, None, None, sent + read + written)
     cost = (
         StatedCost(model, output + thought, round(dollars * 1e6))
         if isinstance(dollars, int | float) and 0 < dollars < 1e6
@@ -166,7 +217,7 @@ def _usage(message_id: str, message: dict[str, Any], model: str, *, copied: bool
     return [
         Row(
             Kind.USAGE,
-            usage=TokenUsage(message_id, model, sent, output + thought, read, written, 0),
+            usage=TokenUsage(message_id, name, sent, output + thought, read, written, 0),
             context_tokens=total,
             cost=cost,
         )

@@ -87,7 +87,7 @@ class ProcessRole(NamedTuple):
     """What a process of an agent is for.
 
     Attributes:
-        helper: It shows no session to a person or a script.
+        helper: It is never guessed to show a session because of its folder.
         server: It has sessions on behalf of other programs.
         shared: It is the server that all terminals share, which keeps a session after its terminal was closed.
         standalone: It works without that server.
@@ -121,6 +121,8 @@ class SessionsPart:
 
     roots: tuple[str, ...] = ()
     """Folders with transcripts, relative to the agent's folder. Only files named ``*.jsonl`` are looked at."""
+    depth = 5
+    """Levels of folders below a root that can have transcripts; deeper ones are not looked at."""
     database_name = ""
     """Name of the database in the agent's folder, for an agent that keeps one instead; see :meth:`database`."""
     rewrites = False
@@ -133,6 +135,10 @@ class SessionsPart:
     """Characters at the start of a session's id that tell it from others."""
     quota_outlasts_replies = False
     """The transcript states the quota regularly. Otherwise it states only a refusal, which the next reply ends."""
+    counts_after_calls = False
+    """The tokens of a reply are written only when its tool calls have ended."""
+    knows_prices = False
+    """The agent states the cost of each reply from its own list of prices, or none if it has no price."""
     infers_answers = False
     """The transcript does not say who allowed a call, but has the approval policy and the time that a call waited."""
 
@@ -211,6 +217,10 @@ class SessionsPart:
     def parse_status(self, data: bytes) -> ProcessNote | None:
         """Parse a file of ``status_folder``; None if it is not valid."""
         return None
+
+    def transcript_of(self, open_path: str) -> str | None:
+        """Return the transcript for which a process keeps a file below a root open, for ``keeps_open``."""
+        return open_path if open_path.endswith(".jsonl") else None
 
     def role_of(self, name: str, arguments: Sequence[str]) -> ProcessRole:
         """Tell what a process of the agent is for."""
