@@ -41,7 +41,7 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     for label, said, paused in (("Stop all", "no task starts", True), ("Resume all", "waits for your message", False)):
         page.click("button", label)
         page.confirm()
-        page.find(".outcome", said)
+        page.find(".banners", said)
         expect(agent, paused=paused)
         assert verb(laptop, "hold.status", brief=True)["held"] == paused
     page.lacks(".banners", "On hold")

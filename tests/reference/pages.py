@@ -205,7 +205,9 @@ def list_keys() -> Iterator[str]:
 
 
 def overview_keys() -> Iterator[str]:
-    yield _key_table((keys.spelled(key.in_list), key.meaning) for key in keys.OVERVIEW if key not in keys.KEYS)
+    yield _key_table(
+        (keys.spelled(key.in_list), key.meaning) for key in keys.of_overview(keys.KEYS) if key not in keys.KEYS
+    )
 
 
 def pane_keys() -> Iterator[str]:

@@ -276,7 +276,7 @@ class FleetApp(App[None], inherit_bindings=False):
     @property
     def list_keys(self) -> tuple[keys.Key, ...]:
         """The keys of the list, or of the overview while that stands in for it."""
-        return keys.OVERVIEW if self._shows_graph else self.key_table
+        return keys.of_overview(self.key_table) if self._shows_graph else self.key_table
 
     @property
     def _low_rows(self) -> int:
@@ -372,9 +372,9 @@ class FleetApp(App[None], inherit_bindings=False):
         if self._after_prefix:
             return [keys.hint_line(keys.PREFIX_HINTS, columns, prefixed=True)]
         if self._notice is not None:
-            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)[
-                :NOTICE_LINES_MAX
-            ]
+            parts = folded(self._notice.text.replace("\n", " ")[: NOTICE_LINES_MAX * columns], columns - 2)
+            if len(parts) > NOTICE_LINES_MAX:
+                parts[NOTICE_LINES_MAX - 1 :] = [parts[NOTICE_LINES_MAX - 1] + "…"]
             return [((f" {part}", "bold red" if self._notice.error else "bold"),) for part in parts]
         if self.pane is not None or self._dialog is not None:
             return []

@@ -18,6 +18,8 @@ PAN_COLUMNS = 8
 PANS = {"left": (-PAN_COLUMNS, 0), "right": (PAN_COLUMNS, 0), "up": (0, -BOX_ROWS), "down": (0, BOX_ROWS)}
 ZOOMS = (4, 12, LABEL_COLUMNS, 60)
 """Widths of labels, from far to near."""
+WIDE_FROM = 150
+"""Columns of the screen from which a graph begins with the longest labels."""
 
 
 class GraphView(Widget):
@@ -46,6 +48,11 @@ class GraphView(Widget):
             before = self.graph.boxes.get(self._shown[1] or "")
             self._shown, self.graph = shown, draw_graph(*shown)
             self.reveal() if self.graph.boxes.get(chosen or "") != before else self.pan(0, 0)
+
+    def on_mount(self) -> None:
+        """Use the room of a wide screen."""
+        if self.app.size.width >= WIDE_FROM:
+            self.show(*self._shown[:2], ZOOMS[-1])
 
     def on_resize(self) -> None:
         """Keep the chosen node in view."""

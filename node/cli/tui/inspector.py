@@ -97,12 +97,14 @@ def inspector_lines(
     fields = list(_fields(entry, state, now_s))
     if preview is None:
         return [*lines, (), *table(fields, columns)]
-    warnings = _table([one for one in fields if one[0] in _WARNINGS], columns)
+    # The findings have no label, since they continue the line of the health.
+    above = (*_WARNINGS, "") if row.get("health") else _WARNINGS
+    warnings = _table([one for one in fields if one[0] in above], columns)
     shown_lines = preview(columns, rows - len(lines) - len(warnings))
     if not shown_lines:
         return [*lines, (), *table(fields, columns)]
     lines += warnings + shown_lines
-    rest = (one for one in fields if one[0] not in (*_WARNINGS, "last said", "what", "message"))
+    rest = (one for one in fields if one[0] not in (*above, "last said", "what", "message"))
     details = (_two_tables if columns >= TWO_COLUMNS_FROM else _table)(rest, columns)
     return [*lines, _rule("details", columns), *details] if len(lines) + len(details) < rows else lines
 

@@ -65,7 +65,7 @@ KEYS: tuple[Key, ...] = (
     Key("close_all", "", "Q", "end all terminals of this machine"),
     Key("stop_all", "E", "E", "stop every agent of the fleet; y confirms"),
     Key("resume_all", "U", "U", "resume all sessions, and let tasks start; y confirms"),
-    Key("hold", "h", "H", "put the fleet on hold, or end the hold; y confirms"),
+    Key("hold", "H h", "H", "put the fleet on hold, or end the hold; y confirms"),
     Key("search", "/", "", "search the list"),
     Key("page:search", "F", "F", "find words in the conversations of all machines"),
     Key("group", "g", "", "group by project, machine or status"),
@@ -105,8 +105,6 @@ OF_GRAPH = (
     Key("pan", "0", "", "return to the chosen box"),
     Key("pan", "+ -", "", "longer or shorter labels"),
 )
-OVERVIEW = (*OF_GRAPH, *TABLES["anthrex"])
-"""The table of the overview."""
 PREFIXED = {name: key.command for key in KEYS for name in key.prefixed.split()}
 ROW_ACTS = {
     key.in_list: key.command.removeprefix("do:")
@@ -172,6 +170,12 @@ _FIRST = ("allow", "deny", "resume", "say", "stop", "apply", "undo", "show", "di
 _OVERVIEW_HINTS = (("pan", "pan"), ("inspector", "inspector"), ("fold", "fold"), ("search", "search"), ("back", "back"))
 
 
+def of_overview(table: Sequence[Key]) -> tuple[Key, ...]:
+    """Return the keys of the overview: those of the list, except that ``h`` goes left in the graph."""
+    changed = {command: _OF_ANTHREX[command] for command in ("parent", "hold")}
+    return (*OF_GRAPH, *(key._replace(in_list=changed.get(key.command, key.in_list)) for key in table))
+
+
 def spelled(keys: str) -> str:
     """Return keys of the table as people write them."""
     return {DIGITS: "1-9", OF_GRAPH[0].in_list: "Shift-arrows"}.get(keys) or " ".join(
@@ -206,7 +210,7 @@ def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key], *, is
     hints = of_row if allowed else []
     if is_held:
         hints.append(("resume_all", "resume all"))
-    return hint_line([*hints, *(_OVERVIEW_HINTS if table is OVERVIEW else _LIST_HINTS)], columns, table)
+    return hint_line([*hints, *(_OVERVIEW_HINTS if OF_GRAPH[0] in table else _LIST_HINTS)], columns, table)
 
 
 def help_lines(
@@ -220,7 +224,7 @@ def help_lines(
     row, given by the actions that it allows.
     """
     of_row = ["enter", *(f"do:{do}" for do in _FIRST if do in allowed), "menu"] * bool(allowed)
-    pans = ["pan"] * (table is OVERVIEW)
+    pans = ["pan"] * (OF_GRAPH[0] in table)
     first = [*of_row, *_STARTING, *_STOPPING, *pans]
 
     def rows(commands: Sequence[str]) -> list[tuple[str, str]]:
@@ -232,7 +236,7 @@ def help_lines(
         ("Start something", rows(_STARTING)),
         ("Stop everything", rows(_STOPPING)),
         (
-            "In the overview" if table is OVERVIEW else "In the list",
+            "In the overview" if OF_GRAPH[0] in table else "In the list",
             rows([*pans, *(key.command for key in table if key.command not in first)]),
         ),
     ]

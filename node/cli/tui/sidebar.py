@@ -67,6 +67,8 @@ def entry_lines(entry: Entry, columns: int, now_s: float) -> list[Line]:
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
     right = [fold, (" " * bool(entry.hidden) + ("stale" if row["stale"] else row["agent"][:6]), "dim"), time]
+    if width_of_line([*left, *right]) >= columns and not row["stale"]:
+        del right[1]  # The title tells sessions apart better than the agent does.
     branch = (row.get("git") or {}).get("branch") or row["branch"]
     room = columns - width_of_line([*left, *right]) - 4
     if branch and room >= min(len(branch), 6):

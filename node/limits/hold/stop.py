@@ -215,7 +215,7 @@ async def _cancel_agents(ask: Ask, listed: Mapping[str, Row], *, may_cancel: boo
             except MeshError as error:
                 outcome.warnings.append(f"{label} still runs: {error.message}")
     if commands := sum(task["kind"] == "run" and task["state"] == "running" for task in tasks.values()):
-        outcome.warnings.append(f"commands of run and of jobs go on, here {commands}; see hivemesh task list")
+        outcome.warnings.append(f"commands are not stopped ({commands} running); see hivemesh task list")
     return outcome
 
 
@@ -268,11 +268,9 @@ async def _without_hooks(ask: Ask, paused: Collection[Row]) -> list[str]:
     ]
     names = {row["name"] for row in paused}
     machines = await ask("inbox.hooks", {}) if names else ()
-    return warnings + [
-        f"{one['name']} has no hooks, so sessions that were started by hand go on; type there: hivemesh init"
-        for one in machines
-        if one["name"] in names and one["hooks"] is False
-    ]
+    if bare := ", ".join(one["name"] for one in machines if one["name"] in names and one["hooks"] is False):
+        warnings.append(f"sessions started by hand go on where hooks are missing: {bare}; type there: hivemesh init")
+    return warnings
 
 
 def _unheard(machines: Sequence[Row]) -> list[str]:

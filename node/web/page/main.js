@@ -64,7 +64,7 @@ function holdBanner(holds) {
   const paused = new Set([...holds, ...(state.hold?.paused ?? [])].map((one) => one.session).filter((id) => id && running.has(id)));
   const texts = holds.filter((hold) => hold.scope !== "session").map(holdText);
   if (paused.size) texts.push(`${counted(paused.size, "session")} paused.`);
-  return texts.length > 0 && h("div.banner.outcome.violet", h("p", h("strong", "On hold"), texts.join(" ")), resumeAllButton());
+  return texts.length > 0 && h("div.banner.with-button.violet", h("p", h("strong", "On hold"), texts.join(" ")), resumeAllButton());
 }
 
 function banners() {

@@ -1,4 +1,4 @@
-"""What a phone may stop and resume, and whose work a stop names."""
+"""What a phone may stop and resume."""
 
 from __future__ import annotations
 
@@ -45,14 +45,3 @@ def test_any_phone_pauses_and_holds_but_cancels_and_resumes_only_with_its_consen
     assert [(row["say"], row["manage"]) for row in verb(laptop, "phone.list")] == [(True, True)]
     assert ([phone.ask(path, {})[0] for path in managing], holds()) == ([200] * 3, set())
     wait_task(laptop, task, "cancelled")
-
-
-def test_both_people_learn_whose_task_was_stopped_where(world: World) -> None:
-    laptop, bens = world.laptop, world.laptop.network.node("bens")
-    bens.up()
-    laptop.network.pair(laptop, bens, "--for", "ben")
-    laptop.run("config", "set", "policy", "allow owner=ben")
-    task = run_task(bens, laptop, "sleep", "600")
-    wait_task(bens, task, "running")
-    assert "ben sent it from bens" in laptop.run("stop", task).out
-    assert f"on laptop, a machine of {bens.peer(laptop)['owner']}" in wait_task(bens, task, "cancelled")["detail"]

@@ -92,3 +92,13 @@ def test_one_yes_holds_for_the_next_and_a_lent_value_is_seen_by_nobody(people: t
     )
     for node in people:
         assert secret.encode() not in node.bytes_at_rest()
+
+
+def test_both_people_learn_whose_task_was_stopped_where(people: tuple[Node, Node]) -> None:
+    laptop, bens = people
+    person = bens.peer(laptop)["owner"]
+    bens.run("config", "set", "policy", f"allow owner={person}")
+    task = laptop.ask("run", "bens", "--detach", "--no-tree", "--", "sleep", "600")["task"]
+    until("it runs", lambda: laptop.ask("show", task)["state"] == "running")
+    assert f"{person} sent it from laptop" in bens.run("stop", task).out
+    assert "it was stopped on bens, a machine of ben" in laptop.run("wait", task, code=None).err

@@ -34,7 +34,7 @@ PARTS_MAX = 20_000
 """Those that are kept; for earlier ones the pane names the command that exports all."""
 _PASTED = re.compile(r'</?pasted_content(?: id="\w*")?>\n?')
 """Claude Code's marks around a paste, which the person has not typed."""
-_ACTS = ROW_ACTS | {"o": "open"}
+_ACTS = ROW_ACTS | {"o": "open", "y": "allow"}
 CHANGING = (
     "session",
     "status",
@@ -117,6 +117,7 @@ class ConversationPane(Pane):
 
     HELP: ClassVar[Any] = (
         ("i", "say something to the agent"),
+        ("y", "answer its request in the inbox"),
         ("Z C", "stop it, resume it"),
         ("Enter", "unfold a call, or open a sub-agent"),
         ("Space", "fold or unfold a call"),
@@ -267,7 +268,7 @@ class ConversationPane(Pane):
         say, terminal = ("", "") if row.get("status") == "ended" else ("i say  ", "o terminal  ")
         offered = {one["do"] for one in row.get("actions", ()) if not one["refused"]} & {"stop", "resume"}
         say += "".join(f"{key} {do}  " for key, do in ROW_ACTS.items() if do in offered)
-        answer = ". answer  " * (row.get("status") == "needs_you")
+        answer = "y answer  " * (row.get("status") == "needs_you")
         keys = f"{answer or say}Enter unfold  / search  Esc {back}  {terminal}d changes  ? keys"
         self.set_keys("reading earlier turns…" if self._reads_earlier else keys)
 

@@ -121,7 +121,9 @@ class GatePane(ListPane):
         self.entries.show(lines)
         one = found.get(str(self.entries.item))
         self.show_detail(self.entries.item, self._details(one))
-        self.set_keys((f"{verdict_keys(one)[0]}  " if one and self._tab != "insights" else "") + "Tab next  m mode")
+        self.set_keys(
+            (f"{verdict_keys(one)[0]}  " if one and self._tab != "insights" else "") + "Tab next  m mode  q close"
+        )
 
     def _details(self, one: dict[str, Any] | None) -> list[Line]:
         if one is None:

@@ -114,7 +114,7 @@ class ModelsPane(ListPane):
                 Line("A dash leaves it to the agent. Running jobs keep their models.", DIM),
             ],
         )
-        self.set_keys("Enter model  e effort  f fallback  x reset  w save  ← → scope")
+        self.set_keys("Enter model  e effort  f fallback  x reset  w save  ← → scope  q close")
 
     def press(self, key: str, event: events.Key) -> bool:
         """Change the chosen row, the scope, or save."""

@@ -134,7 +134,7 @@ class ProfilePane(ListPane):
                 "s save anyway  r revert  o output  e edit"
                 if failed
                 else "u use this  x reject  " * (found["state"] == "proposed")
-                + f"e edit  d detect  {lessons}  a advanced  o output"
+                + f"e edit  d detect  {lessons}  a advanced  o output  q close"
             )
 
     def press(self, key: str, event: events.Key) -> bool:

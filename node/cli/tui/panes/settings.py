@@ -110,7 +110,7 @@ class SettingsPane(ListPane):
         row, index = self._chosen()
         if row is not None:
             self.show_detail((row["key"], index), self._details(row, index))
-            self.set_keys(f"{_HINTS.get(row['type'], 'Enter edit')}  w save  Tab group  m models")
+            self.set_keys(f"{_HINTS.get(row['type'], 'Enter edit')}  w save  Tab group  m models  / search  q close")
 
     def _details(self, row: Row, index: int) -> list[Line]:
         key, value = row["key"], self._value(row)

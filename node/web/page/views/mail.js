@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, cut, link, words } from "../format.js";
 import { resource } from "../resource.js";
-import { away, drafts, may } from "../state.js";
+import { away, drafts, may, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, field, form, heading, loading, matching, meta, paged, problem, search, table, tabs, unheard } from "../widgets.js";
 
 const AGAIN_MS = 2000;
@@ -29,14 +29,24 @@ function writer(name, label, target) {
   const text = draft(name);
   const body = { to: target ?? draft(`${name} to`).trim(), text };
   const off = sending.blocked || !text.trim() || body.to === "";
-  const submit = () => off || sending.run(() => change(path("mail"), body).then((sent) => (draft(name) === text && drafts.delete(name), sent)));
+  const submit = () => off || sending.run(async () => change(path("mail"), { to: target ?? (await addressOf(body.to)), text }).then((sent) => (draft(name) === text && drafts.delete(name), sent)));
   return may("always") && form("say", submit,
     h("div",
-      !target && field("input", `${name} to`, { size: 10, placeholder: "To", "aria-label": "Role or session" }),
+      !target && field("input", `${name} to`, { size: 10, placeholder: "To", "aria-label": "Role, session or terminal" }),
       field("textarea", name, { rows: 1, placeholder: label, "aria-label": label, "data-key": "i" }),
       h("button.primary", { "aria-disabled": String(off) }, "Send")),
     problem(sending.error),
     h("p.hint", { role: "status" }, !text && sending.result && [sending.result.state, sending.result.reason].filter(Boolean).join(": ")));
+}
+
+/** The session of the terminal that a text names, as NAME or MACHINE:NAME; a role of that name wins. */
+async function addressOf(typed) {
+  const isNamed = (row) => [row.terminal_name, `${row.name}:${row.terminal_name}`].some((name) => name.toLowerCase() === typed.toLowerCase());
+  const [first, second] = state.sessions.filter((row) => row.terminal_name && row.status !== "ended" && isNamed(row));
+  if (!first || (await get(path("roles"))).some((row) => row.role === typed)) return typed;
+  if (second) throw new Error(`Several terminals have this name. Name one, such as ${first.name}:${first.terminal_name}.`);
+  if (!first.session) throw new Error("No agent's session runs in this terminal.");
+  return first.session;
 }
 
 function messageRow(message, chosen) {

@@ -42,7 +42,7 @@ export const resumeAllButton = () =>
 /** What the last stop or resume has done, and what it could not do. */
 export function stopOutcome() {
   const { result, error } = action(shown);
-  return (result || error) && h("div.banner.outcome.grey", { role: "status" },
+  return (result || error) && h("div.banner.with-button.grey", { role: "status" },
     h("div", problem(error), result?.lines.map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
     button(icon("close"), () => ((shown = null), redraw()), { class: "quiet", "aria-label": "Dismiss" }));
 }

@@ -84,7 +84,7 @@ async def test_the_graph_is_walked_panned_and_clicked():
         await click(app, 30, 1)
         await shows(app, "┨ 3 ○ logs")
         beside_inspector = app.graph.size
-        await press(app, "i")
+        await press(app, "I")
         await until(
             "the inspector is hidden", lambda: "terminal-log" not in text_of(app) and app.graph.size != beside_inspector
         )
