@@ -29,7 +29,9 @@ def find_agent_process(table: ProcessTable, agent: str, parents: Sequence[int]) 
         name, words = table.name(pid), table.command(pid)[0]
         if not words or name in _SHELLS:
             continue
-        program = words[1] if name in ("node", "bun") and len(words) > 1 else words[0]
+        program = words[0]
+        if os.path.basename(program) in ("node", "bun") or name in ("node", "bun"):
+            program = next((word for word in words[1:] if not word.startswith("-")), program)
         if not (
             name.startswith(agent) or os.path.basename(program).startswith(agent) or f"/{agent}/versions/" in program
         ):

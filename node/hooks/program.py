@@ -180,14 +180,17 @@ class Hook:
     def _handle(self) -> None:
         fields, head = _read_input()
         if self._agent and find_hook(self._agent) is None:
-            self._agent = ""
+            # A reply in another agent's form would be ignored. Exit code 2 blocks a call in all that are known.
+            _write(2, f"HiveMesh has no hook for the agent {self._agent[:40]!r}.\n")
+            os._exit(2 if self._event == PRE_TOOL_USE else 1)
         if fields is None:
             if self._agent or head.lstrip().startswith(b"{"):
                 self.give_up(f"its description is not JSON of at most {INPUT_BYTES_MAX >> 20} MiB")
             return
-        self._fields, self._agent = fields, self._agent or recognise_agent(fields)
-        if self._event not in self._part.events:
+        self._agent = self._agent or recognise_agent(fields)
+        if self._event not in self._part.events or (fields := self._part.read(self._event, fields)) is None:
             return
+        self._fields = fields
         self._report.update(
             report_fields(fields),
             agent=self._agent,
@@ -236,6 +239,8 @@ class Hook:
         self._watchdog.stop()
         if self._event == PRE_TOOL_USE and act == "deny" and self._report.get("decision", {}).get("ends_turn"):
             act = "end_turn"
+        if self._context and self._event == PRE_TOOL_USE and not self._part.takes_context_before_call:
+            text = self._move_context(act, text)
         try:
             reply = self._part.reply(self._event, act, text, tool_input, self._context, mode) or {}
             if self._event == USER_PROMPT:
@@ -248,6 +253,17 @@ class Hook:
                 keep_reason(self._home.gate_dir, self._report["session"], text)
         finally:
             os._exit(0)
+
+    def _move_context(self, act: str, text: str) -> str:
+        """Add the context to a denial's text, or keep it until the call has ended; returns the text."""
+        context, self._context = self._context, ""
+        if act not in ("none", "allow"):
+            return f"{text}\n\n{context}"
+        if not self._dry:
+            from node.hooks.late_context import keep_context
+
+            keep_context(self._home.gate_dir, self._report["session"], self._report["subagent"], context)
+        return text
 
     def _refuse(self, refusal: str) -> NoReturn:
         """Stop a session that another machine has; the node learns that its copy is open."""
@@ -336,12 +352,19 @@ class Hook:
             count=self._count,
             task=self._is_task,
             claims=not self._is_task and not self._dry,
-            on_read=lambda call: setattr(self, "_call", call),
+            on_read=self._take_call,
         )
         report["decision"] = {
             name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()
         }
         return text_of(decision, "verdict"), text_of(decision, "reason")
+
+    def _take_call(self, call: Call) -> None:
+        """Keep the call as the gate has read it, and add what only the agent's table of tools knows."""
+        self._call = call
+        call.tools.update(name.lower() for name in self._fields.get("tool_aliases", ()))
+        if self._fields.get("is_harmless"):
+            call.changes = False
 
     def _count(self, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
         from node.hooks.count_before_limit import count_by_node
@@ -422,6 +445,11 @@ class Hook:
 
     def _after_call(self) -> None:
         told = self._record_changes() if self._has_open_calls() else ""
+        if not self._part.takes_context_before_call and not self._dry:
+            from node.hooks.late_context import take_context
+
+            kept = take_context(self._home.gate_dir, self._report["session"], self._report["subagent"])
+            told = f"{kept}\n\n{told}".strip()
         if self._is_marked():
             self._consult()
         self._context = f"{self._context}\n\n{told}".strip()
@@ -505,7 +533,9 @@ class Hook:
         wait_s = self._setting(DIALOG_WAIT, 0) + REPLY_S if holds_dialog else _FOREVER
         # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the
         # hook.
-        beside_dialog = self._report["interactive"] and not self._report["subagent"]
+        beside_dialog = self._report["interactive"] and not (
+            self._report["subagent"] and self._part.holds_subagent_dialog
+        )
         reply = self._ask(wait_s if beside_dialog or holds_dialog else REPLY_S, max(wait_s, GATE_S))
         if reply.get("verdict") == "deny" or self._report["complete"]:
             answer = text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input")
@@ -514,6 +544,9 @@ class Hook:
             self._reply(*answer, text_of(reply, "mode"))
 
     def _at_stop(self) -> None:
+        if not self._part.can(STOP, "continue"):
+            self._tell()
+            return
         times_s = (CONSULT_S, CONSULT_S) if self._is_marked() else (NODE_S, REPLY_S)
         if text := text_of(self._ask(*times_s), "text"):
             self._reply("continue", text)

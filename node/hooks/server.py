@@ -17,6 +17,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.codec import Malformed
+from node.base.agents.registry import hook_of
 from node.base.home.lock import choose_control_address
 from node.base.home.paths import Home
 from node.base.journal.journal import Journal
@@ -157,10 +158,11 @@ class Hooks:
         reply, waiting = HookReply(), self._waiting.setdefault(event.name, {})
         if event.name == IDLE:
             # Claude Code starts one at the end of every turn and ends none. After /clear only the process is the same.
+            process = None if hook_of(event.agent).shares_process else event.process
             earlier = [
                 scope
                 for scope, other in waiting.items()
-                if (other.process or other.session) == (event.process or event.session)
+                if (other.process == process if process else other.session == event.session)
             ]
             if any(waiting[scope].at_ms > event.at_ms for scope in earlier):
                 return reply

@@ -81,6 +81,11 @@ def one_of(names: Sequence[str]) -> str:
     return f"{', '.join(names[:-1])} or {names[-1]}" if len(names) > 1 else "".join(names)
 
 
+def all_of(names: Sequence[str]) -> str:
+    """Write a list, such as ``a, b and c``."""
+    return f"{', '.join(names[:-1])} and {names[-1]}" if len(names) > 1 else "".join(names)
+
+
 def refusal(name: str, part: PartName, ability: str = "", able: Sequence[str] | None = None) -> str:
     """Say that an agent is unknown or lacks an ability, and which agents have it.
 

@@ -22,6 +22,7 @@ from node.base.config.shared_rules import FILE, read_shared, travelling_text
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.system.files import inner_place, opened_user_folder
+from node.cli.agents.coverage import print_coverage
 from node.cli.agents.everywhere import (
     Machines,
     ask_machines,
@@ -276,6 +277,8 @@ def _add(arguments: argparse.Namespace, console: Console) -> int:
             if "usd" in name:
                 typed_usd(value)
     (_add_everywhere if arguments.everywhere else _add_here)(lines, arguments, console)
+    if any(parse_rule_untrusted(line).action in ("deny", "ask", "limit") for line in lines):
+        print_coverage(console)
     warn_unprotected(console)
     if lock_holder(console.home) is None and any(parse_rule_untrusted(line).action == "when" for line in lines):
         console.note("notifications are sent only while the node runs: hivemesh up -d")

@@ -12,7 +12,7 @@ import subprocess
 import tempfile
 from collections.abc import Mapping
 
-from node.base.agents.registry import get_agent, names_with
+from node.base.agents.registry import get_agent, names_with, plugin_of
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
 
@@ -23,7 +23,14 @@ _FOCUSED = {"WezTerm": "WezTerm", "iTerm.app": "iTerm2", "Apple_Terminal": "Term
 
 
 def _folders(settings: Settings) -> dict[str, list[str]]:
-    return {name: list(map(str, settings.agent_folders[name])) for name in names_with("plugin")}
+    """List the folders of the usual agents, and of each other one that was used here or that a setting names."""
+    found = {}
+    for name in names_with("plugin"):
+        part, folders = plugin_of(name), settings.agent_folders[name]
+        is_named = not settings.stated.isdisjoint((f"sessions.{name}_dir", f"agents.{name}"))
+        if part.is_expected or is_named or any(os.path.isdir(folder / part.used_sign) for folder in folders):
+            found[name] = list(map(str, folders))
+    return found
 
 
 def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
@@ -62,10 +69,10 @@ def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:
         agent = get_agent(name)
         if program := find_executable(settings.programs[name], environ):
             checks.append(_check_version(name, program, environ))
-        elif settings.programs[name] != name:
+        elif settings.programs[name] != agent.program:
             found = f"agents.{name} is {settings.programs[name]}, which is no program that can run"
             checks.append(Check("agent", "warn", found, f"hivemesh config set agents.{name} PROGRAM", "agent"))
-        elif any(os.path.isdir(os.path.join(folder, kept)) for folder in folders for kept in ("projects", "sessions")):
+        elif any(os.path.isdir(os.path.join(folder, plugin_of(name).used_sign)) for folder in folders):
             found = f"{agent.title} has sessions here, but its program is not found, so nothing can be delegated to it"
             checks.append(Check("agent", "warn", found, agent.install, "agent"))
     return checks

@@ -7,11 +7,12 @@ import os
 import time
 
 from mesh.base.errors import Usage
-from node.base.agents.registry import names_with, title_of
+from node.base.agents.registry import all_of, names_with, one_of, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings, default_settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
 from node.base.operations.caller import refuse_agents_here
+from node.cli.agents.coverage import print_coverage
 from node.cli.agents.everywhere import change_everywhere, print_local, print_reach
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -54,7 +55,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)
     switch = argparse.BooleanOptionalAction
     parser.add_argument(
-        "--agent", choices=names_with("plugin"), metavar="NAME", help="only this agent; default: all that are installed"
+        "--agent",
+        choices=names_with("plugin"),
+        metavar="NAME",
+        help=f"only {one_of(names_with('plugin'))}; default: all that are installed",
     )
     parser.add_argument("--hooks", action=switch, help="install the plugins with the hooks; --yes does too")
     parser.add_argument("--all-logins", action=switch, help="add the agents' other logins, such as ~/.claude-work")
@@ -102,7 +106,9 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     settings = _settings(console, or_defaults=mode in ("remove", "purge"))
     plugins = [plugin for plugin in plugins_of(console, settings) if arguments.agent in (None, plugin.agent)]
     if mode == "check":
-        return _check(console, plugins)
+        return _check(
+            console, [one for one in plugins if arguments.agent or one.part.is_expected or one.is_installed()]
+        )
     refuse_agents("init", console.home, plugins)
     if mode in ("remove", "purge"):
         answer = _purge(console, plugins) if mode == "purge" else _remove(console, plugins)
@@ -132,10 +138,8 @@ def _check(console: Console, plugins: list[Plugin]) -> int:
         _print(console, f"{one.agent or one.check}: {one.found}")
         _print(console, console.advice(f"  to fix: {one.mend}"))
     if not missing:
-        _print(
-            console,
-            f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing; no agent was found",
-        )
+        _print(console, f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing")
+        print_coverage(console)
     return 1 if missing else 0
 
 
@@ -164,7 +168,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         plugins = [*plugins, *(one for one in logins if one.folder.resolve() not in known)]
     plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
     if not plugins:
-        absent = f"{title_of(arguments.agent)} was not" if arguments.agent else "neither Claude Code nor Codex was"
+        absent = f"{title_of(arguments.agent)} was not" if arguments.agent else "no agent that takes hooks was"
         console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
     if any(plan.values()) and not _confirm_hooks(console, plan, is_agreed=bool(arguments.hooks)):
         plan, logins = {}, []
@@ -192,6 +196,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         console.warn("to count their sessions, restart the node: hivemesh down, then hivemesh up -d")
     if lock_holder(console.home) is None:
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
+    print_coverage(console)
     return answer
 
 
@@ -222,7 +227,7 @@ def describe_hooks(console: Console, plugins: list[Plugin]) -> None:
     _print(console, f"HiveMesh adds a plugin with hooks to {_titles(plugins)}. It will:")
     for effect in HOOK_EFFECTS:
         _print(console, f"  - {effect}")
-    _print(console, f"Its files go to {' and '.join(places)}.")
+    _print(console, f"Its files go to {all_of(list(places))}.")
     _print(console, console.advice("To list them first: hivemesh init -v; to remove them: hivemesh init --remove"))
     console.flush()
 
@@ -395,7 +400,7 @@ def _other_hosts(plugin: Plugin) -> str:
 
 
 def _titles(plugins: list[Plugin]) -> str:
-    return " and ".join(dict.fromkeys(plugin.title for plugin in plugins))
+    return all_of(list(dict.fromkeys(plugin.title for plugin in plugins)))
 
 
 def _changes(plan: Plan) -> dict[str, object]:

@@ -299,16 +299,18 @@ class Call:
             self.removes_work_tree = fields.get("action") == "remove" and bool(self.tree.linked)
         if name in _FILE_TOOLS:
             return self._read_files(tool, fields, folder)
-        if path := _text(fields, "file_path", "path"):
+        for path in filter(None, [_text(fields, "file_path", "path"), *_texts(fields, "paths")]):
             self._add(NAMES, joined(folder, path), None)
         if name.startswith("mcp__") and any(word in name.rpartition("__")[2] for word in ("sql", "query", "migration")):
             self.sql = "" if "search" in name or "docs" in name else _text(fields, "sql", "query", "statement")
-        self.urls += filter(None, [_text(fields, "url")])
+        self.urls += filter(None, [_text(fields, "url"), *_texts(fields, "urls")])
         return _text(fields, "url", "file_path", "query", "pattern", "path", "command", "description", "input")
 
     def _read_files(self, tool: str, fields: Mapping[str, Any], folder: str) -> str:
         name = tool_name(tool)
         paths = [path for key in ("file_path", "notebook_path", "path") if (path := _text(fields, key).strip())]
+        for path in _texts(fields, "paths"):
+            paths += [path, *self._expand(joined(folder, path))] if is_glob(path) else [path]
         if tool.lower() == "apply_patch":
             self.patches.append((folder, _text(fields, "command", "input", "patch")))
             paths += patched_files(self.patches[-1][1])
@@ -473,6 +475,12 @@ def _git_may_discard(command: Invocation) -> bool:
 
 def _text(fields: Mapping[str, Any], *names: str) -> str:
     return next((value for name in names if isinstance(value := fields.get(name), str) and value), "")
+
+
+def _texts(fields: Mapping[str, Any], name: str) -> list[str]:
+    """Read a field that is one text or a list of them."""
+    value = fields.get(name)
+    return [one for one in (value if isinstance(value, list) else [value]) if isinstance(one, str) and one]
 
 
 def _command_line(fields: Mapping[str, Any]) -> str | None:

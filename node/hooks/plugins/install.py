@@ -16,7 +16,7 @@ from pathlib import Path
 from mesh.base.errors import OurFault, Refused, Usage
 from node import VERSION
 from node.base.agents.parts.plugin import FILE_BYTES_MAX, read_file
-from node.base.agents.registry import get_agent, plugin_of, title_of
+from node.base.agents.registry import NAMES, get_agent, plugin_of, title_of
 from node.base.home.paths import Home
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
@@ -302,7 +302,7 @@ def find_plugins(home: Home, folders: Mapping[str, Iterable[Path]], environ: Map
             if os.path.isdir(path) or shutil.which(get_agent(agent).program, path=environ.get("PATH")):
                 folder = plugin_of(agent).folder(path, {**os.environ, **environ})
                 found.setdefault((agent, os.path.realpath(folder)), Receipt(agent, os.path.abspath(folder)))
-    return [Plugin(home, found[key]) for key in sorted(found)]
+    return [Plugin(home, found[key]) for key in sorted(found, key=lambda key: (NAMES.index(key[0]), key))]
 
 
 @contextmanager

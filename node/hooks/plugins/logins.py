@@ -28,6 +28,8 @@ def further_logins(home: Home, settings: Settings, environ: Mapping[str, str]) -
     """List the logins that are not in the settings, except those that report to another node of this machine."""
     found = []
     for agent, named in named_folders(settings).items():
+        if not get_agent(agent).login_signs:
+            continue
         seen = set(map(os.path.realpath, named))
         for folder in _candidates(agent, environ):
             if os.path.realpath(folder) not in seen and _is_login(agent, folder):

@@ -135,9 +135,10 @@ class SessionInbox:
             return HookReply()
         wait_s: float = self._dialog_wait_s() if self._rights.session_answerers() else 0
         is_beside = hook_of(event.agent).answers == "beside"
-        may_hold = bool(wait_s and is_beside and event.subagent)
+        is_late = bool(event.subagent) and hook_of(event.agent).holds_subagent_dialog
+        may_hold = bool(wait_s) and is_late
         if is_beside:
-            wait_s = max(wait_s, APPEAR_S) if event.subagent else math.inf
+            wait_s = max(wait_s, APPEAR_S) if is_late else math.inf
         deadline = trio.current_time() + wait_s - (self._items.now_ms() - event.at_ms) / 1000
         event = replace(event, call_id=event.call_id or self._call_ids.get(call_key(event), ""))
         opinion = await self.consider(event)

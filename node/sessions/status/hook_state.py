@@ -19,6 +19,7 @@ from functools import reduce
 
 from node.base.agents.calls import tool_call
 from node.base.agents.formats import sessions_of
+from node.base.agents.registry import hook_of
 from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import fit
 from node.base.operations.caller import ProcessKey
@@ -154,6 +155,7 @@ class Signal:
 
     Attributes:
         prompted: A start is part of the first turn, as in scripts and always in Codex.
+        is_immediate: A notification comes with its dialog, since the agent has no other event for that.
     """
 
     name: str
@@ -168,6 +170,7 @@ class Signal:
     denied: bool = False
     background: bool = False
     prompted: bool = False
+    is_immediate: bool = False
     edits: tuple[str, ...] = ()
     wake_ups: tuple[str, ...] = ()
     stop: Stop | None = None
@@ -240,6 +243,7 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
         question=call.question and event.interactive is not False,
         denied=event.decision is not None and event.decision.get("verdict") == "deny",
         background=event.background_tasks > 0,
+        is_immediate=event.name == "Notification" and not hook_of(event.agent).answers,
         prompted=event.process is not None and (part.starts_with_prompt or event.interactive is False),
         edits=tuple(fit(posixpath.normpath(posixpath.join(event.cwd, path)), 1_024) for path in edited),
         wake_ups=tuple(map(redact, event.wake_ups)),
@@ -416,7 +420,7 @@ def _notification(state: HookState, signal: Signal) -> HookState:
     ):
         return state
     may_be_late = signal.reason == "permission_prompt" or any(actor.calls for actor in state.actors.values())
-    if may_be_late and signal.at_ms - state.answered_ms < NOTIFICATION_MS:
+    if may_be_late and not signal.is_immediate and signal.at_ms - state.answered_ms < NOTIFICATION_MS:
         return state  # It has crossed with the answer.
     return _call_asks(state, replace(signal, question=signal.reason == "elicitation_dialog"))
 

@@ -25,6 +25,8 @@ class _Hook(HookPart):
         "Stop": ("continue",),
     }
     answers = "beside"
+    holds_subagent_dialog = True
+    takes_context_before_call = True
     quotes_at_stop = True
     writes_call_late = True
     wake_trouble = (

@@ -41,6 +41,7 @@ class _Plugin(PluginPart):
     roots = (_ROOT,)
     hooks_file = f"{_ROOT}/hooks/hooks.json"
     servers_file = f"{_ROOT}/.mcp.json"
+    is_expected = True
     used_sign = "projects"
     has_status_line = True
 

@@ -27,6 +27,8 @@ class _Hook(HookPart):
         "Stop": ("continue",),
     }
     answers = "before"
+    takes_context_before_call = True
+    shares_process = True
     reports_call_folder = True
     wake_trouble = (
         "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."

@@ -38,6 +38,7 @@ class _Plugin(PluginPart):
     roots = ("hivemesh", "plugins/cache/hivemesh")
     hooks_file = f"{_LOADED}/hooks/hooks.json"
     servers_file = f"{_LOADED}/.mcp.json"
+    is_expected = True
     used_sign = "sessions"
     settings_file = "config.toml"
     registration = config

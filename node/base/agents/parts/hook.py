@@ -43,6 +43,12 @@ class HookPart:
     """What the agent can be told to do, by event. Before a call, a missing ``ask`` or ``end_turn`` becomes ``deny``."""
     answers: Literal["beside", "before", ""] = ""
     """The hook for ``PermissionRequest`` waits beside the agent's open dialog, or before the dialog appears."""
+    holds_subagent_dialog = False
+    """Despite ``beside``, the dialog of a sub-agent may appear only after the hook."""
+    takes_context_before_call = False
+    """A reply before a call can carry a context. If not, the hook keeps that text for its reply after the call."""
+    shares_process = False
+    """One process has several sessions at a time."""
     quotes_at_stop = False
     """The text of ``continue`` reaches the model as a hook's output. If not, it passes for the user's words."""
     reports_call_folder = False
@@ -51,6 +57,10 @@ class HookPart:
     """A call and its cost may reach the transcript only while the hook runs, so a limit must wait for them."""
     wake_trouble = "The agent did not take the wake-up."
     """Sentence on why an idle session may not wake up for mail."""
+
+    def read(self, event: str, fields: Json) -> Json | None:
+        """Translate the agent's input into the inner words; None ignores it. An error denies a call."""
+        return fields
 
     def encode(self, reply: Reply) -> Json:
         """Write a reply in the agent's form. An agent that does not understand a reply runs the call.
@@ -61,7 +71,8 @@ class HookPart:
 
     def is_interactive(self, fields: Json, environ: Mapping[str, str]) -> bool | None:
         """Tell from the hook's input or environment if a person sits in front of the session; None if unknown."""
-        return None
+        stated = fields.get("interactive")
+        return stated if isinstance(stated, bool) else None
 
     def show_prompt(self, prompt: str) -> Json:
         """Return further fields of the reply to a prompt, which show the person a message that the agent hides."""

@@ -23,6 +23,7 @@ TIMEOUT_S = 30
 """Seconds after which an agent ends a hook and runs the call unchecked; the hook gives up long before."""
 PROMPT_TIMEOUT_S = 600 + TIMEOUT_S
 """The same for a hook that holds a dialog back."""
+_START_HOOK = Path(__file__).with_name("plugin.js").read_text("utf-8")
 
 
 class Problem(NamedTuple):
@@ -87,6 +88,8 @@ class PluginPart:
     """The file with the shell lines of the hooks; ``{version}`` stands for HiveMesh's version."""
     servers_file = ""
     """The JSON file with ``mcpServers`` that gives the agent HiveMesh's tools; empty if it gets none."""
+    is_expected = False
+    """``init --check`` fails without the plugin. Never for a new agent: an update must not make scripts fail."""
     used_sign = ""
     """A folder that exists once the agent has had a session; empty if its folder itself is the sign."""
     settings_file = "settings.json"
@@ -105,6 +108,10 @@ class PluginPart:
     def folder(self, sessions_folder: Path, environ: Mapping[str, str]) -> Path:
         """Return the folder from which the agent loads plugins, given the one with its sessions."""
         return sessions_folder
+
+    def gate_files(self, command: str, timeout_s: int) -> dict[str, bytes]:
+        """Build the files, by path in a task's home, that run one shell line before each call; for ``task``."""
+        raise NotImplementedError
 
     def hooks(self, starts: Starts) -> dict[str, Any]:
         """Build the content of the hooks' file, for an agent that can also be given it in its arguments."""
@@ -158,6 +165,18 @@ def parse_json(data: bytes | None) -> Any:
         return json.loads((data or b"").decode("utf-8-sig", errors="replace"))
     except (ValueError, RecursionError):
         return None
+
+
+def read_settings(path: Path) -> Any:
+    """Read JSON settings that may have comments; None if they are missing or invalid."""
+    data = read_plain(path, FILE_BYTES_MAX, follow=True) or b""
+    return parse_json(re.sub(rb'(?s)("(?:[^"\\]|\\.)*+"?)|//[^\n]*|/\*.*?(?:\*/|\Z)', rb"\1", data))
+
+
+def script_plugin(commands: Mapping[str, str], script: str) -> str:
+    """Write a JavaScript module in which a script can call ``hook`` of ``plugin.js``, given each event's shell line."""
+    head = "// Written by `hivemesh init`. To remove it: hivemesh init --remove"
+    return f"{head}\nconst COMMANDS = {json.dumps(commands, indent=2)};\n{_START_HOOK}\n{script}"
 
 
 def json_text(value: object) -> str:
