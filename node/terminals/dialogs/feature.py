@@ -12,7 +12,7 @@ from node.terminals.feature import HOST, KEY_GUARD, TERMINALS
 
 def _open(node: Node, nursery: Supervisor) -> DialogWatch:
     terminals, watcher, items = node.get(TERMINALS), node.get(WATCHER), node.get(INBOX).items
-    watch = DialogWatch(terminals, node.get(HOST).server, node.get(KEY_GUARD), watcher, items)
+    watch = DialogWatch(terminals, node.get(HOST).server, node.get(KEY_GUARD), watcher, items, nursery)
     terminals.dialog = watch.headline
     items.own_terminal = watch.terminal_of
     watcher.extensions.append(watch.with_dialog)

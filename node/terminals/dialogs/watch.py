@@ -15,11 +15,12 @@ from mesh.base.names import unbase32
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
 from node.base.agents.catalog import TERMINAL_AGENTS
+from node.base.agents.parts.prompts import Decision
 from node.base.agents.transcript import one_line
 from node.base.messages.inbox import DIALOG, QUESTION, SCREEN, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
 from node.base.messages.terminals import DIALOG_BYTES_MAX, SHELL
-from node.base.supervisor import contained
+from node.base.supervisor import Supervisor, contained
 from node.base.system.process_table import process_table
 from node.base.system.processes import descendants
 from node.inbox.check_answer import ALLOW
@@ -29,6 +30,7 @@ from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.dialogs.choose import choose
+from node.terminals.dialogs.hooked_call import item_of, keys_for, tell_denial
 from node.terminals.host.drafts_and_background import read_dialog
 from node.terminals.host.server import TmuxServer
 from node.terminals.keystroke_guard import KeyGuard
@@ -68,6 +70,7 @@ class DialogWatch:
     guard: KeyGuard
     watcher: Watcher
     items: OpenItems
+    supervisor: Supervisor
     _outputs: OutputWatches = field(default_factory=OutputWatches)
     _asking: dict[str, tuple[str, str, int]] = field(default_factory=dict)
     """Session, headline and start of each dialog that has an item, by its terminal."""
@@ -143,8 +146,11 @@ class DialogWatch:
         if (terminal := self.terminals.get(id_)) is None:
             return True
         key = agent, terminal.session or id_
-        # A hook that waits has the whole call and needs no keys. That of a background sub-agent has no dialog yet.
-        if any(one.appeared or not (one.call and one.call.subagent) for one in self.items.of(key, DIALOG)):
+        if self._keeps_call(id_, watched, dialog):
+            return True
+        # A hook that waits, or a server, needs no keys. The hook of a background sub-agent has no dialog yet.
+        others = [one for one in self.items.of(key, DIALOG) if one is not watched.item and not one.awaits_route]
+        if any(one.appeared or one.send or not (one.call and one.call.subagent) for one in others):
             self._close(id_, watched)
             watched.dialog = None
             watched.hooked = True
@@ -155,12 +161,35 @@ class DialogWatch:
             self._close(id_, watched)
             return dialog is None
         if dialog is not None:
-            replaced = self.items.of(key, THERE)
-            if watched.item is None:
-                self._open(terminal, watched, key, dialog, replaced)
-            for one in replaced if watched.item is not None else ():
-                self.items.expire(one, "on_screen")
+            self._list(terminal, watched, key, dialog)
         return True
+
+    def _keeps_call(self, id_: str, watched: _Watched, dialog: Dialog | None) -> bool:
+        """Check that the terminal's item is that of a call, and that the dialog still asks about it."""
+        one = watched.item
+        if one is None or one.send is None:
+            return False
+        # A new size of the window changes the picture, but so does the next prompt.
+        may_be_same = dialog == watched.dialog or len(self.items.of(one.session, DIALOG, THERE)) == 1
+        if dialog is not None and may_be_same and not one.closed.is_set() and keys_for(dialog, one):
+            watched.dialog = dialog
+            return True
+        self._close(id_, watched)
+        watched.dialog = None
+        return False
+
+    def _list(self, terminal: Terminal, watched: _Watched, key: SessionKey, dialog: Dialog) -> None:
+        """Give a dialog its item: that of the call which it asks about, else one with the text of the screen."""
+        waiting = self.items.left_to_dialog(key)
+        if watched.item is None and (one := item_of(dialog, waiting)) is not None:
+            watched.item = one
+            self.items.connect(one, partial(self._send, terminal.id, watched, one))
+            self._note_asking(terminal, dialog, one)
+            return
+        if watched.item is None:
+            self._open(terminal, watched, key, dialog, waiting)
+        for one in waiting if watched.item is not None else ():
+            self.items.expire(one, "on_screen")
 
     def _open(
         self, terminal: Terminal, watched: _Watched, key: SessionKey, dialog: Dialog, replaced: list[OpenItem]
@@ -184,9 +213,12 @@ class DialogWatch:
         one.advise(hooked.body.advice if hooked else None)
         if self.items.add(one):
             watched.item = one
+        self._note_asking(terminal, dialog, one)
+
+    def _note_asking(self, terminal: Terminal, dialog: Dialog, one: OpenItem) -> None:
         if terminal.id not in self._asking:
             headline = truncate(one_line(redact(dialog.headline), DIALOG_BYTES_MAX), DIALOG_BYTES_MAX)
-            self._asking[terminal.id] = terminal.session, headline, item.body.since_ms
+            self._asking[terminal.id] = terminal.session, headline, one.item.body.since_ms
             self._announce()
 
     def _close(self, id_: str, watched: _Watched) -> None:
@@ -199,6 +231,37 @@ class DialogWatch:
     def _announce(self) -> None:
         self.terminals.wake()
         self.watcher.announce()
+
+    async def _choose(self, terminal: Terminal, dialog: Dialog, choice: int | None) -> bool:
+        try:
+            pane = await self.server.pane(terminal.id)
+            with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
+                return await choose(pane, keyboard, dialog, choice)
+        except MeshError as fault:
+            if isinstance(fault, Refused):
+                raise
+            raise Refused(f"{fault.message}; look at it: {self._opener(terminal)}", reason="ended") from None
+
+    async def _send(self, id_: str, watched: _Watched, one: OpenItem, decision: Decision) -> str | None:
+        """Press the keys for a yes or a no to a call. They can do no more than its hook's reply, and need its right."""
+        async with watched.lock:
+            terminal, dialog = self.terminals.get(id_), watched.dialog
+            keys = keys_for(dialog, one) if dialog and watched.item is one and not one.ended_as else None
+            if terminal is None or dialog is None or keys is None:
+                return None
+            gone = await self._choose(terminal, dialog, keys.yes if decision.allowed else None)
+            self._close(id_, watched)
+            watched.dialog = None
+        if not decision.allowed and (keys.no_ends_turn or decision.has_reason):
+            self.supervisor.start_soon(self._tell_denial, id_, one.session, decision.text, keys.no_ends_turn)
+        return "" if gone else f"the dialog is still there: {self._opener(terminal)}"
+
+    async def _tell_denial(self, id_: str, key: SessionKey, text: str, ends_turn: bool) -> None:
+        def is_ready() -> bool:
+            bodies = (state.body for state in self.watcher.listed() if state.body.session == key[1])
+            return not ends_turn or all(body.turn_status == "your_turn" for body in bodies)
+
+        await tell_denial(self.guard, await self.server.pane(id_), text, is_ready)
 
     async def _answer(
         self, id_: str, watched: _Watched, dialog: Dialog, one: OpenItem, answer: AnswerBody, answerer: Member
@@ -217,14 +280,7 @@ class DialogWatch:
                 way = f"; for anything else: {self._opener(terminal)}"
                 needs = f"the number of a choice, 1 to {len(dialog.choices)}" if dialog.choices else "deny"
                 raise Refused(f"this dialog takes {needs}{way}", reason="answers")
-            try:
-                pane = await self.server.pane(id_)
-                with self.guard.open_keyboard(pane.tty, viewer=False) as keyboard:
-                    gone = await choose(pane, keyboard, dialog, choice)
-            except MeshError as fault:
-                if isinstance(fault, Refused):
-                    raise
-                raise Refused(f"{fault.message}; look at it: {self._opener(terminal)}", reason="ended") from None
+            gone = await self._choose(terminal, dialog, choice)
             if not one.closed.is_set():
                 self.items.close(one)
             self._close(id_, watched)
