@@ -149,6 +149,7 @@ class BeforeCall:
             return
         self._fields.update(tops=tops, judged=moved_by(self._call), what=what.removeprefix("before "))
         self._write_marker()
+        call = [self._report[name] for name in ("agent", "session", "call_id")] if self._report["call_id"] else None
         for number, top in enumerate(tops):
             if number >= TREES_MAX:
                 self._left_out[top] = TOO_MANY
@@ -156,7 +157,9 @@ class BeforeCall:
             try:
                 seconds = min(SAVE_S, deadline.left_s() / 2)
                 with Recorder(store, top, seconds, self._settings.get("snapshots_bytes_max")) as recorder:
-                    recorder.begin(call_name(self._marker), self._marker, scopes.get(top), what=what, by=self._by)
+                    recorder.begin(
+                        call_name(self._marker), self._marker, scopes.get(top), what=what, by=self._by, call=call
+                    )
                     self._left_out |= {
                         f"{top}/{name}": why for name, why in recorder.untold(self._report["session"]).items()
                     }

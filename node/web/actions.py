@@ -6,6 +6,7 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from node.inbox.sources.questions import chosen
+from node.learning.lessons.wording import RULE, in_words
 from node.tasks.state.task import FINAL
 from node.web.tokens import ORDINARY_ONLY
 
@@ -95,6 +96,8 @@ def with_task_actions(row: Row) -> dict[str, Any]:
 
 
 def with_lesson_actions(row: Row) -> dict[str, Any]:
-    """Add its actions to a lesson."""
-    accept = [] if row["state"] in ("accepted", "mine") else [action("accept", "Accept", "confirm")]
+    """Add its words and its actions to a lesson."""
+    row = in_words(row)
+    is_settled = row["state"] == "accepted" or (row["state"] == "mine" and row["listed_as"] != RULE)
+    accept = [] if is_settled else [action("accept", "Accept", "confirm")]
     return {**row, "actions": [*accept, action("forget", "Forget", "confirm")]}

@@ -40,7 +40,8 @@ _SHAPES = {
     "Diff": "diff:string cut:boolean notes:string[]",
     "Document": "job:string document:string text:string",
     "JobDiff": "job:string diff:string cut:boolean files:Object[]",
-    "Lesson": "lesson:string scope:string category:string state:string score:number actions:Action[]",
+    "Lesson": "lesson:string scope:string category:string state:string score:number sentence:string evidence:string "
+    "use:string actions:Action[]",
 }
 """The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. The others are in
 docs/reference/json.md. Sessions, tasks, inbox items and jobs are declared in full in ``node.web.replies``.

@@ -46,7 +46,7 @@ def test_a_person_sees_every_view_answers_a_prompt_and_starts_a_task(page: Page,
     page.find(".map .trip", "ms")
     page.click("nav a", "Spend")
     page.find(".plot .today title, .share", "shop")
-    verb(mini, "hive.learn")
+    verb(mini, "hive.teach", text="Run pytest with -q.")
     page.click("nav a", "Lessons")
     page.click("a.lesson", "pytest")
     page.find(".detail .command", "pytest")

@@ -35,14 +35,14 @@ def test_a_suggested_lesson_is_read_accepted_and_forgotten(page: Page, machines:
     verb(laptop, "hive.learn")
     laptop.run("hive", "import", "-", stdin=laptop.run("hive", "export").out.replace("project:shop", "project:other"))
     page.go("hive")
-    page.click("a.lesson", "project:other")
+    page.click("a.lesson", "in other")
     page.find(".detail .badge", "suggested")
     page.click(".detail button", "Accept")
     page.find(".detail .badge", "accepted")
     page.click(".detail button", "Forget")
     page.confirm()
     page.lacks(".detail")
-    page.lacks("a.lesson", "project:other")
+    page.lacks("a.lesson", "in other")
 
 
 def test_a_lesson_that_a_trusted_machine_accepted_shows_as_accepted(page: Page, machines: list[Node]):

@@ -48,6 +48,8 @@ def answer(window: Window, question: str, line: str) -> None:
 def set_up(machine: Machine, line: str) -> Window:
     window = begin(machine, "hivemesh")
     answer(window, r"force push.* every login.* Set this machine up\?", line)
+    if line != "n":
+        answer(window, r"go to the provider.* Let your agents learn\?", "n")
     find(window, re.escape(FULL_SCREEN))
     return window
 
@@ -95,11 +97,12 @@ def rights(machine: Machine) -> list[str]:
 def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machines) -> None:
     window = begin(machines["laptop"], "hivemesh", "dashboard")
     answer(window, r"force push.* Set this machine up\?", "y")
-    find(window, r"http://127\.0\.0\.1:9876/#code=")
+    answer(window, r"memory.* go to the provider.* Let your agents learn\?", "y")
+    find(window, r"hive.memory = mine hive.read_sessions = on.*http://127\.0\.0\.1:9876/#code=")
 
 
 def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(machines: Machines) -> None:
-    """A sixth question would get no answer, and so fail the test."""
+    """A further question would get no answer, and so fail the test."""
     laptop, mini = machines["laptop"], machines["mini"]
     mirror_pytest(mini)
     laptop.sh("echo pytest > requirements.txt; git add -A; git commit -qm 'Test with pytest'")

@@ -423,6 +423,7 @@ PARTS = (
             DataFile("gate/moves/*.json", "checksum", RENEW, "where those sessions have moved"),
             DataFile("gate/repositories/*.json", "", TOLD, "the remembered rules of that repository; its calls ask"),
             DataFile("gate/sessions/*.json", "", TOLD, "the folder in which that session began"),
+            DataFile("gate/undone/*.json", "checksum", RENEW, "an undo that the lessons have not counted yet"),
             DataFile("gate/unsaved/*.json", "checksum", RENEW, "the names of work that a hook could not save"),
             DataFile(
                 "gate/lost-settings-*.toml", "", TOLD, "the copy of the settings that an emptied `config.toml` had"

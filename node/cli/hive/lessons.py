@@ -16,6 +16,7 @@ from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
 from node.hooks.gate.work_tree import working_folder
+from node.learning.lessons.wording import is_mere_count, use_of
 
 HEADS = (
     Column("LESSON"),
@@ -118,13 +119,6 @@ def _states_of(row: Any) -> tuple[str, ...]:
     return (state_of(row),) if row.get("in_use") and row["state"] in _WAITING else (state_of(row), row["state"])
 
 
-def use_of(row: Any) -> str:
-    """Say how often this machine told a lesson, and whether its failure came again; empty if it was never told."""
-    again = row.get("failed_again")
-    result = "" if again is None else f", failed again {counted(again, 'time')}" if again else ", no failure seen since"
-    return f"told {counted(row['told'], 'time')}{result}" if row.get("told") else ""
-
-
 def _summary(row: Any) -> str:
     if row["category"] == "lesson" or (row.get("text") and "#" in row["pattern"] and row["category"] == "failure"):
         return str(row["text"])
@@ -165,7 +159,7 @@ def _lessons(arguments: argparse.Namespace, console: Console) -> int:
     empty = (
         "no such lessons"
         if arguments.category or arguments.person or any(wanted.values())
-        else "no lessons yet; they come from repeated failures and from your answers to agents"
+        else 'no lessons yet; they come from your corrections and repeated failures, or: hivemesh lesson add "TEXT"'
     )
     is_brief = not (arguments.category or arguments.all or arguments.state)
 
@@ -185,16 +179,9 @@ def _is_rejected(row: Any) -> bool:
     return bool(row.get("mine")) and row["category"] == "lesson" and state_of(row) in ("muted", "contested")
 
 
-def _is_mere_count(row: Any) -> bool:
-    """Tell whether a row teaches nothing as it is, like a single No or a failure without a cure."""
-    if row["state"] != "mine" or row["category"] == "lesson":
-        return False
-    return bool(row["category"] != "permission" or row["positive"] + row["negative"] < 2)
-
-
 def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> None:
     """Print the lessons in words with their whole texts, and then the others as a table."""
-    listed = [row for row in found if not (is_brief and _is_mere_count(row))]
+    listed = [row for row in found if not (is_brief and is_mere_count(row))]
     worded = [row for row in listed if row["category"] == "lesson" and row["text"]]
     for row in sorted(worded, key=lambda row: (not row.get("in_use"), row["state"] not in _WAITING)):
         head = (row["lesson"], state_of(row), row["scope"], ", ".join(row["owners"]), use_of(row))

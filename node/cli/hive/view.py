@@ -11,8 +11,9 @@ from mesh.base.errors import Usage
 from node.base.agents.registry import DEFAULT
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.hive.lessons import state_of, use_of
+from node.cli.hive.lessons import state_of
 from node.cli.table import Column, print_fields, print_table
+from node.learning.lessons.wording import use_of
 
 _ADVICE = {
     "allow": "you approve such calls",

@@ -11,10 +11,11 @@ from collections.abc import Mapping, Sequence
 from contextlib import suppress
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import NOT_FOUND, OurFault, Usage
+from mesh.base.errors import NOT_FOUND, MeshError, OurFault, Usage
 from mesh.base.ids import find_by_id
 from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
 from node.base.operations.operation import Operation
+from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table, table_lines
 from node.hooks.gate.work_tree import is_within, resolved, working_folder
@@ -28,6 +29,7 @@ from node.hooks.undo.snapshots.prune import expire
 from node.hooks.undo.snapshots.recorder import WHILE_WAITING, Recorder
 from node.hooks.undo.snapshots.tree_store import TreeStore
 from node.hooks.undo.store import NAMES_MAX, make_room
+from node.hooks.undo.undone_calls import note_undone
 
 HEADS = (
     Column("ID"),
@@ -302,12 +304,22 @@ def _warn_left(entry: Entry, reversal: Reversal, console: Console) -> None:
         console.note(f"to take the saved version: hivemesh undo {entry.about.id} {word} --overwrite")
 
 
+def _count_against_call(entry: Entry, console: Console) -> None:
+    """Let the hive count an undo against its call; a node that does not answer now finds the note later."""
+    if undone := next((record.fields["call"] for record in entry.records if record.fields.get("call")), None):
+        note_undone(console.home.gate_dir, undone)
+        with suppress(MeshError):
+            call(console.home, "hive.learn", timeout_s=1)
+
+
 def _put_back(
     entry: Entry, reversal: Reversal, console: Console, later: list[str], lost: Mapping[str, str], *, is_whole: bool
 ) -> int:
     copy = entry.about
     done = restore(console.home.undo_dir, copy, reversal.plan)
     reversal.remember()
+    if done.written and entry.changed != []:
+        _count_against_call(entry, console)
     for note in done.notes:
         console.warn(shown(note))
     if done.replaced:

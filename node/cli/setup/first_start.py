@@ -1,4 +1,4 @@
-"""The one question that sets a new machine up: the agents' hooks, and the start at login."""
+"""The questions that set a new machine up: one for the hooks and the start at login, and one for learning."""
 
 from __future__ import annotations
 
@@ -10,7 +10,7 @@ from node.cli.console import Console, shown
 from node.cli.node.service import LINGER, find_service, install_service, warn_without_service
 from node.cli.setup.further_logins import describe_login
 from node.cli.setup.hook_checks import list_missing, plugins_of
-from node.cli.setup.init import describe_hooks, install_hooks
+from node.cli.setup.init import describe_hooks, install_hooks, offer_learning
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins
 
 
@@ -51,6 +51,11 @@ def offer_setup(console: Console) -> str:
             install_service(agreed)
     except MeshError as error:
         problems.append(_warn(console, f"HiveMesh does not start at login: {error.message}"))
+    try:
+        if any(one.is_installed() for one in plugins_of(console, settings)) and console.is_typed():
+            offer_learning(console)
+    except MeshError as error:
+        problems.append(_warn(console, f"your answer was not stored: {error.message}; again: hivemesh init"))
     for login in further_logins(console.home, settings, console.environ):
         problems.append(_warn(console, f"{describe_login(login)}; to fix: {ADD_LOGINS}"))
     return shown(". ".join(problems))

@@ -20,6 +20,7 @@ from node.cli.node.service import install_service, offer_service, start_node
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.further_logins import choose_logins, settings_with
 from node.cli.setup.hook_checks import list_missing, plugins_of, refuse_agents
+from node.cli.setup.learning_question import ask_learning
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
@@ -267,17 +268,15 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
     if arguments.answer_from is None:
         settle_answer_from(console)
     if has_hooks:
-        _offer_memory(console)
+        offer_learning(console)
     if has_hooks and (bound := ask_role(console)):
         _print(console, bound)
 
 
-def _offer_memory(console: Console) -> None:
-    settings = _settings(console)
-    if "hive.memory" not in settings.stated:
-        console.warn("Claude Code keeps a memory of each project. Agents trust it, even if wrong.")
-        is_wanted = console.ask("Share this memory with your other machines that say yes too?")
-        _set(console, "hive.memory", "mine" if is_wanted else "off")
+def offer_learning(console: Console) -> None:
+    """Ask about shared memory and lessons from sessions, and store the answer."""
+    for key, value in ask_learning(console, _settings(console)).items():
+        _set(console, key, value)
 
 
 def _offer_model(console: Console) -> None:

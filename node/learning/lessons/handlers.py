@@ -81,12 +81,13 @@ class HiveHandlers:
             project = project_from(project)
             call.check_read(project, "this list")
         archived = await self.curator.archived() if call.flag("all") else []
-        is_readable = readable_by(self.gate_dir, call)
+        is_readable, with_general = readable_by(self.gate_dir, call), call.flag("with_general")
 
         def is_wanted(lesson: Lesson) -> bool:
             its_project = lesson.unit.topic.project
             may_read = call.agent is None or ((lesson.mine or lesson.usable) and is_readable(lesson))
-            return may_read and category in ("", lesson.category) and project in ("", its_project)
+            applies = project in ("", its_project) or (with_general and not its_project)
+            return may_read and category in ("", lesson.category) and applies
 
         def rows() -> list[dict[str, object]]:
             row = _row if call.agent is None else _row_for_agent
@@ -151,8 +152,14 @@ class HiveHandlers:
             _row(lesson)
             | {"id": base32(lesson.key), "stance": lesson.unit.stance, "content": lesson.unit.content_id.hex()}
             | {"owner": peers.owner_name(lesson.owner), "name": peers.node_name(lesson.author)}
+            | {"quotes": self._quotes(lesson)}
             for lesson in self._named(call)
         ]
+
+    def _quotes(self, lesson: Lesson) -> list[str]:
+        """Return the newest calls or words of this machine's sessions from which a lesson was learned."""
+        examples = self.curator.database.read(lambda connection: store.examples(connection, lesson.key))
+        return list(dict.fromkeys(one["subject"] for one in examples if one["subject"] not in ("", lesson.unit.text)))
 
     async def accept(self, call: Call) -> object:
         """Accept lessons, if they still have the contents that were shown."""
@@ -206,6 +213,8 @@ def _row(lesson: Lesson) -> dict[str, object]:
         "class": unit.class_,
         "text": unit.text,
         "files": list(unit.files),
+        "by_hand": unit.by_hand,
+        "went_wrong": min(lesson.negative, sum(part.unit.broke for vote in lesson.votes for part in vote.parts)),
     }
 
 

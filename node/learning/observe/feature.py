@@ -20,6 +20,7 @@ from node.tasks.feature import TASKS
 def _open(node: Node, nursery: Supervisor) -> Observer:
     curator, sessions = node.get(HIVE), node.get(INBOX).sessions
     observer = Observer(curator, node.get(WATCHER), read_clock)
+    observer.gate_dir = node.home.gate_dir
     ends = TaskEnds(observer, curator, node.get(TASKS), node.journal)
     observer.task_repository, observer.note_clones = ends.repository_of, partial(note_clones, node.home.gate_dir)
     nursery.keep_running("learning", observer.run)

@@ -27,6 +27,8 @@ from node.base.agents.formats import sessions_of
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE
+from node.hooks.undo.undone_calls import UNDONE, read_undone
+from node.hooks.unsaved import drop_notes
 from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches
 from node.learning.observe.languages import languages_of
 from node.learning.observe.repositories import first_folders, repository_at
@@ -52,6 +54,7 @@ class Observer:
 
     Attributes:
         observed: Is set when new observations have been counted.
+        gate_dir: Has the notes of the calls that a person has undone.
         task_repository: Returns the identity of a task's repository.
         note_clones: Gets pairs of identity and project name, in a thread.
     """
@@ -65,6 +68,7 @@ class Observer:
         self._transferring = trio.Lock()
         self._due, self.observed = Wakeup(), Wakeup()
         self._learned = 0
+        self.gate_dir = ""
         self.task_repository: Callable[[str], str] = lambda _: ""
         self.note_clones: Callable[[list[tuple[str, str]]], object] = lambda _: None
         watcher.on_read.append(self._wake)
@@ -156,7 +160,8 @@ class Observer:
             self._queued.extend((answer, "") for one in outcomes.values() if (answer := self._dialogs.answer(one)))
             await self._transfer_decisions()
             for one in outcomes.values():
-                await self._pass_on(one)
+                await self._pass_on(one.agent, one.session, one.call_id, one.outcome)
+            await self._transfer_undone()
             if outcomes:
                 await self._database.write(partial(failures_and_corrections.take_outcomes, last=max(outcomes)))
             # A scan reads the newest transcripts first, and sightings must be counted in the order of time.
@@ -164,13 +169,20 @@ class Observer:
                 await self._transfer_observations()
             return settling or bool(outcomes)
 
-    async def _pass_on(self, one: failures_and_corrections.CallOutcome) -> None:
-        if one.outcome:
-            source = store.source_id(one.agent, one.call_id)
+    async def _pass_on(self, agent: str, session: str, call_id: str, outcome: Outcome) -> None:
+        if outcome:
+            source = store.source_id(agent, call_id)
             if self._database.read(partial(store.has_decision, source=source)):
-                await self._curator.amend(source, one.outcome)
+                await self._curator.amend(source, outcome)
             for listener in self._on_outcome:
-                listener(one.agent, one.session, one.call_id, one.outcome)
+                listener(agent, session, call_id, outcome)
+
+    async def _transfer_undone(self) -> None:
+        if self.gate_dir and self._watcher.progress is None:  # Else the call's answer may still be unread.
+            undone = read_undone(self.gate_dir)
+            for call in filter(None, undone.values()):
+                await self._pass_on(*call, "undone")
+            drop_notes(self.gate_dir, UNDONE, undone)
 
     async def _transfer_decisions(self) -> None:
         while True:

@@ -139,9 +139,11 @@ class ProtectionWatch:
             if mend(plugin, time.time_ns() // 1_000_000):
                 log.warning("the hooks in %s reached nothing, and were written again", plugin.folder)
                 self._running_at_mend[plugin.agent] = {state.pid for state in running}
+            if plugin.part.trust and not plugin.was_used() and plugin.part.why_off(plugin.folder):
+                self._trust.pop(plugin.receipt.folder, None)
+                return None  # The agent has never run here, and asks for that trust at its first start.
         problem = check_reach(plugin)
-        # An agent that has never run asks for that trust at its first start.
-        if problem or not plugin.part.trust or not plugin.is_installed() or not plugin.was_used():
+        if problem or not plugin.part.trust or not plugin.is_installed():
             self._trust.pop(plugin.receipt.folder, None)  # Codex may have answered while the plugin was being removed.
             return problem
         with suppress(MeshError):

@@ -217,7 +217,7 @@ def test_the_dialogs_of_codex_are_found_again_after_a_restart_of_the_node(desk: 
     assert desk.agents.models.heard('{"answers":["That"]}')
     before = desk.item(shop, codex, command="touch made")
     verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="add")
-    desk.laptop.run("down")
+    desk.laptop.kill()
     desk.laptop.up()
     item = desk.item(shop, codex, command="touch made", mode="dialog", dangerous=True, reachable=True)
     verb(desk.laptop, "config.set", key="rules", value='ask command="touch made"', how="remove")

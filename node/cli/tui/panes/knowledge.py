@@ -73,6 +73,10 @@ class KnowledgePane(LessonsPane):
         """The lesson of the chosen box."""
         return self.rows.get(self._cursor.rpartition("/")[2])
 
+    def is_listed(self, row: Row) -> bool:
+        """Show the known failures too, since they are about files, and no rules."""
+        return row["category"] in ("lesson", "failure") and (self._shows_all or row["state"] != "muted")
+
     def draw(self) -> None:
         """Show the graph; the cursor begins at the first lesson."""
         self._boxes = list(lesson_nodes(self.rows))

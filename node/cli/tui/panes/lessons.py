@@ -1,13 +1,15 @@
-"""Main pane with the lessons and known failures of the current folder's repository."""
+"""Main pane with the lessons and suggested rules for the current folder's repository, or else for all."""
 
 from __future__ import annotations
 
 import asyncio
+from contextlib import suppress
 from functools import partial
 from typing import Any, ClassVar
 
 from textual import events
 
+from mesh.base.errors import Refused, Usage
 from node.cli.console import counted
 from node.cli.folder import current_folder
 from node.cli.hive.lessons import needs_review, state_of
@@ -16,14 +18,17 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
 from node.cli.tui.panes.pane import ListPane, field_lines
+from node.learning.lessons.wording import RULE, WAYS_TO_FILL, WHAT_FILLS_IT, in_words
 
 READ_S = 3.0
 """Time between two readings of the lessons."""
+QUOTED_AT_ONCE = 50
+"""Lessons whose evidence is fetched in one reading."""
 DECISION_KEYS = (
     ("a", "approve: agents are told it"),
     ("r", "reject"),
     ("d", "forget, on all your machines"),
-    ("t", "show rejected and archived ones too"),
+    ("t", "show known failures, and rejected and archived ones too"),
     ("/", "only those with these words in their text or files"),
 )
 _QUESTIONS = {"a": 'tell agents "{}"?', "r": 'reject "{}"?', "d": 'forget "{}" on all your machines?'}
@@ -50,6 +55,7 @@ class LessonsPane(ListPane):
         self._project = ""
         self._rows: dict[str, Row] | None = None
         self._shows_all = False
+        self._quotes: dict[str, list[str]] = {}
         self.words = ""
 
     @property
@@ -59,7 +65,7 @@ class LessonsPane(ListPane):
         return {
             key: row
             for key, row in (self._rows or {}).items()
-            if all(word in " ".join((row["text"], *row["files"])).casefold() for word in words)
+            if all(word in " ".join((row["sentence"], *row["files"])).casefold() for word in words)
         }
 
     @property
@@ -73,50 +79,66 @@ class LessonsPane(ListPane):
 
     async def follow(self) -> None:
         """Read the lessons again and again."""
-        self._project = (await self.client.call("profile.show", {"cwd": current_folder()}))["project"]
+        with suppress(Refused):  # The folder is in no repository.
+            self._project = (await self.client.call("profile.show", {"cwd": current_folder()}))["project"]
         while True:
-            found = await self.client.call("hive.lessons", {"project": self._project, "all": self._shows_all})
-            self._rows = {
-                row["lesson"]: row
-                for row in found
-                if row["category"] in ("lesson", "failure") and (self._shows_all or row["state"] != "muted")
-            }
+            wanted = {"project": self._project, "with_general": True, "all": self._shows_all}
+            found = filter(self.is_listed, map(in_words, await self.client.call("hive.lessons", wanted)))
+            self._rows = {row["lesson"]: row for row in sorted(found, key=lambda row: row["listed_as"] == RULE)}
+            await self._read_quotes([key for key in self._rows if key not in self._quotes][:QUOTED_AT_ONCE])
             self.set_trouble("")
             self.draw()
             await asyncio.sleep(READ_S)
+
+    def is_listed(self, row: Row) -> bool:
+        """Tell whether this pane shows a row."""
+        return bool(row["listed_as"]) or (self._shows_all and row["category"] in ("lesson", "failure"))
+
+    async def _read_quotes(self, keys: list[str]) -> None:
+        if keys:
+            with suppress(Usage):  # One was forgotten meanwhile.
+                found = await self.client.call("hive.contents", {"lessons": keys})
+                self._quotes |= {row["lesson"]: row.get("quotes", []) for row in found}
 
     def draw(self) -> None:
         """Show the list, and the chosen lesson."""
         rows = self.rows
         waiting = sum(needs_review(row) for row in rows.values())
-        self.set_title(
-            f"Lessons with {self.words}" if self.words else "Lessons",
-            f"{self._project}: {counted(len(rows), 'lesson')}, {waiting} to review" if rows else self._project,
-        )
+        rules, place = sum(row["listed_as"] == RULE for row in rows.values()), self._project or "all projects"
+        counts = [counted(len(rows) - rules, "lesson"), f"{waiting} to review"]
+        if rules:
+            counts.append(counted(rules, "rule"))
+        title = f"Lessons with {self.words}" if self.words else "Lessons"
+        self.set_title(title, f"{place}: {', '.join(counts)}" if rows else place)
         self.set_keys(self.HINT)
+        width = 16 if rules else 10
         self.entries.show(
             [
-                Line(row["text"], YELLOW * needs_review(row), f"{state_of(row):<10}", item=key, one_row=True)
+                Line(row["sentence"], YELLOW * needs_review(row), _state(row).ljust(width), item=key, one_row=True)
                 for key, row in rows.items()
             ]
         )
         if (row := self.chosen) is None:
-            empty = (
-                "Choose a lesson."
-                if rows
-                else "Nothing matches; Esc clears the filter."
-                if self._rows
-                else "No lessons yet. To learn from past sessions: hivemesh lesson add"
-            )
-            self.show_detail(None, [Line("reading…" if self._rows is None else empty, DIM)])
+            self.show_detail(None, [Line(text, DIM) for text in self._without_choice()])
             return
         fields = [
+            ("applies", row["place"]),
             ("files", row["files"]),
-            ("credit", f"{row['positive']} for, {row['negative']} against"),
-            ("seen by", row["owners"]),
+            ("evidence", row["evidence"]),
+            *(("from", text) for text in self._quotes.get(row["lesson"], ())),
+            ("use", row["use"]),
+            ("effect", "" if row.get("in_use") else row["effect"]),
             ("id", row["lesson"][:12]),
         ]
-        self.show_detail(_content(row), [Line(row["text"]), *field_lines(fields)])
+        self.show_detail(_content(row), [Line(row["sentence"]), *field_lines(fields)])
+
+    def _without_choice(self) -> list[str]:
+        if self._rows is None:
+            return ["reading…"]
+        if self._rows:
+            return ["Choose a lesson." if self.rows else "Nothing matches; Esc clears the filter."]
+        ways = (line for why, command in WAYS_TO_FILL for line in (f"{why}:", f"  {command}"))
+        return [f"No lessons yet. {WHAT_FILLS_IT}", *ways]
 
     def press(self, key: str, event: events.Key) -> bool:
         """Decide on the chosen lesson."""
@@ -135,7 +157,8 @@ class LessonsPane(ListPane):
         elif key == "a" and (self._detailed != _content(row) or not self.detail.end_drawn):
             self.tell("read it to its end first; Space scrolls", error=True)
         else:
-            question = _QUESTIONS[key].format(cut(" ".join(row["text"].split()), _QUOTED_COLUMNS))
+            asked = 'accept "{}"?' if (key, row["listed_as"]) == ("a", RULE) else _QUESTIONS[key]
+            question = asked.format(cut(" ".join(row["sentence"].split()), _QUOTED_COLUMNS))
             self.ask_key(f"{question}  y yes", {"y": partial(self.start, partial(self._decide, key, row))})
         return True
 
@@ -155,5 +178,11 @@ class LessonsPane(ListPane):
         self.reload()
 
 
+def _state(row: Row) -> str:
+    if row["listed_as"] != RULE:
+        return state_of(row)
+    return "accepted rule" if row["state"] == "accepted" else "suggested rule"
+
+
 def _content(row: Row) -> tuple[object, ...]:
-    return row["lesson"], row["text"], *row["files"]
+    return row["lesson"], row["stance"], row["text"], *row["files"]

@@ -161,7 +161,9 @@ class Recorder:
             self._scan()
             self._state["is_caught_up"] = True
 
-    def begin(self, name: str, marker: str, scope: list[str] | None, *, what: str, by: str) -> None:
+    def begin(
+        self, name: str, marker: str, scope: list[str] | None, *, what: str, by: str, call: list[str] | None = None
+    ) -> None:
         """Take the snapshot before a call, or again when it starts after a wait.
 
         Args:
@@ -170,11 +172,13 @@ class Recorder:
             scope: The only files that it can change, if they are known.
             what: The call, for the list.
             by: The session, for the list.
+            call: Agent, session and id of the call, so that an undo counts against it. A prompt's event has no id.
         """
         is_complete = self._scan(scope)
         if waited := self._open.pop(name, None):
             self._record_others(WHILE_WAITING, waited["changes"])
-        self._add(name, {"what": what, "by": by, "scope": scope, "snapshot": self._state["snapshot"]})
+        call = call or (self._store.read_call(name) or {}).get("call")
+        self._add(name, {"what": what, "by": by, "call": call, "scope": scope, "snapshot": self._state["snapshot"]})
         if is_complete:  # Else earlier changes would later count as the call's.
             at_ms = time.time_ns() // 1_000_000
             self._open[name] = {"marker": marker, "at_ms": at_ms, "scope": scope, "has_waited": False, "changes": {}}

@@ -6,24 +6,24 @@ import { age, link } from "../format.js";
 import { isArmed } from "../guard.js";
 import { resource } from "../resource.js";
 import { may, state } from "../state.js";
-import { action, badge, button, detail, dot, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search, tone } from "../widgets.js";
+import { action, badge, button, detail, draft, empty, facts, heading, loading, matching, meta, openAfter, paged, problem, refusal, search } from "../widgets.js";
 
-const subject = (row) => row.text || (row.tool ? `${row.tool}(${row.pattern})` : row.pattern);
-const stateOf = (row) => (row.retired ? "retired" : row.in_use ? "accepted" : row.state);
-const people = (row) => (row.owners ?? []).join(", ");
+function stateOf(row) {
+  if (row.retired) return "retired";
+  if (row.in_use) return "accepted";
+  return row.listed_as === "rule" && row.state === "mine" ? "suggested" : row.state;
+}
 
 function lessonRow(row, chosen) {
   return h("li", { key: row.lesson },
     h("a.row.lesson", { href: link("hive", row.lesson), "data-row": true, "aria-current": chosen && "true" },
-      dot(row.stance),
-      h("span.what", h("span.line", { class: row.text ? "title" : "mono" }, subject(row)), meta(row.scope, people(row), `${row.positive} yes, ${row.negative} no`)),
-      h("span.toned.number", { class: tone(row.stance) }, row.stance),
+      h("span.what", h("span.sentence", row.sentence), meta(row.place, row.evidence, row.use)),
       h("span.number", badge(stateOf(row)))));
 }
 
 function lessonDetail(id) {
   const { value: row, error } = resource(`lesson ${id}`, () => get(path("hive", "lessons", id)), { version: state.lessonChanges });
-  const frame = { key: id, title: `Lesson ${id}`, close: "#/hive" };
+  const frame = { key: id, title: `${row?.listed_as === "rule" ? "Rule" : "Lesson"} ${id}`, close: "#/hive" };
   if (!row) return detail(frame, problem(error) ?? loading());
   const teaching = action(`lesson ${id}`);
   const send = (verb, body) => post(path("hive", "lessons", id, verb), body).finally(() => (state.lessonChanges += 1));
@@ -32,17 +32,18 @@ function lessonDetail(id) {
   const guard = `${id} ${row.content}`;
   const inert = () => teaching.blocked || !isArmed(guard);
   const offered = (verb) => may("teach") && refusal(row, verb) === "";
-  return detail({ ...frame, top: h("div.tools", badge(stateOf(row)), badge(row.stance), meta(row.category, row.scope)) },
-    h("pre.command", [row.pattern && (row.tool ? `${row.tool}(${row.pattern})` : row.pattern), row.text].filter(Boolean).join("\n\n")),
+  return detail({ ...frame, top: h("div.tools", badge(stateOf(row)), meta(row.place)) },
+    h("pre.command", row.sentence),
     facts({
-      Decisions: `${row.positive} yes, ${row.negative} no`,
-      Score: row.score?.toFixed(2),
-      "Seen by": people(row),
-      "Written by": row.owner && `${row.owner} on ${row.name}`,
+      About: ["failure", "artifact"].includes(row.category) && `${row.tool}: ${row.pattern}`,
+      Evidence: row.evidence,
+      Use: row.use,
+      From: row.owner && `${row.owner} on ${row.name}`,
       "Last seen": row.last_observed && `${age(row.last_observed)} ago`,
       Files: row.files?.join(", "),
     }),
-    offered("accept") && h("p.hint", "An accepted lesson goes into the prompts of agents on this machine."),
+    row.quotes.length > 0 && [h("h3", "Learned from"), row.quotes.map((text) => h("pre.command", text))],
+    offered("accept") && h("p.hint", row.effect),
     h("div.tools",
       offered("accept") && button("Accept", () => inert() || accept(), { class: "primary", "data-guard": guard, "aria-disabled": String(inert()) }),
       offered("forget") && button("Forget", () => confirm("Forget this lesson?") && forget(), { class: "danger", disabled: teaching.blocked })),
@@ -51,14 +52,19 @@ function lessonDetail(id) {
 
 export function hiveView(id) {
   const { value, error } = resource("lessons", () => get(path("hive", "lessons")), { version: state.lessonChanges });
-  const rows = matching("lessons", value ?? [], (row) => [subject(row), row.scope, stateOf(row), row.stance, people(row)]);
+  const rows = matching("lessons", value ?? [], (row) => [row.sentence, row.place, stateOf(row), row.evidence]);
+  const [lessons, rules] = ["lesson", "rule"].map((kind) => rows.filter((row) => row.listed_as === kind));
+  const list = (name, all) => paged(name, all, (shown) => h("ul.panel.list", shown.map((row) => lessonRow(row, row.lesson === id))));
   const none = draft("lessons") ? empty("No lesson matches", "Try fewer words.")
-    : empty("No lessons yet", "HiveMesh learns from what you allow, deny and fix. To learn from past sessions, run ", h("code", "hivemesh lesson add"), ".");
+    : empty("No lessons yet",
+      "A lesson is suggested when you correct an agent, or when the same change fixes a failed command in two sessions. To write one yourself, run ",
+      h("code", 'hivemesh lesson add "TEXT"'), ". To let your agent find more, by sending excerpts to its provider, run ", h("code", "hivemesh config set hive.read_sessions on"), ".");
   return [
     h("div.pane.master",
       heading("Lessons", search("lessons", "Search lessons")),
       problem(error),
-      rows.length ? paged("lessons", rows, (shown) => h("ul.panel.list", shown.map((row) => lessonRow(row, row.lesson === id)))) : value ? none : !error && loading()),
+      lessons.length ? list("lessons", lessons) : value ? none : !error && loading(),
+      rules.length > 0 && [h("h2", "Rules suggested by answers to prompts"), list("rules", rules)]),
     id && lessonDetail(id),
   ];
 }

@@ -145,6 +145,15 @@ def test_codex_goes_on_using_the_tools_of_a_plugin_from_0_2_0_unasked(tmp_path: 
     assert files(tmp_path) == now
 
 
+def test_untrusted_hooks_are_named_only_once_their_agent_has_run(tmp_path: Path):
+    plugin(tmp_path, "codex").install(1)
+    settings = SimpleNamespace(programs={"codex": "codex"})
+    watch = watch_protections.ProtectionWatch(plugin(tmp_path, "codex").home, lambda: settings, list)
+    assert watch._check(plugin(tmp_path, "codex"), settings, []) is None
+    (tmp_path / "codex/sessions").mkdir()
+    assert "not trusted yet" in watch._check(plugin(tmp_path, "codex"), settings, []).found
+
+
 def test_codex_is_asked_again_after_the_plugin_was_removed(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
     """An answer given during the removal is wrong for the next installation, although that has the same files."""
     unloaded = Problem("Codex does not load the hooks", "")
