@@ -97,7 +97,7 @@ def _summary(row: Row, questions: Sequence[Asked]) -> str:
     if row.get("mode") in (DECISION, PROPOSAL):
         return str(row["what"])
     lines = (questions[0].text if questions else row["command"]).split("\n")
-    if row.get("mode") == SCREEN:  # The picture can begin with earlier output.
+    if questions:  # An explanation, or in a terminal earlier output, can stand before the question.
         lines = [line.strip() for line in reversed(lines) if line.rstrip().endswith("?")] or lines
     if row.get("form") == "diff" and lines[0].startswith("--- "):
         return f"edit {lines[0].removeprefix('--- ').rpartition('/')[2]}"

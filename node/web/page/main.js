@@ -88,7 +88,7 @@ function followLink({ target }) {
 }
 
 function loggedOut() {
-  const onPhone = state.me ? state.me.kind === "device" : !["127.0.0.1", "localhost", "[::1]"].includes(location.hostname);
+  const onPhone = state.me ? state.me.kind === "device" : location.protocol === "https:" || !["127.0.0.1", "localhost", "[::1]"].includes(location.hostname);
   return h("main.gate",
     logo,
     h("h1", "You are logged out"),
