@@ -20,7 +20,7 @@ RELEASED_PAGES = {
         "performance": "scale",
         "rules": "gate review model",
         "reference/machines": "projects",
-        "screens-and-notices": "tui record dashboard phone",
+        "screens-and-notices": "tui record dashboard",
         "slurm": "cluster",
         "spending": "spend hold",
         "states": "sessions health transcripts",

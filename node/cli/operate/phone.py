@@ -151,7 +151,9 @@ def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool
     console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
     if not device.get("say"):
         console.note(f"to let it write to agents too: hivemesh dashboard phone set {device['id']} --say yes")
-    if not has_push:
+    if device.get("way") == "relay":
+        console.note("to be told when something waits, open Inbox on the phone, and then Notifications")
+    elif not has_push:
         console.note("to be told when something waits: hivemesh dashboard phone --push https://ntfy.sh/SECRET_TOPIC")
 
 

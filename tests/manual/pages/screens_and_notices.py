@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from tests.fakes.webhook import open_webhook
-from tests.manual.reader import CTRL_C, DETACH, Reader
+from tests.manual.reader import DETACH, Reader
 from tests.manual.scenes import alone, past_session, scene, vpn
 
 
@@ -16,7 +16,6 @@ def screens_and_notices(read: Reader) -> None:
         url, posted = laptop.stack.enter_context(open_webhook())
     read.values |= {"https://ntfy.sh/SECRET_TOPIC": f"{url}/topic", "3f1c9a52": past_session(laptop)}
     read.run("tui", keys=[(r"\? help", DETACH)])
-    read.run("--name pixel", keys=[("Ctrl-C", CTRL_C)], code=130)
     read.rest()
     assert posted
     assert "Round prices" in (laptop.shop / "talk.html").read_text()

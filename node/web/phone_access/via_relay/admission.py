@@ -14,7 +14,8 @@ CONNECTIONS_MAX = 64
 """Open connections of one port; a further one is closed."""
 CONNECTIONS_EACH_MAX = 24
 """Those from one IPv4 address or IPv6 /64 network. A browser opens up to six."""
-NEW_S, NEW_EACH_S = 16, 4
+RATE_MAX = 16
+RATE_EACH_MAX = 4
 """New connections a second, in all and from one address, after a burst of twice as many as may be open."""
 SOURCES_MAX = 1_024
 """Addresses whose rate is remembered; a further one replaces the least recent."""
@@ -41,7 +42,7 @@ class Admission:
 
     def __init__(self, now_s: float) -> None:
         self._open = Counter[str]()
-        self._rate = TokenBucket(2 * CONNECTIONS_MAX, NEW_S, now_s)
+        self._rate = TokenBucket(2 * CONNECTIONS_MAX, RATE_MAX, now_s)
         self._rates: dict[str, TokenBucket] = {}
 
     def enter(self, address: str, now_s: float) -> bool:
@@ -49,7 +50,7 @@ class Admission:
         source = _source(address)
         if self._open.total() >= CONNECTIONS_MAX or self._open[source] >= CONNECTIONS_EACH_MAX:
             return False
-        rate = self._rates.pop(source, None) or TokenBucket(2 * CONNECTIONS_EACH_MAX, NEW_EACH_S, now_s)
+        rate = self._rates.pop(source, None) or TokenBucket(2 * CONNECTIONS_EACH_MAX, RATE_EACH_MAX, now_s)
         self._rates[source] = rate
         if len(self._rates) > SOURCES_MAX:
             del self._rates[next(iter(self._rates))]
