@@ -1,12 +1,13 @@
-"""A task with a tree beside rsync and ssh: send 3,400 files of which one changed, run a command, and get its new file
-back.
+"""Warm runs beside rsync and ssh: send a tree in which one file changed, and run a trivial command, or one whose new
+file comes back.
 
-``python -m tests.bench.bench_rsync``. The subjects take turns, with a pause in between, as a person makes one. Needs
-sshd and rsync.
+``python -m tests.bench.bench_rsync`` generates 3,400 files, and ``--large`` 50,000. ``--clone URL`` takes a real
+repository. The subjects take turns, with a pause in between, as a person makes one. Needs sshd and rsync.
 """
 
 from __future__ import annotations
 
+import argparse
 import random
 import shlex
 import statistics
@@ -14,22 +15,23 @@ import subprocess
 import time
 from pathlib import Path
 
-from tests.bench.bench_commands import open_machines, timed
+from tests.bench.bench_commands import Machines, open_machines, timed
 
 FILES, COMMITS = 3_400, 1_500
 FILE_BYTES = 6_000
+LARGE_FILES, LARGE_COMMITS, LARGE_FILE_BYTES = 50_000, 10, 500
 ROUNDS = 8
 FIRST_ROUNDS = 4
 PAUSE_S = 1.5
 COMMAND = "date +%N >made.txt"
 
 
-def repository(folder: Path, files: int, commits: int) -> Path:
+def repository(folder: Path, files: int, commits: int, file_bytes: int = FILE_BYTES) -> Path:
     """Make a repository: so many files in folders of fifty, and commits that each change a line of one of them."""
     folder.mkdir()
     subprocess.run(["git", "init", "-q", "-b", "main"], cwd=folder, check=True)
     words = random.Random(7)
-    texts = [[f"{words.getrandbits(200):x}" for _ in range(FILE_BYTES // 50)] for _ in range(files)]
+    texts = [[f"{words.getrandbits(200):x}" for _ in range(file_bytes // 50)] for _ in range(files)]
     script = [f"blob\nmark :{n + 1}\n{_data(lines)}" for n, lines in enumerate(texts)]
     author = "committer t <t@example.invalid> %d +0000\n"
     everything = "".join(f"M 100644 :{n + 1} {_name(n)}\n" for n in range(files))
@@ -43,6 +45,10 @@ def repository(folder: Path, files: int, commits: int) -> Path:
         )
     subprocess.run(["git", "fast-import", "--quiet"], cwd=folder, input="".join(script).encode(), check=True)
     subprocess.run(["git", "reset", "-q", "--hard"], cwd=folder, check=True)
+    return _settled(folder)
+
+
+def _settled(folder: Path) -> Path:
     # As in a tree somebody works in: git reads again whatever was written in the second of its index.
     time.sleep(1.1)
     subprocess.run(["git", "update-index", "--really-refresh", "-q"], cwd=folder, check=True)
@@ -58,15 +64,16 @@ def _data(lines: list[str]) -> str:
     return f"data {len(text)}\n{text}"
 
 
-def by_hand(ssh_true: list[str], there: Path, back: Path) -> list[str]:
-    """The three commands that do the job without HiveMesh; the repository goes along, as it does with a task."""
+def by_hand(ssh_true: list[str], there: Path, back: Path | None) -> list[str]:
+    """The commands that do the job without HiveMesh; the repository goes along, as it does with a task."""
     *client, host, _ = ssh_true
     rsync = ["rsync", "-a", "-e", shlex.join(client)]
-    steps = (
+    steps = [
         [*rsync, "--delete", "./", f"{host}:{there}/"],
-        [*client, host, f"cd {there} && {COMMAND}"],
-        [*rsync, f"{host}:{there}/made.txt", str(back)],
-    )
+        [*client, host, f"cd {there} && {COMMAND if back else 'true'}"],
+    ]
+    if back:
+        steps.append([*rsync, f"{host}:{there}/made.txt", str(back)])
     return ["sh", "-c", " && ".join(map(shlex.join, steps))]
 
 
@@ -89,22 +96,49 @@ def show(what: str, rounds: list[list[float]]) -> None:
     )
 
 
-def main() -> None:
+def first_runs(machines: Machines) -> Path:
+    """Time the first run in some new repositories, and return the last of them."""
+    run, rounds = [*machines.run, "--warm", "--", "sh", "-c", COMMAND], []
+    for number in range(FIRST_ROUNDS):
+        # One more file makes it another repository, of which the worker has nothing.
+        tree = repository(machines.folder / f"tree{number}", FILES + number, COMMITS)
+        theirs = by_hand(machines.new_ssh, machines.folder / f"there-{tree.name}", machines.folder / "back")
+        rounds.append(in_turn([run, theirs], tree, number))
+    show(f"{FILES} files, the first time (new connections)", rounds)
+    return tree
+
+
+def warm_runs(machines: Machines, tree: Path, *, fetches: bool, rounds: int = ROUNDS) -> None:
+    """Time runs after an edit of one file. The first round, which may send everything, is not counted."""
+    names = subprocess.check_output(["git", "ls-files", "-z"], cwd=tree, text=True).split("\0")[:-1]
+    run = [*machines.run, "--warm", "--", *(("sh", "-c", COMMAND) if fetches else ("true",))]
+    back = machines.folder / "back" if fetches else None
+    theirs = by_hand(machines.shared_ssh, machines.folder / f"there-{tree.name}", back)
+    timed(machines.shared_ssh)  # Opens the connection.
+    spent = []
+    for number in range(1 + rounds):
+        with (tree / names[len(names) // 2]).open("a") as changed:
+            changed.write(f"round {number}\n")
+        spent.append(in_turn([run, theirs], tree, number))
+    show(f"{len(names)} files, one changed, {'one fetched' if fetches else 'true'} (shared connection)", spent[1:])
+
+
+def main(words: list[str] | None = None) -> None:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--large", action="store_true")
+    parser.add_argument("--clone", metavar="URL")
+    options = parser.parse_args(words)
     with open_machines() as machines:
-        run, back = [*machines.run, "--warm", "--", "sh", "-c", COMMAND], machines.folder / "back"
-        first, later = [], []
-        for number in range(FIRST_ROUNDS):
-            # One more file makes it another repository, of which the worker has nothing.
-            tree = repository(machines.folder / f"tree{number}", FILES + number, COMMITS)
-            there = machines.folder / f"there{number}"
-            first.append(in_turn([run, by_hand(machines.new_ssh, there, back)], tree, number))
-        timed(machines.shared_ssh)  # Opens the connection.
-        changed = tree / _name(0)
-        for number in range(ROUNDS):
-            changed.write_text(f"round {number}\n" + changed.read_text())
-            later.append(in_turn([run, by_hand(machines.shared_ssh, there, back)], tree, number))
-        show(f"{FILES} files, one changed (shared connection)", later)
-        show(f"{FILES} files, the first time (new connections)", first)
+        tree = machines.folder / "tree"
+        if options.clone:
+            subprocess.run(["git", "clone", "-q", "--", options.clone, str(tree)], check=True)
+            _settled(tree)
+        elif options.large:
+            repository(tree, LARGE_FILES, LARGE_COMMITS, LARGE_FILE_BYTES)
+        else:
+            tree = first_runs(machines)
+        for fetches in (False, True):
+            warm_runs(machines, tree, fetches=fetches)
 
 
 if __name__ == "__main__":
