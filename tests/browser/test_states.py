@@ -7,8 +7,8 @@ import signal
 from tests.browser.fleet import Agent
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser
-from tests.process.nodes import Node, until
-from tests.process.prompts import Session, verb
+from tests.process.nodes import Node, repository, until
+from tests.process.prompts import Session, answer, reply, verb
 
 pytestmark = needs_browser
 
@@ -54,6 +54,27 @@ def test_a_lesson_that_a_trusted_machine_accepted_shows_as_accepted(page: Page, 
     page.click("a.lesson", "Prices are whole")
     page.find(".detail .badge", "accepted")
     page.find("a.lesson[aria-current] .badge", "accepted")
+
+
+def test_allowed_calls_suggest_a_rule_until_one_is_undone(page: Page, machines: list[Node]):
+    laptop = machines[0]
+    session = Session(laptop, shop := repository(laptop, "undone"))
+    for session.call_id in ("first", "second"):
+        (shop / "a.txt").write_text(f"work before the {session.call_id} call\n")
+        reply(session.hook("PreToolUse", command="make tidy"))
+        hook = session.prompt(command="make tidy")
+        answer(laptop, session.item(laptop), "allow")
+        reply(hook)
+        (shop / "a.txt").write_text("one\n")
+        reply(session.hook("PostToolUse", command="make tidy"))
+    page.go("hive")
+    page.click("h2 + ul a.lesson", "Let agents run `make tidy` without asking.")
+    page.find(".detail", "allowed 2 times (ana)")
+    assert "advice" not in page.text(".master")
+    latest = next(one for one in laptop.ask("undo", "--all") if "make tidy" in one["what"])
+    laptop.run("undo", latest["id"], "--changed")
+    page.find(".detail", "allowed 2 times, undone or failed 1 time")
+    page.lacks("a.lesson", "make tidy")
 
 
 def test_a_late_reply_does_not_change_the_view(page: Page, machines: list[Node]):

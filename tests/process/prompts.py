@@ -51,6 +51,7 @@ class Session:
 
     def __init__(self, node: Node, cwd: Path, agent: str = "claude") -> None:
         self.node, self.cwd, self.agent, self.id = node, cwd, agent, str(uuid.uuid4())
+        self.call_id = ""
 
     def hook(self, event: str, tool: str = "Bash", /, **tool_input: object) -> subprocess.Popen[bytes]:
         """Start the hook for an event."""
@@ -66,6 +67,8 @@ class Session:
             "tool_name": tool,
             "tool_input": tool_input,
         }
+        if self.call_id and event != "PermissionRequest":
+            fields["tool_use_id"] = self.call_id
         assert hook.stdin is not None
         hook.stdin.write(json.dumps(fields).encode())
         hook.stdin.close()

@@ -487,3 +487,22 @@ def test_a_codex_that_is_resumed_after_it_died_in_a_turn_is_idle(calls):
     assert machine.process(5, state="gone")[0] == "ended"
     assert machine.process(10, started_ms=ms(9), pid=8, terminal_pid=8) == ("your_turn", 9, None)
     assert machine.hook("UserPromptSubmit", 11)[0] == "working"
+
+
+def test_a_command_keeps_its_session_working_across_clear_and_compact():
+    machine, running = Machine(), "in the background: make"
+    machine.hook("Stop", 1, session="old", background_command="make")
+    machine.hook("SessionEnd", 2, session="old", reason="clear")
+    assert machine.hook("SessionStart", 3, reason="clear") == ("working", 3, running)
+    assert machine.hook("PreCompact", 4, reason="manual") == ("working", 3, None)
+    assert machine.hook("PostCompact", 5, reason="manual") == ("working", 3, running)
+    assert machine.process(6, "idle")[0] == "your_turn"
+
+
+def test_a_command_that_a_sub_agent_left_keeps_its_session_working():
+    machine = Machine("codex")
+    machine.hook("SubagentStart", 1, subagent="part", subagent_type="default")
+    machine.hook("SubagentStop", 2, subagent="part", subagent_type="default")
+    machine.hook("Stop", 3)
+    assert machine.process(4, commands={"part": ms(1)})[0] == "working"
+    assert machine.process(5, commands={"of another session": ms(1)})[0] == "your_turn"

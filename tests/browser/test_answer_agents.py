@@ -1,0 +1,134 @@
+"""Prompts of both real agents, started by hand and in HiveMesh terminals, answered on each screen of another machine.
+
+HIVEMESH_PROMPT_WAIT_S=60 lets each prompt wait a minute, and tries every screen with every session.
+"""
+
+from __future__ import annotations
+
+import os
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Any
+
+from node.cli.tui.panes.inbox import SETTLE_S
+from tests.browser.fleet import start_machines
+from tests.browser.page import Page
+from tests.fakes.agents import DIALOG, Agents, needs, open_agents
+from tests.fakes.browser import Browser, needs_browser
+from tests.process.nodes import Node, repository, until
+from tests.process.prompts import verb
+from tests.process.terminals import open_terminal_network, picture
+from tests.process.tui import Window, open_window
+
+pytestmark = [needs_browser, needs("claude", "codex", "tmux")]
+WAIT_S = float(os.environ.get("HIVEMESH_PROMPT_WAIT_S", "0"))
+SCREENS = ("command", "tui", "page", "phone")
+
+
+@dataclass
+class Asker:
+    """A session that asks to create one file after the other."""
+
+    agent: str
+    folder: Path
+    screen: Callable[[], str]
+
+    def file(self, number: int) -> Path:
+        return self.folder / f"{self.folder.name}-{number}"
+
+    def wait_dialog(self, number: int) -> None:
+        """Wait for a dialog, by when Codex's hook has ended."""
+
+        def is_open() -> bool:
+            last_lines = "\n".join(self.screen().rstrip().split("\n")[-16:])
+            return DIALOG[self.agent] in last_lines and self.file(number).name in last_lines
+
+        until(f"the dialog for {self.file(number).name} is open", is_open)
+
+
+@dataclass
+class Desk:
+    """The screens of ``laptop``, and the agents of ``mini``."""
+
+    laptop: Node
+    mini: Node
+    agents: Agents
+    page: Page
+    tui: Window
+
+    def start(self, agent: str, place: str, prompts: int) -> Asker:
+        folder = repository(self.mini, name := f"{agent}-{place}")
+        steps = [f"ESCALATE touch {name}-{number}" for number in range(prompts)]
+        self.agents.models.scripts[prompt := f"Work on {name}."] = "\n".join([*steps, "SAY all over"])
+        if place.startswith("hand"):
+            terminal = self.agents.terminal(agent, folder)
+            terminal.prompt(prompt)
+            return Asker(agent, folder, terminal.screen)
+        self.agents._trust_folder(agent, folder)
+        options = ["--", "--permission-mode", "default"] if agent == "claude" else []
+        opened = self.mini.run("new", "--agent", agent, "--prompt", prompt, *options, cwd=folder)
+        return Asker(agent, folder, partial(picture, self.mini, opened.out.strip()))
+
+    def items(self, command: str) -> list[dict[str, Any]]:
+        return [one for one in verb(self.laptop, "inbox") if one["command"] == command and one["can_answer"]]
+
+    def answer(self, screen: str, file: Path, word: str) -> None:
+        command = f"touch {file.name}"
+        [item] = until(f"{command} can be answered", lambda: self.items(command))
+        if screen == "command":
+            self.laptop.run(word, item["id"][:12])
+        elif screen == "tui":
+            self.tui.shows(command)
+            until("the item is chosen", partial(self._choose, command))
+            self.tui.keys(*(["y"] if word == "allow" else ["N", "Enter"]))
+        else:
+            self.page.browser.emulate(*((390, 844) if screen == "phone" else (1440, 900)))
+            card = self.page.find(".request:not(.over)", command)
+            place = self.page.browser.evaluate(
+                "(arguments[0].scrollIntoView({block: 'center'}), [...arguments[0].parentNode.children].indexOf(arguments[0]))",  # noqa: E501
+                card,
+            )
+            self.page.settle()
+            self.page.click(f".request:nth-child({place + 1}) button", word.capitalize())
+        until(f"{command} is answered on the {screen}", lambda: not self.items(command))
+
+    def _choose(self, command: str) -> bool:
+        self.tui.keys("G", "Home")
+        self.tui.click(command)
+        time.sleep(2 * SETTLE_S)  # The TUI refuses an earlier key.
+        return f"| {command}" in self.tui.text()
+
+
+@contextmanager
+def open_desk(folder: Path, browser: Browser) -> Iterator[Desk]:
+    with open_terminal_network(folder) as network, open_agents(mini := network.node("mini")) as agents:
+        mini.environ |= agents.environ
+        laptop, _ = start_machines(network, ("laptop", mini))
+        mini.run("init", "--yes")
+        agents.trust_hooks()
+        page = Page(browser)
+        page.log_in(laptop)
+        page.go("inbox")
+        with open_window(laptop, laptop.words("fleet", "tui"), (120, 40)) as tui:
+            tui.shows("? help")
+            tui.keys("w")
+            yield Desk(laptop, mini, agents, page, tui)
+
+
+def test_open_prompts_are_allowed_and_denied_on_every_screen(tmp_path: Path, browser: Browser):
+    words = ["deny", "allow"] * (len(SCREENS) if WAIT_S else 1)
+    with open_desk(tmp_path, browser) as desk:
+        askers = [desk.start(agent, place, len(words)) for place in ("hand", "terminal") for agent in DIALOG]
+        for number, word in enumerate(words):
+            for one in askers:
+                one.wait_dialog(number)
+            time.sleep(WAIT_S)
+            for at, one in enumerate(askers):
+                desk.answer(SCREENS[(at + number // 2) % len(SCREENS)], one.file(number), word)
+        for one in askers:
+            until("the turn is over", lambda one=one: "all over" in one.screen())
+            assert ["allow" if one.file(number).exists() else "deny" for number in range(len(words))] == words
