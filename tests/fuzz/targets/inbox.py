@@ -7,6 +7,7 @@ from dataclasses import asdict
 from functools import partial
 
 from mesh.base.codec import Malformed, encode
+from node.base.agents.codex.requests import read_request_untrusted
 from node.base.messages.inbox import DIALOG, INBOX_MESSAGES, AskHooks, AskWhole, HooksState, SessionRequest, WholeChunk
 from node.hooks.report import parse_object_untrusted
 from node.inbox.items.call_text import call_text_untrusted
@@ -22,6 +23,15 @@ CALLS = (
 )
 STATE = GateState((Line("allow command=make", ("a" * 26,), "k", 1),), {"b": 2}, {"shop": "auto"}, "shop")
 MESSAGES = (AskWhole(bytes(16)), WholeChunk(b"text"), AskHooks(), HooksState(True))
+
+
+def take_request(data: bytes) -> None:
+    try:
+        method, params = json.loads(data)
+    except (ValueError, TypeError, RecursionError):
+        return
+    if request := read_request_untrusted(str(method), params):
+        call_text_untrusted(request.tool, request.tool_input or {}, None)
 
 
 def take_call(data: bytes) -> None:
@@ -44,6 +54,17 @@ def take_call(data: bytes) -> None:
 INBOX = {
     "node.learning.gate.accepted_lines.parse_state_untrusted": Target(
         lambda data: parse_state_untrusted(parse_object_untrusted(data)), (json.dumps(asdict(STATE)).encode(),)
+    ),
+    "node.base.agents.codex.requests.read_request_untrusted": Target(
+        take_request,
+        (
+            b'["item/commandExecution/requestApproval",{"command":"/bin/sh -c make","kind":"command"}]',
+            b'["item/fileChange/requestApproval",{"changes":[{"path":"a","kind":{"type":"add"},"diff":"b"}]}]',
+            b'["item/tool/requestUserInput",{"questions":[{"id":"a","question":"b","options":[{"label":"c"}]}]}]',
+            b'["mcpServer/elicitation/request",{"serverName":"a","mode":"form","message":"b",'
+            b'"requestedSchema":{"properties":{"c":{"type":"string","enum":["d"]}},"required":["c"]}}]',
+        ),
+        ("node.base.agents.mcp_forms.read_form_untrusted",),
     ),
     "node.inbox.items.call_text.call_text_untrusted": Target(
         take_call, tuple(json.dumps(call).encode() for call in CALLS)
