@@ -14,13 +14,14 @@ import trio
 
 from mesh.base.db import Database
 from node.base.agents.formats import sessions_of
-from node.base.agents.transcript import Kind, Row, one_line
+from node.base.agents.transcript import PROSE_CHARS_MAX, Kind, Row, one_line
 from node.base.messages.sessions import SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
 from node.sessions.show import detail
 from node.sessions.show.hook_rows import HookRows
 from node.sessions.show.turns import last_parts
 from node.sessions.transcripts import store
 from node.sessions.transcripts.reader import ReadLines, each_row, last_rows
+from node.sessions.transcripts.sandbox_home import SandboxSession
 from node.sessions.transcripts.stored_paths import revealed
 from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.transcripts.workspace import read_identified_place
@@ -39,6 +40,25 @@ PASSED_IDS_MAX = 200_000
 _FIRST_TAIL_BYTES = 1 << 20
 _OPEN_STATES = {"ended": "interrupted", "your_turn": "done"}
 """State of a turn whose end was not written, by the status of its session; with any other it is running."""
+
+
+@dataclass(frozen=True, slots=True)
+class Source:
+    """Where a conversation is read.
+
+    Attributes:
+        paths: Its own transcripts.
+        instead: What hooks or its task say of it, in case those have nothing.
+    """
+
+    agent: str
+    paths: list[str]
+    subagents: list[store.Subagent] = field(default_factory=list)
+    instead: list[Row] = field(default_factory=list)
+
+    def rows(self, read: ReadLines | None = None) -> Iterator[Row]:
+        """Return its events, oldest first; the iterator blocks, and parses only the lines that ``read`` chooses."""
+        return _all_rows(self.agent, self.paths, read) if self.paths else iter(self.instead)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,14 +105,37 @@ class Conversations:
     async def identified(self, known: KnownSession) -> KnownSession:
         """Add the identity of the repository in which a stored session began, if that is still there."""
         position = store.main_position(self.database.reader, known.agent, known.session)
-        folder = (position and position.state.folder) or ""
+        if position is None:
+            return known
+        folder = position.state.folder or ""
         place = await trio.to_thread.run_sync(lambda: read_identified_place(revealed(folder)), abandon_on_cancel=True)
         return replace(known, repository=place.repository)
 
     def known_as(self, prefix: str) -> list[KnownSession]:
         """List the stored sessions whose id has a prefix; only the one whose id it is, if there is one."""
         rows = store.sessions_like(self.database.reader, prefix, SESSIONS_NAMED_MAX)
-        return [self.known(row) for row in [row for row in rows if row.session == prefix] or rows]
+        found = [*map(self.known, rows), *(one.known for one in self.sandboxed(prefix))]
+        return [one for one in found if one.session == prefix] or found[:SESSIONS_NAMED_MAX]
+
+    def sandboxed(self, prefix: str) -> list[SandboxSession]:
+        """List the sessions of sandboxes and tasks whose id has a prefix; none takes the place of a stored one."""
+        found: dict[str, SandboxSession] = {}
+        for one in (one for find in self.watcher.in_sandboxes for one in find(prefix)):
+            if store.session_row(self.database.reader, one.known.agent, one.known.session) is None:
+                found.setdefault(one.known.session, one)
+        return list(found.values())
+
+    async def source(self, agent: str, session: str) -> Source:
+        """Find the transcripts of a session; the sub-agents of a stored one are left out."""
+        paths, heard = self._paths(agent, session), self.hook_rows.rows(agent, session)
+        for kept in () if paths else self.sandboxed(session):
+            if (kept.known.agent, kept.known.session) == (agent, session):
+                positions = await trio.to_thread.run_sync(kept.transcripts)
+                prompt = [Row(Kind.PROMPT, kept.since_ms, text=kept.prompt[:PROSE_CHARS_MAX])] if kept.prompt else []
+                subagents = store.as_subagents(one for one in positions if one.helper)
+                own = [one.path for one in positions if not one.helper]
+                return Source(agent, own[: detail.FILES_MAX], subagents, heard or prompt)
+        return Source(agent, paths, instead=heard)
 
     async def describe(self, agent: str, session: str) -> dict[str, Any]:
         """Return the fields of ``session show --json`` that only the session's own machine knows."""
@@ -101,9 +144,10 @@ class Conversations:
 
     async def recent_events(self, agent: str, session: str) -> list[dict[str, Any]]:
         """Return the latest events of a session, one line each."""
-        path = self._path(agent, session)
+        source = await self.source(agent, session)
+        path = self._path(agent, session) or next(iter(source.paths), None)
         found = await trio.to_thread.run_sync(detail.recent_events, agent, path, self.redact) if path else []
-        return found or detail.events_of(self.hook_rows.rows(agent, session), self.redact)
+        return found or detail.events_of(source.instead, self.redact)
 
     async def last_parts(self, agent: str, session: str, subagent: str, count: int) -> list[TurnPart]:
         """Return the last parts of a conversation, oldest first.
@@ -114,31 +158,19 @@ class Conversations:
             subagent: Start of the id of one of its sub-agents; empty for the session's own conversation.
             count: Number of parts.
         """
-        subagents = store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
-        status = next(
-            (s.body.status for s in self.watcher.listed() if (s.body.agent, s.body.session) == (agent, session)),
-            "ended",
-        )
-        paths = _subagent_paths(subagents, subagent) if subagent else self._paths(agent, session)
+        source = await self.source(agent, session)
+        subagents = source.subagents or store.subagents_of(self.database.reader, agent, session, SUBAGENTS_MAX)
+        listed = (*self.watcher.listed(), *self.watcher.of_tasks())
+        status = next((s.body.status for s in listed if (s.body.agent, s.body.session) == (agent, session)), "ended")
+        paths = _subagent_paths(subagents, subagent) if subagent else source.paths
         rows = await trio.to_thread.run_sync(partial(_read_rows, agent, paths, count, helper=bool(subagent)))
         if not _parts_in(rows):
-            rows = self.hook_rows.rows(agent, session, subagent)
+            rows = self.hook_rows.rows(agent, session, subagent) if subagent else source.instead
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
         build = partial(
             last_parts, rows, started, self.redact, count=count, open_state=_OPEN_STATES.get(status, "running")
         )
         return await trio.to_thread.run_sync(build)
-
-    def all_rows(self, agent: str, session: str, read: ReadLines | None = None) -> Iterator[Row]:
-        """Return the events of a session's own conversation, oldest first; the iterator blocks while it reads them.
-
-        Of an agent that writes files of lines, only those are parsed that ``read`` chooses.
-        """
-        return _all_rows(agent, self._paths(agent, session), read)
-
-    def rows_without_transcript(self, agent: str, session: str) -> list[Row]:
-        """Return what hooks have reported of a session that has no transcript here, such as one in a sandbox."""
-        return [] if self._paths(agent, session) else self.hook_rows.rows(agent, session)
 
     def _path(self, agent: str, session: str) -> str | None:
         return store.main_path(self.database.reader, agent, session)

@@ -172,14 +172,14 @@ class SessionHandlers:
             raise Refused(
                 f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared"
             ) from None
-        if target.row and target.row["task"]:
+        subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
+        count = call.optional_integer("count", low=1, high=PARTS_MAX) or PARTS_MAX
+        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count), TurnPart)
+        if target.row and target.row["task"] and not (parts or subagent):  # Of an older machine, or another person.
             raise Usage(
                 "the turns of a delegated agent are the output of its task",
                 hint=f"hivemesh logs {target.row['task'][:12]}",
             )
-        subagent = encodable(call.optional_text("subagent", bytes_max=NAME_BYTES_MAX) or "")
-        count = call.optional_integer("count", low=1, high=PARTS_MAX) or PARTS_MAX
-        parts = await self._ask(target, AskTurns(target.agent, target.session, subagent, count), TurnPart)
         if subagent and not parts:
             hint = f"their ids are in: hivemesh session show {target.session} --turns"
             raise Usage(
@@ -292,17 +292,18 @@ class SessionHandlers:
         return target
 
     async def _find_elsewhere(self, call: Call, unknown: Usage) -> _Target:
-        """Find a session that another of the user's machines has and no longer lists, or else raise ``unknown``."""
+        """Find a session that is no longer listed, in a sandbox here or on another machine; else raise ``unknown``."""
         text = encodable(call.text("session", bytes_max=128))
         machines = [
             one
             for one in self.fleet.replica.members()
             if text and one.mine and one.is_in and (one.revision or 0) >= KNOWN_REVISION
         ]
+        here = [(one.known, self.fleet.replica.me) for one in self.conversations.sandboxed(text)] if text else []
         answers = await ask_all(
             machines, lambda one: ask_machine(self.channels, one, AskKnown(text), KnownSession), wait_s=LOOKUP_S
         )
-        found = [(known, machine) for machine, all_known in answers.got for known in all_known]
+        found = here + [(known, machine) for machine, all_known in answers.got for known in all_known]
         if call.flag("exact"):
             found = [one for one in found if one[0].session == text]
         found = find_by_id(

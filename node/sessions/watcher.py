@@ -33,9 +33,10 @@ from node.sessions.status.hook_state import HookState
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, RunningSession
 from node.sessions.status.status_rules import Life
 from node.sessions.status.summary import SessionBody, SessionState
-from node.sessions.transcripts import deleted_files, store
+from node.sessions.transcripts import deleted_files, store, token_usage
 from node.sessions.transcripts.ingest import Transcripts
-from node.sessions.transcripts.store import Key, PromptDecision
+from node.sessions.transcripts.sandbox_home import SandboxSession
+from node.sessions.transcripts.store import Key, PromptDecision, StoredSession
 from node.sessions.transcripts.transcript_state import Redact
 from node.sessions.transcripts.workspace import Workspace, read_identified_place, work_tree_file
 
@@ -88,6 +89,7 @@ class Watcher:
     Attributes:
         on_read: Called after each pass that has stored something or ended a long scan.
         of_tasks: Lists the agents that run tasks here, which have no transcript in the agents' folders.
+        in_sandboxes: List the sessions of sandboxed terminals and of tasks whose id has a prefix, also ended ones.
         extensions: Add fields to each listed session; after a change of their results, :meth:`announce` must be called.
     """
 
@@ -130,6 +132,7 @@ class Watcher:
         self.disk_trouble = ""
         self.on_read: list[Callable[[], None]] = []
         self.of_tasks: Callable[[], list[SessionState]] = list
+        self.in_sandboxes: list[Callable[[str], list[SandboxSession]]] = []
         self.extensions: list[Callable[[SessionState], SessionState]] = []
         self._load_since(self._listing.oldest_ms(clock().wall_ms))
 
@@ -201,6 +204,19 @@ class Watcher:
     def has_transcript(self, agent: str, session: str) -> bool:
         """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""
         return self._database.read(lambda connection: store.main_position(connection, agent, session)) is not None
+
+    def show_sandboxed(self, stored: StoredSession, *, is_current: bool) -> None:
+        """Show what a sandbox's transcript says of a session, unless that session is known from elsewhere.
+
+        Args:
+            stored: The session, with the folder that the sandbox's hook events have.
+            is_current: Its terminal has it now, or had it last; any other is shown only if it is listed already.
+        """
+        key = stored.agent, stored.session
+        is_own = self._listing.folders(key) <= {stored.seen.cwd} if self._listing.knows(key) else is_current
+        if is_own and not self.has_transcript(*key):
+            self._listing.keep(stored)
+            self._due.set()
 
     def use_prices(self, prices: PriceTable) -> None:
         """Show the costs of sessions at other prices from now on."""
@@ -359,10 +375,12 @@ class Watcher:
         if row is None:
             return None
         state = next((s for s in self.listed() if (s.body.agent, s.body.session) == (row.agent, row.session)), None)
-        life = self._listing.life((row.agent, row.session))
-        return await trio.to_thread.run_sync(
-            partial(detail.describe, detail.load(self._database.reader, row), state, life, self._prices, self._redact)
-        )
+        life, loaded = self._listing.life((row.agent, row.session)), detail.load(self._database.reader, row)
+        kept = [one for find in self.in_sandboxes for one in find(row.session) if one.known.session == row.session]
+        if kept and loaded.position is None:
+            totals = token_usage.charged(self._database.reader, row.agent, row.session)
+            loaded = detail.of_sandbox(row, kept[0].positions, totals)
+        return await trio.to_thread.run_sync(partial(detail.describe, loaded, state, life, self._prices, self._redact))
 
     async def scan_once(self) -> ScanReport:
         """Run one pass: find changes, read new lines, store the results, update the states.

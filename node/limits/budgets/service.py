@@ -157,8 +157,8 @@ class Budgets:
         known, until_s = self._callers.get((event.agent, event.session)), trio.current_time() + FIRST_COUNT_S
         while True:
             await self.ledger.catch_up()
-            is_counted = self.watcher.has_transcript if event.transcript else self.is_counted_in_sandbox
-            if is_counted(event.agent, event.session):
+            key = event.agent, event.session
+            if self.watcher.has_transcript(*key) or (not event.transcript and self.is_counted_in_sandbox(*key)):
                 return ""
             if known is not None or trio.current_time() >= until_s:
                 return NO_COUNT

@@ -23,6 +23,7 @@ from node.limits.spend.price_file import PriceFile
 from node.limits.spend.remote import Exchange
 from node.limits.spend.sandbox_meter import SandboxMeter
 from node.limits.spend.task_meter import TaskMeter
+from node.limits.spend.task_sessions import TaskSessions
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
 from node.terminals.feature import TERMINALS
@@ -51,9 +52,11 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     node.get(WATCHER).on_read.append(ledger.wake)
     ledger.unheard = exchange.unheard
     sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER))
-    node.get(WATCHER).extensions.append(sandboxes.with_usage)
+    of_tasks = TaskSessions(node.get(TASKS).context, ledger, node.get(WATCHER))
+    node.get(WATCHER).in_sandboxes += [of_tasks.find, sandboxes.find]
+    node.get(TASKS).session_extensions.append(of_tasks.with_usage)
     ledger.is_counted_in_sandbox = sandboxes.has_transcript
-    tasks = TaskMeter(ledger, node.get(TASKS), node.journal)
+    tasks = TaskMeter(ledger, node.get(TASKS), node.journal, of_tasks.follow)
 
     def on_prices() -> None:
         node.get(WATCHER).use_prices(ledger.prices.table)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -12,20 +13,20 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
-from node.base.agents.catalog import CODEX
 from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import ModelTotal, cost_of
+from node.base.agents.registry import find_agent
 from node.base.agents.task_events import AgentFinished, Event, ModelReply
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry
 from node.base.messages.agents import COST_MICRO_MAX, AgentReport
-from node.base.supervisor import contained, run_supervised
+from node.base.supervisor import run_supervised
 from node.limits.spend import store
 from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
-from node.limits.spend.sandbox_meter import PERIOD_S, read_home
-from node.sessions.transcripts.reader import TranscriptFile, read_new
+from node.limits.spend.sandbox_meter import PERIOD_S
+from node.sessions.transcripts.confined import confined
+from node.sessions.transcripts.sandbox_home import read_home, read_on, transcripts_in
 from node.sessions.transcripts.store import ReadPosition
-from node.sessions.transcripts.workspace import Workspace
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import REPLIES_MAX
 from node.tasks.executor.output_log import STDOUT
@@ -79,7 +80,7 @@ class TaskTally:
 
 
 @dataclass(slots=True)
-class _Watch:
+class TaskWatch:
     """A task that is being counted."""
 
     task: Task
@@ -98,11 +99,8 @@ class _Watch:
         readings, self.positions, _ = read_home(self.agent, folder / "home", "", self.positions)
         replies = [(usage, one.times) for one in readings for usage in one.usages]
         if self.task.final:
-            with contained("reading a transcript", but=(OSError,)):
-                copy = TranscriptFile(str(folder / CONVERSATION_FILE), self.agent, "", False, 0, 0, 0, 0)
-                if read := read_new(
-                    copy, None, CONVERSATION_BYTES_MAX, lambda text: "", lambda _: Workspace(None, None)
-                ):
+            for copy in transcripts_in(self.agent, confined(folder, CONVERSATION_FILE)):
+                if read := read_on(copy, None, CONVERSATION_BYTES_MAX):
                     replies += [(usage, read.times) for usage in read.usages]
         since_ms = self.task.started_ms or 0 if self.task.spec.agent and self.task.spec.agent.continues else 0
         return [
@@ -113,12 +111,15 @@ class _Watch:
 
 
 class TaskMeter:
-    """Follows the output of each agent's task, and books its use."""
+    """Follows the output of each agent's task, and books its use; ``show`` runs beside that for each task."""
 
-    def __init__(self, ledger: FleetLedger, tasks: Tasks, journal: Journal) -> None:
+    def __init__(
+        self, ledger: FleetLedger, tasks: Tasks, journal: Journal, show: Callable[[Key], Awaitable[None]]
+    ) -> None:
+        self._show = show
         self._ledger, self._tasks, self._journal = ledger, tasks, journal
         self._followed: set[Key] = set()
-        self._watches: dict[Key, _Watch] = {}
+        self._watches: dict[Key, TaskWatch] = {}
         self._listening = trio.CancelScope()
 
     def count_again(self) -> None:
@@ -170,6 +171,7 @@ class TaskMeter:
         ):
             self._followed.add(task.key)
             nursery.start_soon(run_supervised, "counting the spending", self._follow, task.key)
+            nursery.start_soon(run_supervised, "the sessions of tasks", self._show, task.key)
 
     def _is_settled(self, task: Task) -> bool:
         """Return whether the ledger has all that the report of an ended task says, with a price."""
@@ -205,7 +207,7 @@ class TaskMeter:
         task = self._tasks.context.store.get(key)
         if task is None or task.spec.agent is None:
             return
-        watch = self._watches[key] = _Watch(task, task.spec.agent.agent, task.spec.agent.model)
+        watch = self._watches[key] = TaskWatch(task, task.spec.agent.agent, task.spec.agent.model)
         try:
             await self._read_to_end(watch, source)
         except (MeshError, OSError):
@@ -217,8 +219,8 @@ class TaskMeter:
         watch.task = self._tasks.context.store.get(key) or watch.task
         await self._book(watch)
 
-    async def _read_to_end(self, watch: _Watch, source: str) -> None:
-        if watch.agent == CODEX:
+    async def _read_to_end(self, watch: TaskWatch, source: str) -> None:
+        if _counts_transcripts(watch.agent):
             while (task := self._tasks.context.store.get(watch.task.key)) is not None and not task.final:
                 await self._book(watch)
                 self._ledger.troubles.pop(source, None)
@@ -236,10 +238,13 @@ class TaskMeter:
                 self._ledger.troubles.pop(source, None)
 
     async def counted_micro(self, task: Task) -> int | None:
-        """Return the cost of a Codex task that has just exited, from its transcripts; None if it is unknown."""
-        if task.spec.agent is None or task.spec.agent.agent != CODEX:
+        """Return the cost of a task that has just exited, from its transcripts; None if it is unknown."""
+        if task.spec.agent is None or not _counts_transcripts(task.spec.agent.agent):
             return None
-        watch, folder = _Watch(task, CODEX, task.spec.agent.model), self._tasks.context.folder_of(task.key)
+        watch, folder = (
+            TaskWatch(task, task.spec.agent.agent, task.spec.agent.model),
+            self._tasks.context.folder_of(task.key),
+        )
         while True:
             before = watch.positions
             watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts, folder))
@@ -266,9 +271,9 @@ class TaskMeter:
             with suppress(MeshError):  # The task's own loop reports it.
                 await self._book(watch)
 
-    async def _book(self, watch: _Watch) -> None:
+    async def _book(self, watch: TaskWatch) -> None:
         async with watch.lock:
-            if watch.agent == CODEX:
+            if _counts_transcripts(watch.agent):
                 folder = self._tasks.context.folder_of(watch.task.key)  # A workspace changes it at start and end.
                 watch.tally.take(await trio.to_thread.run_sync(watch.read_transcripts, folder))
             task, report = watch.task, watch.task.agent
@@ -281,3 +286,8 @@ class TaskMeter:
                 totals,
                 report.cost_micro or 0 if report else 0,
             )
+
+
+def _counts_transcripts(agent: str) -> bool:
+    record = find_agent(agent)
+    return bool(record and record.task and record.task.usage_in_transcripts)

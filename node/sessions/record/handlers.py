@@ -13,7 +13,7 @@ from typing import Any, cast
 import trio
 
 from mesh.base.codec import Malformed, Struct, encode
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Incoming
 from mesh.replica.replica import Replica
@@ -137,9 +137,10 @@ class ConversationHandlers:
         Raises:
             Refused: Its transcript cannot be read to the end.
         """
-        if reported := self.conversations.rows_without_transcript(request.agent, request.session):
+        source = await self.conversations.source(request.agent, request.session)
+        if source.instead and not source.paths:
             await send(LeftOut(0, hooks_only=True))
-        rows = reported or self.conversations.all_rows(request.agent, request.session)
+        rows = source.rows()
         redact, period_ms = self.conversations.redact, range(request.since_ms, request.until_ms + 1)
         parts = (
             last_highlights(rows, redact, period_ms, HIGHLIGHTS_MAX)
@@ -156,10 +157,6 @@ def _check_readable(session: str | None, row: dict[str, Any]) -> None:
         raise no_session(row)
     if "shared_by" in row:
         raise Refused(f"this session is {row['shared_by']}'s, and a share includes no conversations", reason="shared")
-    if row.get("task"):
-        raise Usage(
-            "the turns of a delegated agent are the output of its task", hint=f"hivemesh logs {row['task'][:12]}"
-        )
 
 
 def _next_batch(parts: Iterator[TurnPart | int | None]) -> list[Struct]:

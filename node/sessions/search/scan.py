@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import heapq
 import math
 import time
 from collections.abc import Callable, Iterable, Iterator
@@ -20,6 +21,7 @@ from node.sessions.search.prose_lines import ProseLines
 from node.sessions.search.query import Message, last_match, line_filter, title_in, words_of
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts import store
+from node.sessions.transcripts.sandbox_home import SandboxSession
 
 SEARCH_S = 8.0
 """Time for which a machine searches its transcripts; then it answers with what it has, and says how far back it got."""
@@ -62,17 +64,22 @@ class Scanner:
         watcher, redact, words = self.conversations.watcher, self.conversations.redact, words_of(request.text)
         listed = {(state.body.agent, state.body.session): state.body for state in watcher.listed()}
         period_ms, may_match = range(request.since_ms, request.until_ms + 1), line_filter(words)
-        hits = await self._of_hooks(request, listed.values(), partial(last_match, words=words, period_ms=period_ms))
+        kept = {(one.known.agent, one.known.session): one for one in self.conversations.sandboxed("")}
+        others = [body for key, body in listed.items() if key not in kept]
+        hits = await self._of_hooks(request, others, partial(last_match, words=words, period_ms=period_ms))
         end = SearchEnd(None, 0, watcher.progress is not None)
 
         def known(row: store.SessionRow) -> KnownSession:
-            return _as_listed(self.conversations.known(row), listed.get((row.agent, row.session)))
+            key = row.agent, row.session
+            return _as_listed(kept[key].known if key in kept else self.conversations.known(row), listed.get(key))
 
-        for row in self._sessions() if words else ():
+        for row in self._sessions(kept.values()) if words else ():
             if row.last_ms < (hits[-1].at_ms if len(hits) == request.limit else request.since_ms):
                 break
             await trio.lowlevel.checkpoint()
-            search = partial(last_match, words=words, period_ms=period_ms, at_ms=row.last_ms, redact=redact)
+            own = kept.get((row.agent, row.session))
+            own_ms = range(max(period_ms.start, own.since_ms), period_ms.stop) if own else period_ms
+            search = partial(last_match, words=words, period_ms=own_ms, at_ms=row.last_ms, redact=redact)
             found, title = None, None
             try:
                 _check_time(end_s)
@@ -95,7 +102,7 @@ class Scanner:
     async def _of_hooks(
         self, request: AskSearch, listed: Iterable[SessionBody], search: Callable[..., Message | None]
     ) -> list[Hit]:
-        """Search what hooks have reported of the sessions without a transcript here, such as those in a sandbox."""
+        """Search what hooks have reported of the sessions without a transcript here."""
         hits, conversations = [], self.conversations
         for body in listed if words_of(request.text) else ():
             rows = conversations.hook_rows.rows(body.agent, body.session)
@@ -107,7 +114,13 @@ class Scanner:
                     hits.append(Hit(known, min(found.at_ms, TIME_MS_MAX), found.by_person, found.text))
         return sorted(hits, key=lambda one: -one.at_ms)[: request.limit]
 
-    def _sessions(self) -> Iterator[store.SessionRow]:
+    def _sessions(self, sandboxed: Iterable[SandboxSession]) -> Iterator[store.SessionRow]:
+        """List the stored sessions and those of sandboxes, the most recently active first."""
+        rows = [store.SessionRow(one.known.agent, one.known.session, one.known.last_ms, 0, 0) for one in sandboxed]
+        rows.sort(key=lambda row: -row.last_ms)
+        yield from heapq.merge(self._stored(), rows, key=lambda row: -row.last_ms)
+
+    def _stored(self) -> Iterator[store.SessionRow]:
         last = None
         while page := store.sessions_before(self.conversations.database.reader, last, _PAGE_ROWS):
             yield from page
@@ -145,7 +158,7 @@ class Scanner:
                 _check_time(end_s)
                 yield event
 
-        events = self.conversations.all_rows(row.agent, row.session, read)
+        events = (await self.conversations.source(row.agent, row.session)).rows(read)
         return await trio.to_thread.run_sync(work, in_time(events), limiter=self._reader)
 
 

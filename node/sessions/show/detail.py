@@ -5,7 +5,7 @@ The events are read on request and not stored, because a stored copy could conta
 
 from __future__ import annotations
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
 from typing import Any
 
@@ -85,6 +85,20 @@ def load(connection: Connection, row: store.SessionRow) -> SessionDetail:
     deleted = position is None or position.helper or store.is_gone(connection, position.path)
     totals = store.totals_of(connection, row.agent, row.session)
     return SessionDetail(row, position, deleted, totals, store.files_of(connection, row.agent, row.session, FILES_MAX))
+
+
+def of_sandbox(
+    row: store.SessionRow, positions: Sequence[store.ReadPosition], totals: Sequence[ModelTotal]
+) -> SessionDetail:
+    """Return the same data for a session whose transcripts are in the home of a sandbox."""
+    own = next((one for one in positions if not one.helper), None)
+    return SessionDetail(
+        row,
+        own,
+        own is None,
+        tuple(totals),
+        [(one.path, one.helper, one.size, one.offset, one.bad, one.oversized, None) for one in positions[:FILES_MAX]],
+    )
 
 
 def describe(

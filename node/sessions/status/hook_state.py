@@ -25,6 +25,7 @@ from node.base.agents.transcript import fit
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
 from node.hooks.protocol import MAIL_SENTENCE
+from node.sessions.transcripts.stored_text import title_of
 from node.sessions.transcripts.transcript_state import EDITS_MAX, PENDING_MAX, Edit, Redact
 
 REORDERED_MAX = 32
@@ -312,7 +313,12 @@ def _end(state: HookState, signal: Signal) -> HookState:
 def _prompt(state: HookState, signal: Signal) -> HookState:
     if signal.actor == MAIN:
         state = replace(
-            state, ended_ms=None, end_reason="", failure=None, used=True, title=state.title or signal.text or None
+            state,
+            ended_ms=None,
+            end_reason="",
+            failure=None,
+            used=True,
+            title=state.title or title_of(signal.text).strip() or None,
         )
     return _moved(state, signal, working=True)
 

@@ -531,7 +531,7 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         overdue=overdue,
         started_ms=seen.first_ms or stored.last_active_ms,
         pid=session.life.pid,
-        hooks_only=session.used and not session.written,
+        hooks_only=session.used and (stored.sandboxed or not session.written),
         repository=first.repository,
         opened=status.word == "your_turn" and session.is_only_opened,
     )

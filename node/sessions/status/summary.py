@@ -189,7 +189,7 @@ class SessionState:
         unpriced: Models without a known price.
         started_ms: Time of its first line or event.
         pid: Its process, or the one that it last had.
-        hooks_only: It was used, and no transcript shows that.
+        hooks_only: It was used, and no transcript in ``sessions.db`` shows that.
         cwd: Its folder, neither redacted nor cut; empty if unknown.
         idle_at_dialog: It needs a person only for a dialog outside a turn, such as a menu.
         turn_unfinished: Its transcript ends in a turn that is running or was interrupted.

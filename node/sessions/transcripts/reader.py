@@ -25,10 +25,10 @@ from hive.observation.tracker import Sighting
 from hive.unit import Outcome
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.formats import sessions_of
-from node.base.agents.parts.sessions import Skimming
+from node.base.agents.parts.sessions import Listed, Skimming
 from node.base.agents.pricing import PRICES, ModelTotal, cost_of, priced_name
 from node.base.agents.transcript import LINE_BYTES_MAX, BadLine, Row, TokenUsage, load_object_untrusted, salvage
-from node.base.system.files import open_plain, read_plain
+from node.sessions.transcripts.confined import database_of, open_regular
 from node.sessions.transcripts.store import ReadPosition
 from node.sessions.transcripts.transcript_state import (
     EMPTY,
@@ -89,6 +89,12 @@ class TranscriptFile(msgspec.Struct, frozen=True, gc=False):
     inode: int
     size: int
     mtime_ns: int
+
+    @classmethod
+    def of_database(cls, agent: str, database: str, one: Listed) -> TranscriptFile:
+        """Describe a session in a database; its checksum stands for the size."""
+        path = f"{database}/{one.session}"
+        return cls(path, agent, one.session, one.helper, 0, 0, one.checksum, one.updated_ms * 10**6)
 
 
 @dataclass(slots=True)
@@ -233,7 +239,7 @@ def last_rows(agent: str, path: str, bytes_max: int) -> list[Row]:
     """Read the events in the last bytes of a transcript, oldest first and not redacted; empty if it cannot be read."""
     form = sessions_of(agent)
     if form.database_name:
-        return form.database().last_rows(path, bytes_max)
+        return database_of(agent, path).last_rows(path, bytes_max)
     data = read_end(path, bytes_max)
     rows: list[Row] = []
     for line in data.splitlines()[len(data) == bytes_max :]:
@@ -272,7 +278,7 @@ def each_row(agent: str, path: str, read: ReadLines | None = None) -> Iterator[R
     """
     form = sessions_of(agent)
     if form.database_name:
-        yield from form.database().each_row(path)
+        yield from database_of(agent, path).each_row(path)
         return
     parse = form.parse
     for line in read(path) if read else (line for _, line in each_line(path)):
@@ -354,7 +360,7 @@ def open_transcript(path: str) -> Iterator[BinaryIO | None]:
     Raises:
         BadLine: The compressed file is damaged.
     """
-    handle = open_plain(path)
+    handle = open_regular(path)
     if handle is None:
         yield None
         return
@@ -387,7 +393,7 @@ def _read_messages(
     fresh = position is None or position.state.version != VERSION
     start = _START if fresh or position is None else position
     progress = _Progress(TranscriptReducer(found.agent, start.state, helper=found.helper), TIME.high)
-    database = sessions_of(found.agent).database()
+    database = database_of(found.agent, found.path)
     read = database.read_after(found.path, (start.offset, start.tail), budget_bytes, progress.apply)
     if read is None:
         return None
@@ -553,8 +559,8 @@ def _resumed_session(found: TranscriptFile) -> str | None:
     form = sessions_of(found.agent)
     pattern = form.earlier_files(found.path)
     for other in glob.iglob(pattern) if pattern else ():
-        with suppress(BadLine):
-            rows = form.parse((read_plain(other, HEAD_BYTES) or b"").partition(b"\n")[0])
+        with suppress(BadLine), open_transcript(other) as file:
+            rows = form.parse((file.read(HEAD_BYTES) if file else b"").partition(b"\n")[0])
             if rows and rows[0].session:
                 return rows[0].session
     return None

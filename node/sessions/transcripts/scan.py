@@ -291,9 +291,7 @@ class TranscriptScan:
         self._troubles.pop(path, None)
         files = self._folder(path).files
         for one in sessions:
-            found = TranscriptFile(
-                f"{path}/{one.session}", agent, one.session, one.helper, 0, 0, one.checksum, one.updated_ms * 10**6
-            )
+            found = TranscriptFile.of_database(agent, path, one)
             self._consider(path, one.session, (found.size, found.mtime_ns, 0))
             if one.session in files:
                 self._sessions[found.path] = found

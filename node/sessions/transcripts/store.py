@@ -186,6 +186,7 @@ class StoredSession:
         seen: State of the session's own transcript.
         deleted: The transcript file does not exist any more.
         subagents: The most recently active sub-agents that have a transcript.
+        sandboxed: It was read from the home of a sandbox, and is not in the database.
     """
 
     agent: str
@@ -197,6 +198,7 @@ class StoredSession:
     bad_lines: int
     deleted: bool
     subagents: tuple[StoredSubagent, ...] = ()
+    sandboxed: bool = False
 
 
 def source_id(agent: str, call_id: str) -> bytes:
@@ -349,6 +351,11 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
         "LIMIT ?) ORDER BY last_ms DESC",
         (agent, session, limit),
     )
+    return as_subagents(map(_position, rows))
+
+
+def as_subagents(positions: Iterable[ReadPosition]) -> list[Subagent]:
+    """Describe sub-agents by the read positions of their transcripts."""
     return [
         Subagent(
             state.subagent or "",
@@ -358,7 +365,7 @@ def subagents_of(connection: Connection, agent: str, session: str, limit: int) -
             found.last_ms if _has_ended(state) else None,
             state,
         )
-        for found in map(_position, rows)
+        for found in positions
         if (state := found.state).subagent is not None or state.version != VERSION
     ]
 

@@ -364,7 +364,7 @@ class TerminalHost:
         """Record an event without the actions of a run, which would delete the terminal's tree."""
         now = (await self.terminals.context.advance_worked(task.key, event)).task
         terminal = self.terminals.get(task.text_id) if now.final and not task.final else None
-        if terminal is not None and terminal.session and not terminal.sandboxed:
+        if terminal is not None and terminal.session:
             self.after_end(terminal.agent, terminal.session)
         return now
 

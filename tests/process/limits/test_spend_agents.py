@@ -17,7 +17,7 @@ def used(node: Node) -> Any:
 
 @pytest.mark.parametrize("agent", [pytest.param(name, marks=needs(name)) for name in ("claude", "codex")])
 def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(scene: Scene, agent: str) -> None:  # noqa: F811
-    laptop, _, models, shop = scene
+    laptop, mini, models, shop = scene
     before = used(laptop)
     task = laptop.ask(
         "delegate",
@@ -30,9 +30,17 @@ def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(s
         cwd=shop,
     )["task"]
     until("the first reply counts", lambda: used(laptop)["tokens"] > before["tokens"], 30)
+    until(
+        "its row has a cost", lambda: [one for one in verb(laptop, "fleet") if one["task"] == task and one["cost_usd"]]
+    )
+    turns = verb(laptop, "session.turns", session=task)
+    assert (turns[0]["parts"][0]["text"][:5], turns[1]["state"]) == ("Work.", "running")
     models.release(agent)
     laptop.run("wait", task)
     laptop.run("say", task, "SAY more")
+    assert [hit["session"] for hit in laptop.ask("session", "search", f"HOLD {agent}")["hits"]] == [task]
+    for node in (laptop, mini):
+        assert node.ask("session", "show", task[:12], "--turns")[-1]["parts"][-1]["text"] == "done"
     tasks = [one for one in laptop.ask("tasks") if one["agent"] == agent]
     tokens = sum(sum(one["tokens"].values()) for one in tasks)
     until("both count once", lambda: used(laptop)["tokens"] - before["tokens"] == tokens)

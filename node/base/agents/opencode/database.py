@@ -86,11 +86,20 @@ def _tables_of(connection: Connection, session: str) -> _Tables:
 
 
 def _query(database: str, work: Callable[[Connection], T]) -> T:
+    def bounded(connection: Connection) -> T:
+        # A view could compute values of any size, and a sandbox may have written the file.
+        if connection.execute(
+            "SELECT 1 FROM sqlite_schema WHERE type LIKE 'view' "
+            "AND (name LIKE 'session%' OR name LIKE 'message' OR name LIKE 'part')"
+        ).get:
+            raise BadLine("its sessions are not in tables")
+        return work(connection)
+
     if not database_stamp(database):
         raise BadLine("it is not a regular file")
     try:
         with closing(WholeFile(Path(database), changing=True)) as file:
-            return file.read(work, time_ms_max=READ_MS_MAX)
+            return file.read(bounded, time_ms_max=READ_MS_MAX)
     except MeshError as error:
         raise BadLine(error.message) from None
     except UnicodeError:

@@ -76,7 +76,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   const worked = [row.status, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => item.node === row.node && item.session && item.session === row.session);
-  const said = () => (row.task ? empty("The agent of a task", h("a", { href: link("tasks", row.task) }, "Its output is there."))
+  const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
     : row.session ? conversation(row, Date.parse(part)) : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top },
     row.stale && h("p.banner.grey", `${row.name} is not reachable. This is the last that was heard of it.`),

@@ -19,9 +19,9 @@ from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import DISTRUST_S, Calendar
 from node.limits.spend.price_file import PriceFile
 from node.limits.spend.records import BODY_BYTES_MAX, DAYS, excess, own_bodies
-from node.limits.spend.sandbox_meter import read_home
 from node.limits.spend.task_meter import TaskTally
 from node.sessions.transcripts import store as sessions_store
+from node.sessions.transcripts.sandbox_home import read_home
 from node.sessions.transcripts.token_usage import SLOT_MS
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import Claude, Codex, claude_usage, compact
