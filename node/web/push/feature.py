@@ -4,18 +4,12 @@ from __future__ import annotations
 
 import os
 from functools import partial
-from typing import TYPE_CHECKING
 
 from mesh.base.errors import Usage
 from node.base.features import Feature, Node
 from node.base.supervisor import Supervisor
 from node.web.feature import WEB
 from node.web.route import Request, Route
-
-if TYPE_CHECKING:
-    from node.web.push.service import WebPush
-
-FILE_NAME = "push.json"
 
 
 def _prepare(node: Node, nursery: Supervisor) -> None:
@@ -40,8 +34,8 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
             Route("POST", "/api/push/off", "read", partial(handle, "unsubscribe"), "End this phone's subscription."),
         ]
     )
-    if os.access(node.home.tokens_dir / FILE_NAME, os.F_OK):
+    if os.access(node.home.tokens_dir / "push.json", os.F_OK):
         node.load_soon(WEB_PUSH)
 
 
-WEB_PUSH: Feature[WebPush] = Feature("push notifications", "node.web.push.service:open_push", prepare=_prepare)
+WEB_PUSH: Feature[object] = Feature("push notifications", "node.web.push.service:open_push", prepare=_prepare)

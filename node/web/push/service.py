@@ -18,7 +18,6 @@ from node.inbox.feature import INBOX
 from node.inbox.notices.feature import NOTICES
 from node.inbox.notices.triggers import Notice, Trigger
 from node.web.feature import WEB
-from node.web.push.feature import FILE_NAME, WEB_PUSH
 from node.web.push.message import CONFIRMATION, Message, message_of
 from node.web.push.send import new_key, public_addresses, public_key, send
 from node.web.push.subscription import Subscription, subscription_untrusted
@@ -73,7 +72,7 @@ class WebPush:
         self._notices = node.get(NOTICES)
         self._items = node.get(INBOX).handlers.listed
         self._outboxes: dict[str, _Outbox] = {}
-        path = str(node.home.tokens_dir / FILE_NAME)
+        path = str(node.home.tokens_dir / "push.json")
         self._file = StateFile(path, _Stored(new_key(), {}), _decode, lambda new: asdict(new) if new.phones else None)
 
     async def run(self) -> None:
@@ -189,5 +188,5 @@ def open_push(node: Node, nursery: Supervisor) -> WebPush:
     """Start to send the notifications of phones."""
     push = WebPush(node, nursery)
     node.warnings.append(push.warnings)
-    nursery.keep_running(WEB_PUSH.name, push.run)
+    nursery.keep_running("push notifications", push.run)
     return push
