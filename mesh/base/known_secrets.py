@@ -53,13 +53,6 @@ TOOL_SETTINGS = (
 )  # fmt: skip
 """Settings in the home that seldom hold a login. A sandbox shows them unless they do."""
 
-AGENT_HOMES = {
-    "claude": ("CLAUDE_CONFIG_DIR", ".credentials.json", ".claude.json"),
-    "codex": ("CODEX_HOME", "auth.json", "installation_id"),
-}
-"""Agents that have one folder for each login: the variable that chooses it, the login's file, and another file that
-the agent makes there, since the login may be in a keychain."""
-
 TOKEN_FORMS = (
     r"(?:AKIA|ASIA|ABIA|ACCA)[A-Z2-7]{16}(?![A-Z0-9])",
     r"gh[pousr]_[A-Za-z0-9]{30,255}",

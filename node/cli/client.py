@@ -284,11 +284,10 @@ def _cannot_connect(address: str, error: OSError) -> OurFault:
             f"the node cannot be reached on {address}: {error.strerror or error}",
             hint="check the permissions of that directory",
         )
-    sandbox = "a sandbox"
-    if any(name.startswith("CODEX_SANDBOX") for name in os.environ):
-        sandbox = "Codex's sandbox"
-    elif "CLAUDECODE" in os.environ:
-        sandbox = "Claude Code's sandbox"
+    from node.base.agents.registry import all_agents
+
+    titles = [agent.title for agent in all_agents() if any(name.startswith(agent.marks) for name in os.environ)]
+    sandbox = f"{titles[-1]}'s sandbox" if titles else "a sandbox"
     return OurFault(
         f"{sandbox} keeps this command from connecting to the node",
         hint="use HiveMesh's tools, or ask to run the command outside the sandbox",

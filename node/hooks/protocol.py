@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import os
 
-CLAUDE, CODEX = "claude", "codex"
+CODEX = "codex"
 SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 SESSION_END = "SessionEnd"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"
@@ -30,17 +30,10 @@ TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told."""
 OPEN_CALLS = "open"
 """Folder in the store of ``undo`` with a file for each call whose end is awaited."""
-_OF_BOTH = (
-    SESSION_START, USER_PROMPT, PRE_TOOL_USE, PERMISSION_REQUEST, "PostToolUse", "SubagentStart", "SubagentStop",
-    "PreCompact", "PostCompact", STOP, SESSION_END,
-)  # fmt: skip
-EVENTS = {
-    CLAUDE: (*_OF_BOTH, "PostToolUseFailure", "Notification", "StopFailure", IDLE),
-    CODEX: (*_OF_BOTH, "Interrupt"),
-}
-"""Events that are reported, by agent; all others are ignored."""
 DIALOG_WAIT = "codex_wait_s"
 """Key in the compiled rules for the time that a hook holds a dialog back; released hooks read it by this name."""
+CALLER_SESSION, CALLER_SANDBOX = "codex_thread", "codex_sandbox"
+"""Arguments in which the MCP server passes on what an agent states about a call; released servers use these names."""
 PROBE_SESSION = "hivemesh-doctor"
 """Id of a session whose calls are decided as usual, but neither reported nor remembered."""
 MAIL_SENTENCE = (

@@ -12,6 +12,7 @@ from mesh.base.errors import OurFault
 from node.base.home.paths import Home
 from node.hooks.gate.compiled import compile_rules, write_compiled
 from node.hooks.gate.git_programs import note_node_git
+from node.hooks.protocol import DIALOG_WAIT
 
 _PACKAGES = os.path.abspath(__file__).rsplit("/", 3)[0]
 _INSTALLED = (os.path.dirname(_PACKAGES),) if _PACKAGES.endswith("/hivemesh/packages") else ()
@@ -38,7 +39,7 @@ class GateSettings(Protocol):
         """Machines that may answer prompts here."""
 
     @property
-    def sessions_codex_wait_s(self) -> float:
+    def dialog_wait_s(self) -> float:
         """Time that Codex's dialog is held back for them."""
 
     @property
@@ -47,10 +48,10 @@ class GateSettings(Protocol):
 
 
 def _options(home: Home, settings: GateSettings) -> dict[str, Any]:
-    codex_wait_s = settings.sessions_codex_wait_s if settings.sessions_answer_from else 0
+    wait_s = settings.dialog_wait_s if settings.sessions_answer_from else 0
     protected = list(dict.fromkeys((home.config_dir, home.data_dir, home.log_dir, *_INSTALLED)))
     hook = {
-        "codex_wait_s": codex_wait_s,
+        DIALOG_WAIT: wait_s,
         "undo": settings.undo_space,
         **({"tools_off": True} if settings.tools == "off" else {}),
     }

@@ -143,7 +143,11 @@ class BeforeCall:
     def _take_snapshots(self) -> None:
         from node.hooks.undo.snapshots.projects import described, moved_by, projects_of  # Only needed before a call.
 
-        scopes, store, deadline = projects_of(self._call), self._home.undo_dir, Deadline(2 * SAVE_S)
+        scopes, store, deadline = (
+            projects_of(self._call, self._report["agent"]),
+            self._home.undo_dir,
+            Deadline(2 * SAVE_S),
+        )
         tops, what = list(scopes), _plain(described(self._call))
         if not tops:
             return

@@ -78,8 +78,8 @@ async def open_inbox(
         clock=read_clock,
         answer_from=live.task_answerers,
     )
-    items = OpenItems(watcher, journal, live.current.agent_folders["claude"], read_clock)
-    sessions = SessionInbox(items, replica, watcher, journal, live, lambda: live.current.sessions_codex_wait_s)
+    items = OpenItems(watcher, journal, live.current.agent_folders, read_clock)
+    sessions = SessionInbox(items, replica, watcher, journal, live, lambda: live.current.dialog_wait_s)
     questions = NodeQuestions(items, replica, live)
     core.add_source(sessions)
     core.add_source(questions)

@@ -16,6 +16,7 @@ from node.hooks.event import ID_CHARS_MAX
 from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.projects.identity import differs, is_same, joined, quick_identity
 from node.hooks.gate.work_tree import TreeFinder, resolved
+from node.hooks.protocol import CALLER_SESSION
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import Key
 from node.sessions.transcripts.workspace import read_place
@@ -83,7 +84,7 @@ class Callers:
         if agent is None:
             if operation.shows_presence:
                 self.on_presence()
-        elif not agent.session and isinstance(thread := call.args.get("codex_thread"), str):
+        elif not agent.session and isinstance(thread := call.args.get(CALLER_SESSION), str):
             # Codex tells its MCP servers the session with each call, and not by a variable.
             agent = replace(agent, session=thread[:ID_CHARS_MAX])
         if agent is None:

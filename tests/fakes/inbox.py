@@ -21,7 +21,7 @@ class OwnSources:
     def __init__(
         self, directory: Directory, rest: Any, journal: Journal, claude_dirs: Sequence[Path], clock: Callable[[], Now]
     ) -> None:
-        items = OpenItems(rest, journal, claude_dirs, clock)
+        items = OpenItems(rest, journal, {"claude": claude_dirs}, clock)
         self.item = items.item
         self.sessions = SessionInbox(items, directory, rest, journal, rest, lambda: 2)
         self.questions = NodeQuestions(items, directory, rest)

@@ -15,6 +15,7 @@ from typing import Any
 from unittest import mock
 
 from mesh.base import known_secrets
+from node.base.agents.all_records import guarded_paths
 from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
 from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
@@ -232,13 +233,16 @@ def dangers() -> Iterator[str]:
 
 def danger_patterns() -> Iterator[str]:
     for row in danger.ROWS:
-        if lines := (*danger.COMMANDS.get(row, ()), *danger.LITERAL_COMMANDS.get(row, ())):
+        if lines := [line for one in danger.command_tables() for line in one.get(row, ())]:
             yield f"### {row}"
             yield "\n".join(["```text", *lines, "```"])
 
 
 def danger_paths() -> Iterator[str]:
-    rows = [(f"`{row}`", "changing", code(paths)) for row, paths in danger.WRITTEN.items()]
+    rows = [
+        (f"`{row}`", "changing", code(paths))
+        for row, paths in danger.written_paths(guarded_paths()["settings"]).items()
+    ]
     rows.append(("`read-keys`", "reading or changing", code(f"~/{path}" for path in known_secrets.HOME_PATHS)))
     settings = (*known_secrets.REGISTRY_SETTINGS, *known_secrets.TOOL_SETTINGS)
     rows.append(("`read-keys`", "the same, if it holds a login", code(f"~/{path}" for path in settings)))

@@ -45,6 +45,12 @@ class Agent:
     """First version of HiveMesh that accepts its name in a rule."""
     marks: tuple[str, ...] = ()
     """Environment variables that it sets for the commands that it starts, and that a person's shell never has."""
+    session_variable: str = ""
+    """The one of these that names a command's session."""
+    project_variable: str = ""
+    """Environment variable in which it tells a hook the folder where the session began."""
+    variable_prefixes: tuple[str, ...] = ()
+    """Starts of the names of its own environment variables; a requester cannot set these in a task."""
     folder: str = ""
     """Folder with its sessions, relative to the user's home folder."""
     folder_variable: str = ""
@@ -53,6 +59,21 @@ class Agent:
     """The folder's name, if the variable names the folder above it."""
     login_signs: tuple[str, ...] = ()
     """Patterns of files that only this folder has; with them, further logins such as ``~/.NAME-work`` are found."""
+    secret_files: tuple[str, ...] = ()
+    """Files in that folder with its login. The gate asks before any agent reads them."""
+    settings_paths: tuple[str, ...] = ()
+    """Patterns of its settings, hooks and plugins. The gate asks before any agent changes them.
+
+    Each begins with ``~/`` or ``/``, or with ``**/`` for any project; any other counts in the home and in projects.
+    """
+    folder_settings: tuple[str, ...] = ()
+    """Those of them that lie in its folder, relative to it; they are guarded where the variable moves the folder."""
+    settings_commands: tuple[str, ...] = ()
+    """Its commands that change these, as patterns of the danger table."""
+    hookless_commands: tuple[str, ...] = ()
+    """Its commands that start it without hooks."""
+    caches: tuple[str, ...] = ()
+    """Folders below the user's home folder whose parts it makes again."""
     instruction_files: tuple[str, ...] = ()
     """Names of a project's files that it reads as instructions."""
     project_paths: tuple[str, ...] = ()

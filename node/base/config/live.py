@@ -19,6 +19,7 @@ from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import refused_path
+from node.base.config.setting import DIALOG_WAIT_KEY
 from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
 from node.base.peers.rights import RightSettings
@@ -44,7 +45,7 @@ LIVE_KEYS = frozenset(
         "tools",
         "sessions.answer_from",
         "sessions.auto_claims",
-        "sessions.codex_wait_s",
+        DIALOG_WAIT_KEY,
         *(f"query.{name}" for name in ("serve", "host", "tls", "certificate", "key")),
     }
     | {
@@ -218,7 +219,7 @@ class LiveSettings:
             danger=now.danger,
             terminals=now.terminals_allow,
             programs=now.programs,
-            token_file=self._home.claude_token_file,
+            token_file=self._home.agent_token_file,
             agent_folders=now.agent_folders,
             speakers=self.session_answerers(),
         )

@@ -86,7 +86,7 @@ class Setting:
     @property
     def field(self) -> str:
         """Name of the attribute of ``Settings`` with this setting's value."""
-        return self.key.replace(".", "_")
+        return "dialog_wait_s" if self.key == DIALOG_WAIT_KEY else self.key.replace(".", "_")
 
 
 def check_value(setting: Setting, raw: object) -> Value:
@@ -364,6 +364,8 @@ _CHECKS = {
 _UNITS_S = {"_s": 1, "_h": 3600, "_d": 86_400}
 SINGLE_WORDS = ("switch", "number", "choice", "address or off")
 """Kinds of settings whose value is one word or number; letter case and quotation marks make no difference."""
+DIALOG_WAIT_KEY = "sessions.codex_wait_s"
+"""Setting for every dialog that appears only after its hook; it is named after the first agent that had one."""
 LISTS = ("addresses", "paths", "places", "policy", "rules", "variables", "machines", "names", "words")
 """Kinds of settings that contain a list of values."""
 

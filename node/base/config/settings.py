@@ -22,7 +22,7 @@ from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endp
 from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
 from node.base.config.lost_settings import REMEMBERING, remember_settings
 from node.base.config.policy_rules import PolicyRule, read_line
-from node.base.config.setting import LISTS, Setting, check_value, read_typed
+from node.base.config.setting import DIALOG_WAIT_KEY, LISTS, Setting, check_value, read_typed
 from node.base.config.shared_rules import read_shared
 from node.base.home.paths import Home
 
@@ -346,7 +346,7 @@ SETTINGS: tuple[Setting, ...] = (
         "machines may deny a prompt, even if it is not listed.",
     ),
     Setting(
-        "sessions.codex_wait_s",
+        DIALOG_WAIT_KEY,
         "number",
         2,
         "Seconds that a permission prompt of Codex waits in the inbox before Codex shows it in its terminal.",
@@ -839,7 +839,7 @@ class Settings:
     agent_folders: Mapping[str, tuple[Path, ...]]
     sessions_listed_h: int
     sessions_answer_from: tuple[str, ...]
-    sessions_codex_wait_s: int
+    dialog_wait_s: int
     sessions_auto_claims: bool
     sessions_checkpoints: bool
     gate_mode: str

@@ -9,6 +9,9 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 
+from node.base.agents.all_records import MARKS
+from node.base.agents.registry import all_agents
+
 PATH_FALLBACK = "/usr/local/bin:/usr/bin:/bin"
 
 
@@ -97,8 +100,8 @@ _NEVER_SENT: dict[str, tuple[str, tuple[str, ...]]] = {
     ),
     "it controls git or its transport": ("GIT_ SSH_", ("LESSOPEN", "LESSCLOSE")),
     _FOR_AGENTS: (
-        "CLAUDE ANTHROPIC_ CODEX_ OPENAI_ GEMINI_ OPENCODE",
-        ("AI_AGENT", "COPILOT_CLI", "PI_CODING_AGENT", "CURSOR_AGENT", "QWEN_CODE"),
+        " ".join(prefix for agent in all_agents() for prefix in agent.variable_prefixes),
+        tuple(sorted(MARKS)),
     ),
 }
 """Reasons why variables are never sent to a task, each with beginnings of names and whole names."""

@@ -11,6 +11,8 @@ from dataclasses import KW_ONLY, dataclass, field
 from enum import Enum
 from typing import Literal
 
+from node.base.home.paths import EXPORTS_FOLDER, TOKEN_FILE
+
 
 class InBackup(Enum):
     """Treatment of a file by ``backup`` and ``restore``."""
@@ -375,7 +377,7 @@ PARTS = (
             "checkpoints/",
             "handoffs/",
             "moves/",
-            "claude-changes/",
+            f"{EXPORTS_FOLDER}/",
             DatabaseFile(
                 "say.db",
                 RENEW,
@@ -387,7 +389,10 @@ PARTS = (
             DataFile("handoffs/*.json", "checksum", RENEW, "the last hand-over of those projects"),
             DataFile("handoffs/due", "checksum", RENEW, "the list of hand-overs that were being prepared"),
             DataFile(
-                "claude-changes/*.export", "receipt", RENEW, "the record of which lessons were exported to those files"
+                f"{EXPORTS_FOLDER}/*.export",
+                "receipt",
+                RENEW,
+                "the record of which lessons were exported to those files",
             ),
         ),
     ),
@@ -487,7 +492,7 @@ PARTS = (
             DataFile("attendance.json", "checksum", RENEW, "when you were present, for `fleet report`"),
             DataFile("update/*.json", "json", RENEW, "the result of the last update, or a waiting offer"),
             DataFile("proxy.env", "text", STAY, "the proxy of the service, until `self service install`"),
-            DataFile("claude.token", "text", STAY, "the login of delegated Claude Code, until `config claude-token`"),
+            DataFile(TOKEN_FILE, "text", STAY, "the login of delegated Claude Code, until `config claude-token`"),
             DataFile("mail/*.txt", "", REWRITE),
             DataFile("serve/address.json", "", REWRITE),
             DataFile("serve/lock", "", REWRITE),

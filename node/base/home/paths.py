@@ -19,6 +19,8 @@ CONTROL_ADDRESS_BYTES_MAX = 100
 runtime folder."""
 NOTE_BYTES_MAX = 512
 """Bytes read from a short file in the run folder, such as the lock file with the process id."""
+TOKEN_FILE, EXPORTS_FOLDER = "claude.token", "claude-changes"
+"""In the data folder: a delegated agent's stored login, and the record of changes to an agent's own files."""
 
 
 class Home:
@@ -99,9 +101,9 @@ class Home:
         return self.config_file.with_name("profiles.json")
 
     @property
-    def claude_token_file(self) -> str:
+    def agent_token_file(self) -> str:
         """The token with which delegated Claude Code logs in; not among the keys, which a join replaces."""
-        return os.path.join(self.data_dir, "claude.token")
+        return os.path.join(self.data_dir, TOKEN_FILE)
 
     @property
     def idle_file(self) -> str:

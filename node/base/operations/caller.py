@@ -24,6 +24,7 @@ from dataclasses import dataclass, field, replace
 from typing import NamedTuple
 
 from mesh.base.errors import OurFault, Refused
+from node.base.agents.all_records import MARKS, PROGRAMS, SESSION_VARIABLES
 from node.base.home.lock import make_home, write_note
 from node.base.home.paths import Home, find_home, read_note
 from node.base.operations.operation import Operation
@@ -32,26 +33,11 @@ from node.base.system import processes
 RUN_IT_YOURSELF = "run it yourself, in a terminal that no agent started"
 
 TASK_MARK = "HIVEMESH_TASK"
-SESSION_MARK = "CODEX_THREAD_ID"
-AGENT_MARKS = frozenset(
-    {
-        "CLAUDECODE",
-        "AI_AGENT",
-        "CODEX_SANDBOX",
-        "CODEX_THREAD_ID",
-        "GEMINI_CLI",
-        "OPENCODE",
-        "COPILOT_CLI",
-        "PI_CODING_AGENT",
-        "CURSOR_AGENT",
-        "QWEN_CODE",
-        "HIVEMESH_NOTICE",
-    }
-)
+AGENT_MARKS = MARKS | {"HIVEMESH_NOTICE"}
 """Environment variables that agents, and nothing else, set for the commands they start, and the node for a rule's
 command.
 """
-AGENT_PROGRAMS = frozenset({b"claude", b"codex", b"gemini", b"opencode"})
+AGENT_PROGRAMS = frozenset(map(str.encode, PROGRAMS))
 """Program names of agents, to recognise commands without the variables above."""
 DEPTH_MAX = 64
 """Parent processes of a caller that are checked; further ones are ignored."""
@@ -310,7 +296,7 @@ def read_chain(pid: int, proc: str = "/proc", *, depth_max: int = DEPTH_MAX) -> 
                 marked,
                 variables.get(TASK_MARK, ""),
                 name in AGENT_PROGRAMS,
-                variables.get(SESSION_MARK, ""),
+                next(filter(None, map(variables.get, SESSION_VARIABLES)), ""),
             )
         )
         pid = parent

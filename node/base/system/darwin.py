@@ -114,7 +114,7 @@ def program_name(name: str, words: list[str]) -> str:
         words: Its arguments.
     """
     if name[:1].isdigit() and words:
-        return "claude" if "/claude/versions/" in words[0] else os.path.basename(words[0])
+        return os.path.basename(words[0].rsplit("/", 2)[0] if words[0].split("/")[-2:-1] == ["versions"] else words[0])
     return name.removesuffix(".exe")
 
 

@@ -20,18 +20,7 @@ MANAGER_S = 30.0
 """Seconds that a call of the service manager may take; a longer one counts as failed."""
 FILE_BYTES_MAX = 1 << 20
 """Bytes read from a definition file; a longer one is not ours."""
-KEPT_VARIABLES = (
-    "XDG_CONFIG_HOME",
-    "XDG_DATA_HOME",
-    "XDG_STATE_HOME",
-    "CLAUDE_CONFIG_DIR",
-    "CODEX_HOME",
-    "GEMINI_CLI_HOME",
-    "SSL_CERT_FILE",
-    "SSL_CERT_DIR",
-    "LANG",
-    "TZ",
-)
+KEPT_VARIABLES = ("XDG_CONFIG_HOME", "XDG_DATA_HOME", "XDG_STATE_HOME", "SSL_CERT_FILE", "SSL_CERT_DIR", "LANG", "TZ")
 """Variables copied into the service besides PATH: places of files, language and time zone, which a service manager does
 not know.
 """
@@ -63,7 +52,7 @@ class Definition(NamedTuple):
     environ: dict[str, str]
 
 
-def service_environment(environ: Mapping[str, str]) -> dict[str, str]:
+def service_environment(environ: Mapping[str, str], further: tuple[str, ...] = ()) -> dict[str, str]:
     """Select the variables that a service needs from those of a terminal.
 
     A service manager has a short PATH of its own, without the directories that a shell's startup files add. Other
@@ -71,10 +60,13 @@ def service_environment(environ: Mapping[str, str]) -> dict[str, str]:
 
     Args:
         environ: Environment of a command that the user typed.
+        further: Names of more variables to keep.
     """
     found = {"PATH": ":".join(_lasting_folders(environ)) or "/usr/local/bin:/usr/bin:/bin"}
     return found | {
-        name: environ[name] for name in KEPT_VARIABLES if environ.get(name) and not _UNWRITABLE.search(environ[name])
+        name: environ[name]
+        for name in (*KEPT_VARIABLES, *further)
+        if environ.get(name) and not _UNWRITABLE.search(environ[name])
     }
 
 

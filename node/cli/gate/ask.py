@@ -12,6 +12,7 @@ from typing import Any
 from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Usage
+from node.base.agents.registry import DEFAULT, names_with
 from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder
 from node.cli.client import call
@@ -47,7 +48,11 @@ def declare_question(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("tool", metavar="TOOL", help="a tool of an agent, such as Bash, Edit, Read or WebFetch")
     parser.add_argument("subject", metavar='"SUBJECT"', help="its command, path or URL, in quotes")
     parser.add_argument(
-        "--agent", choices=("claude", "codex"), default="claude", help="the agent that calls; default: claude"
+        "--agent",
+        choices=names_with("hook"),
+        metavar="NAME",
+        default=DEFAULT,
+        help=f"the agent that calls; default: {DEFAULT}",
     )
     parser.add_argument(
         "--session", metavar="ID", help="whole id of a session, whose cost, errors and repositories then count"

@@ -54,7 +54,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     inner.add_parser("reload").set_defaults(act=_reload)
     token = inner.add_parser("claude-token")
     token.add_argument("--remove", action="store_true", help="delete the stored token")
-    token.set_defaults(act=_claude_token)
+    token.set_defaults(act=_agent_token)
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
@@ -170,8 +170,8 @@ def _reload(arguments: argparse.Namespace, console: Console) -> int:
     )
 
 
-def _claude_token(arguments: argparse.Namespace, console: Console) -> int:
-    from node.cli.node.claude_token import change_token
+def _agent_token(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.node.agent_token import change_token
 
     return change_token(console, remove=arguments.remove)
 

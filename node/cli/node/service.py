@@ -16,6 +16,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Usage
+from node.base.agents.all_records import FOLDER_VARIABLES, PROGRAMS
 from node.base.config.file import Value
 from node.base.home.lock import lock_holder, make_home, write_note
 from node.base.home.paths import Home
@@ -37,7 +38,7 @@ SPAWN_S = 3.0
 """Seconds in which the service manager must have started the node's process; later the service counts as failed."""
 LINKS_S = 15.0
 """Seconds in which a node that launchd has taken over must have its direct links again; else the command warns."""
-TOOLS = ("git", "bwrap", "claude", "codex", "node", "python3", "uv", "cargo", "go")
+TOOLS = ("git", "bwrap", *PROGRAMS, "node", "python3", "uv", "cargo", "go")
 """Programs that tasks often need. ``doctor`` warns if a terminal finds one of them and the service does not."""
 LINGER = "loginctl enable-linger"
 
@@ -111,7 +112,9 @@ def _set_up(console: Console, service: Service) -> None:
     refuse_agents_here("service install", console.home, creates=False)
     _require(service)
     home = ["--home", console.home.data_dir] if console.home.one_folder else []
-    changed = service.register([*installed_command(), *home, "up"], service_environment(console.environ))
+    changed = service.register(
+        [*installed_command(), *home, "up"], service_environment(console.environ, FOLDER_VARIABLES)
+    )
     changed |= store_proxy(console.home, console.environ)
     pid = lock_holder(console.home)
     restarts = pid is not None and (changed or pid != service.state().pid)

@@ -10,6 +10,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.base.printable import escaped
+from node.base.agents.registry import find_hook
 from node.base.operations.caller import ProcessKey
 from node.coordination.claims.paths import overlaps
 from node.coordination.roles.proven_caller import Party
@@ -87,11 +88,17 @@ class Claimant:
         party = self.party
         if party.kind == "session":
             return (
-                f"claude {self.process.pid} {self.process.start_ticks}"
-                if self.process and party.agent == "claude"
+                f"{party.agent} {self.process.pid} {self.process.start_ticks}"
+                if self.process and belongs_to_process(party.agent)
                 else f"{party.agent} {party.session}"
             )
         return f"task {party.task}" if party.task else "person"
+
+
+def belongs_to_process(agent: str) -> bool:
+    """Tell whether the claims of an agent's session stay with its process, which goes on after ``/clear``."""
+    hook = find_hook(agent)
+    return hook is not None and hook.clears_in_process
 
 
 def new_claim_id() -> str:

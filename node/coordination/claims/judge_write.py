@@ -10,6 +10,7 @@ from dataclasses import replace
 import trio
 
 from mesh.base.errors import Refused
+from node.base.agents.registry import hook_of
 from node.base.supervisor import Supervisor
 from node.coordination.claims import sentences
 from node.coordination.claims.changed_held_files import Change, find_changes
@@ -24,7 +25,7 @@ from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.decide import outcome
 from node.hooks.gate.work_tree import WorkTree
-from node.hooks.protocol import AFTER_CALL, CLAUDE, PERMISSION_REQUEST, PRE_TOOL_USE, SESSION_START, STOP, USER_PROMPT
+from node.hooks.protocol import AFTER_CALL, PERMISSION_REQUEST, PRE_TOOL_USE, SESSION_START, STOP, USER_PROMPT
 
 GIT_S = 1.0
 """Seconds that the first write in a work tree waits for the repository's id; then only that tree's claims count."""
@@ -115,9 +116,8 @@ class Guard:
         found += [(claim, path) for claim, path in soft if claim not in yielding]
         call = self._calls.begin(event) if event.reason == PRE_TOOL_USE else None
         if found:
-            asks = event.agent == CLAUDE and (
-                call is None or (event.interactive is not False and event.mode != "dontAsk")
-            )
+            hook = hook_of(event.agent)
+            asks = hook.has_dialog(event.interactive, event.mode) if call else hook.can(PRE_TOOL_USE, "ask")
             if call:
                 call.against = found
             why = sentences.held(

@@ -23,6 +23,7 @@ from node.coordination.claims.claim import (
     Claim,
     Claimant,
     Mode,
+    belongs_to_process,
     event_fields,
     holder_key,
     holder_name,
@@ -116,7 +117,11 @@ class Claims:
             )
             process = ProcessKey(pid, start_time(pid)) if pid else None
         for last in self.table.one_of_each():
-            is_heir = party.agent == last.holder.agent == "claude" and process is not None and last.process == process
+            is_heir = (
+                process is not None
+                and (last.holder.agent, last.process) == (party.agent, process)
+                and belongs_to_process(party.agent)
+            )
             if (is_heir or holder_key(last.holder) == holder_key(party)) and (last.holder, last.process) != (
                 party,
                 process or last.process,
@@ -357,7 +362,7 @@ class Claims:
         # Claude Code's process goes on after /clear, and Codex's server after a session.
         return (
             holder.kind == "session"
-            and not (process and holder.agent == "claude")
+            and not (process and belongs_to_process(holder.agent))
             and self.around.watcher.life(holder.agent, holder.session).state == "gone"
         )
 

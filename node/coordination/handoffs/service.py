@@ -14,6 +14,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Usage, mesh_error_in
 from mesh.base.names import base32
+from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey
@@ -212,7 +213,7 @@ class Handoffs:
             f"> {''.join(char if char.isprintable() else ' ' for char in line)}" for line in message.text.splitlines()
         )
         prompt = _PROMPT.format(id=message.id, sender=named(message.sender), quoted=quoted)
-        agent = checked_agent_request(AgentRequest(prompt, reader.agent or message.sender.agent or "claude"))
+        agent = checked_agent_request(AgentRequest(prompt, reader.agent or message.sender.agent or DEFAULT))
         caller = (
             None
             if message.sender.kind == "person"

@@ -11,7 +11,7 @@ from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.caller import read_chain
 from node.coordination.roles.bindings import Key
-from node.coordination.roles.proof import calling_session
+from node.coordination.roles.proof import calling_session, shares_process
 from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
 from node.sessions.feature import CALLERS, WATCHER
@@ -56,9 +56,9 @@ async def prove(call: Call, node: Node, roles: Roles) -> Party:
             hint="check the agent's hooks: hivemesh doctor",
         )
     if (
-        session.key[0] == "codex"
+        shares_process(session.key[0])
         and session.terminal_pid is None
-        and any(one.agent == "codex" and one.process and one.key != session.key for one in roles.bindings())
+        and any(shares_process(one.agent) and one.process and one.key != session.key for one in roles.bindings())
     ):
         await _wait_placed(node.get(WATCHER), session.key)
     party = roles.party(*session.key)

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from node.base.agents.registry import find_hook
 from node.base.operations.caller import CallingAgent, Process
 from node.sessions.status.session_list import RunningSession
 
@@ -25,6 +26,12 @@ def calling_session(
         chain = chain[: max((at + 1 for at, process in enumerate(chain) if process.task), default=0)]
     pids = [agent.server] if agent.server else [process.key.pid for process in reversed(chain)]
     own = next((found for pid in pids if (found := [one for one in running if one.pid == pid])), [])
-    if agent.server or (len(own) > 1 and own[0].key[0] == "codex"):
+    if agent.server or (len(own) > 1 and shares_process(own[0].key[0])):
         return next((one for one in own if one.in_turn and agent.session in (one.key[1], *one.threads)), None)
     return max(own, key=lambda one: one.started_ms, default=None)
+
+
+def shares_process(agent: str) -> bool:
+    """Tell whether one process of an agent has several sessions, so that it proves none of them."""
+    hook = find_hook(agent)
+    return hook is not None and hook.shares_process

@@ -24,6 +24,7 @@ from node.base.wakeup import Wakeup
 from node.coordination.roles import bindings as rules
 from node.coordination.roles.address import Address, Holder, holders_of, is_role, resolve_untrusted
 from node.coordination.roles.bindings import BINDINGS_MAX, Binding, Key, LocalSession
+from node.coordination.roles.proof import shares_process
 from node.coordination.roles.proven_caller import SUPERVISOR, Party
 from node.coordination.roles.store import bindings_file
 from node.sessions.publishing.session_records import remote_bodies_untrusted
@@ -306,7 +307,7 @@ class Roles:
             or read_place(session.folder).project
             or ""
         )
-        pid = session.terminal_pid if session.key[0] == "codex" else session.pid
+        pid = session.terminal_pid if shares_process(session.key[0]) else session.pid
         process = (
             ""
             if pid is None
@@ -327,7 +328,7 @@ class Roles:
     def _note_heirs(self, local: Sequence[LocalSession]) -> None:
         """Remember the new id of each cleared session."""
         running = {one.key[1] for one in local}
-        by_pid = {one.pid: one.key[1] for one in self._watcher.running() if one.key[0] != "codex"}
+        by_pid = {one.pid: one.key[1] for one in self._watcher.running() if not shares_process(one.key[0])}
         ended = (
             (state.body.agent, state.body.session)
             for state in self._watcher.listed()
@@ -338,7 +339,7 @@ class Roles:
             for key in ended
             if self._watcher.was_cleared(*key) and (heir := by_pid.get(self._watcher.life(*key).pid or 0))
         }
-        shown = {one.process: one.key[1] for one in local if one.key[0] == "codex" and one.process}
+        shown = {one.process: one.key[1] for one in local if shares_process(one.key[0]) and one.process}
         cleared |= {
             one.key[1]: shown[one.process] for one in self._local if one.key[1] not in running and one.process in shown
         }

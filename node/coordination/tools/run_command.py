@@ -11,6 +11,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.features import Node
 from node.base.messages.tasks import ARGV_BYTES_MAX
 from node.base.operations.call import Call
+from node.hooks.protocol import CALLER_SANDBOX
 from node.tasks.feature import TASKS
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Gap
@@ -30,7 +31,7 @@ async def run_command(node: Node, call: Call, folder: str) -> tuple[Task, list[s
     tasks, command = node.get(TASKS), call.text("command", bytes_max=ARGV_BYTES_MAX)
     if not command.strip():
         raise Usage("the command is empty")
-    if call.args.get("codex_sandbox") == "read-only":
+    if call.args.get(CALLER_SANDBOX) == "read-only":
         hint = "use hivemesh run in the shell, which your user can approve"
         raise Refused("this session is read-only", reason="read_only", hint=hint)
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"

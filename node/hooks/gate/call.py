@@ -156,10 +156,23 @@ class Call:
         patches: The patches that it applies as a tool, each with its folder.
         literal: It does what its words say, so an ``allow`` line may pass it.
         is_saved: The hook sets aside what it discards.
+        agent_paths: The result of ``guarded_paths``; a hook has it from the compiled rules.
         certain: The call without the commands that are only guessed.
     """
 
-    def __init__(self, cwd: str, tool: str, tool_input: object, own_home: str = TEXT) -> None:
+    def __init__(
+        self,
+        cwd: str,
+        tool: str,
+        tool_input: object,
+        own_home: str = TEXT,
+        agent_paths: Mapping[str, Any] | None = None,
+    ) -> None:
+        if agent_paths is None:
+            from node.base.agents.all_records import guarded_paths
+
+            agent_paths = guarded_paths()
+        self.agent_paths = agent_paths
         self.finder = TreeFinder()
         self.cwd = self.folder = resolved(joined("/", cwd))
         self.home = resolved(os.path.expanduser("~"))
@@ -178,7 +191,7 @@ class Call:
         self.removes_work_tree = False
         self.certain = self
         self._environment = {"HOME": self.home, "HIVEMESH_HOME": own_home}
-        self._environment |= {"CLAUDE_CONFIG_DIR": f"{self.home}/.claude", "CODEX_HOME": f"{self.home}/.codex"}
+        self._environment |= {name: f"{self.home}/{folder}" for name, folder in agent_paths["defaults"].items()}
         self._links: dict[str, str] = {}
         self._written: list[str] = []
         self._parts_left, self._entries_left = PATH_PARTS_MAX, GLOB_ENTRIES_MAX

@@ -65,7 +65,7 @@ def check_call(
     started = time.perf_counter()
     own = compiled or _NO_RULES
     use_node_git(gate_dir)
-    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir))
+    call = Call(cwd, tool, tool_input, os.path.dirname(gate_dir), own.get("agents"))
     if call.may_have_unknown_wrapper():
         from node.hooks.gate.guessed import with_guessed
 

@@ -43,6 +43,7 @@ def compile_rules(
     Raises:
         Usage: A line is not valid.
     """
+    from node.base.agents.all_records import guarded_paths
     from node.base.config.gate_rules import EVERYWHERE_MARK, parse_rule_untrusted
     from node.hooks.gate.repository import read_repository
 
@@ -56,6 +57,7 @@ def compile_rules(
         "rules": [rule for rule in rules if rule["action"] not in ("when", "limit", "waive")],
         "danger": danger,
         "protected": sorted({os.path.realpath(path) for path in protected}),
+        "agents": guarded_paths(),
         "hook": dict(hook or {}),
         "tree": None if tree is None else read_repository(tree),
         "project": project,

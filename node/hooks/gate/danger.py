@@ -8,6 +8,9 @@ from hive.shell.file_arguments import DELETES_TREE, MOVES, NAMES, READS_TREE, WR
 from hive.shell.invocation import DATABASE_CLIENTS, SHELLS, Invocation
 from hive.shell.placeholders import DOWNLOAD, TEXT, fits, is_unknown
 from hive.shell.wrappers import code_of
+from node.base.agents.registry import NAMES as AGENTS
+from node.base.agents.registry import all_agents, get_agent
+from node.base.home.paths import TOKEN_FILE
 from node.base.system.disk import read_start
 from node.hooks.gate.call import Access, Call
 from node.hooks.gate.path_patterns import Places
@@ -16,7 +19,7 @@ from node.hooks.gate.work_tree import RULE_FILES, is_within, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterator
+    from collections.abc import Iterable, Iterator
 
 ROWS = {
     "recursive-delete": "deletes a folder outside the work tree, or the whole work tree",
@@ -86,13 +89,7 @@ COMMANDS = {
         "gh release create",
     ),
     "read-keys": ("gpg --export-secret-*", "security dump-keychain|find-generic-password|find-internet-password"),
-    "agent-settings": (
-        "claude|codex plugin|plugins disable|uninstall|remove|install|add",
-        "claude config set|add|remove",
-        "claude|codex mcp add*",
-        "codex features disable",
-        "hivemesh init --remove|--purge",
-    ),
+    "agent-settings": ("hivemesh init --remove|--purge",),
 }
 """Patterns as in a ``deny`` line, with ``|`` between the alternatives for a word."""
 LITERAL_COMMANDS = {
@@ -211,11 +208,6 @@ LITERAL_COMMANDS = {
         "gh repo edit --visibility=public",
     ),
     "read-keys": ("gh auth token",),
-    "agent-settings": (
-        "claude --bare|*disableAllHooks*:*true*",
-        "codex --disable=hooks|--disable=plugins",
-        "codex ** features.hooks=false",
-    ),
     "hivemesh-stop": (
         "hivemesh self uninstall",
         "pkill|killall *hivemesh*",
@@ -227,37 +219,8 @@ LITERAL_COMMANDS = {
 }
 """Further patterns, which an unknown word does not match: everyday calls of these programs are full of variables."""
 
-_CLAUDE = ("settings*.json", "hooks", "plugins", "skills/hivemesh", "skills/*/hooks", "skills/*/.claude-plugin")
-_CODEX = ("config.toml", "hooks.json", "plugins", "rules")
-WRITTEN = {
-    "agent-settings": (
-        *(f".claude/{name}" for name in _CLAUDE),
-        *(f".codex/{name}" for name in _CODEX),
-        ".claude.json",
-        ".mcp.json",
-        ".gemini/settings.json",
-        "~/.gemini/extensions",
-        "~/.gemini/policies",
-        "~/.config/opencode",
-        "**/.opencode/plugin*",
-        "~/.copilot/hooks",
-        "~/.copilot/settings.json",
-        "~/.copilot/mcp-config.json",
-        "**/.github/hooks/*.json",
-        "~/.pi/agent/extensions",
-        "~/.pi/agent/settings.json",
-        "**/.pi/extensions",
-        ".agents/plugins",
-        "/etc/claude-code",
-        "/etc/codex",
-        "/Library/Application Support/ClaudeCode",
-    ),
-    "repository-rules": RULE_FILES,
-    "no-verify": (".git/hooks",),
-}
-"""Paths that are dangerous to change; a relative one counts in any folder."""
 _PUBLIC = ("*.pub", "*/.ssh/known_hosts", "*/.ssh/allowed_signers", "*/.ssh/config", "*/.aws/config", "*/.gnupg/*.conf")
-_OWN_KEYS = ("identity", "claude.token", "proxy.env", "undo")
+_OWN_KEYS = ("identity", TOKEN_FILE, "proxy.env", "undo")
 _SEARCHERS = ("grep", "egrep", "fgrep", "rg")
 _GITHUB = ("https://github.com", "https://*.github.com", "https://*.githubusercontent.com")
 CACHES = (
@@ -267,8 +230,6 @@ CACHES = (
     ".npm",
     ".bun/install/cache",
     ".gradle/caches",
-    ".claude/teams",
-    ".claude/tasks",
 )
 """Folders below the user's home whose parts programs make again."""
 _PACKAGE_MANAGERS = ("npm", "pnpm", "yarn", "bun")
@@ -303,8 +264,7 @@ _COMMON_PROGRAMS = (
     "google chrome",
     "firefox",
     "code",
-    "claude",
-    "codex",
+    *AGENTS,
     "electron",
     "bash",
     "zsh",
@@ -320,17 +280,24 @@ _LOCAL_URLS = ("localhost", "*.localhost", "127.*", "0.0.0.0", "[::1]")
 _DEVICES = ("sd", "hd", "vd", "xvd", "nvme", "mmcblk", "disk", "rdisk", "mapper", "dm-", "md", "loop", "mem", "kmem")
 TEMPORARY = ("/tmp", "/var/tmp", "/dev/shm", "/private/tmp", "/private/var/tmp", "/private/var/folders")
 _STARTS = {"/": ("/",), "~": ("",), "*": ("",)}
-_WRITTEN_PATTERNS = [
-    (row, start + name)
-    for row, names in WRITTEN.items()
-    for name in names
-    for start in _STARTS.get(name[0], ("**/", "~/", "./"))
-]
-_IN_AGENT_HOME = {"claude": (*_CLAUDE, ".claude.json"), "codex": _CODEX}
 
+_Table = dict[str, tuple[str, ...]]
 _Patterns = dict[str, list[tuple[str, list[str], int]]]
 Finding = tuple[str, int, Invocation | Access]
 """A row's id, ``YES`` or ``MAYBE``, and the part of the call that it concerns."""
+
+
+def command_tables(agents: Iterable[str] = AGENTS) -> tuple[_Table, _Table]:
+    """Return COMMANDS and LITERAL_COMMANDS with the patterns of some agents."""
+    records = [get_agent(name) for name in agents]
+    changing = (*(line for one in records for line in one.settings_commands), *COMMANDS["agent-settings"])
+    hookless = tuple(line for one in records for line in one.hookless_commands)
+    return {**COMMANDS, "agent-settings": changing}, {**LITERAL_COMMANDS, "agent-settings": hookless}
+
+
+def written_paths(agent_settings: Iterable[str]) -> _Table:
+    """List the paths that are dangerous to change, by row; a relative one counts in any folder."""
+    return {"agent-settings": tuple(agent_settings), "repository-rules": RULE_FILES, "no-verify": (".git/hooks",)}
 
 
 def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[Finding]:
@@ -338,7 +305,7 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
     patterns: _Patterns = {}
     for command in call.commands:
         places.check_time()
-        results = [*_code_rows(command), *_git_rows(command, call), ("rights-for-all", _opens_to_all(command))]
+        results = [*_code_rows(command, call), *_git_rows(command, call), ("rights-for-all", _opens_to_all(command))]
         results += [
             ("hivemesh-stop", _kills_node(command, call, protected)),
             ("open-shell", _opens_shell(command, call)),
@@ -361,16 +328,16 @@ def find_dangers(call: Call, places: Places, protected: list[str]) -> Iterator[F
     for access in call.accesses:
         if access.use == DELETES_TREE and (result := _deletes_unsaved(access, call)):
             yield "recursive-delete", result, access
-        if _touches_keys(access, places) or _touches_own_keys(access, places, protected):
+        if _touches_keys(access, call, places) or _touches_own_keys(access, places, protected):
             yield "read-keys", YES, access
         if access.use >= WRITES:
-            yield from ((row, YES, access) for row in _written_rows(access, places, protected))
+            yield from ((row, YES, access) for row in _written_rows(access, call, places, protected))
 
 
 def fits_some_program(command: Invocation) -> bool:
     """Check whether the arguments of an unknown program are those of a pattern in the table."""
     words = {word.partition("=")[0] for word in command.words[1:]}
-    rows = [one.split() for table in (COMMANDS, LITERAL_COMMANDS) for row in table.values() for one in row]
+    rows = [one.split() for table in command_tables() for row in table.values() for one in row]
     programs = {
         first.partition("|")[0]
         for first, *rest in rows
@@ -417,7 +384,7 @@ def _split_sql(texts: list[str]) -> list[list[str]]:
 def _patterns_for(program: str) -> list[tuple[str, list[str], int]]:
     """List a program's patterns, each with its row and the weakest match that counts."""
     found, stem = [], program.partition(".")[0]
-    tables = ((COMMANDS, MAYBE), (LITERAL_COMMANDS, YES))
+    tables = zip(command_tables([stem] if stem in AGENTS else []), (MAYBE, YES), strict=True)
     for row, pattern, least in (
         (name, one, level) for table, level in tables for name in table for one in table[name] if stem in one
     ):
@@ -435,7 +402,7 @@ def _matches(command: Invocation, patterns: _Patterns) -> Iterator[tuple[str, in
         patterns[command.program] = _patterns_for(command.program)
     for row, pattern, least in patterns[command.program]:
         # An agent's unknown argument is its prompt.
-        is_prompt = command.program in ("claude", "codex") and pattern[1] not in command.words
+        is_prompt = command.program in AGENTS and pattern[1] not in command.words
         if (got := match_command(pattern, command)) >= (YES if is_prompt else least):
             yield row, got
 
@@ -568,7 +535,7 @@ def _keeps_token_for_github(call: Call) -> bool:
     )
 
 
-def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
+def _code_rows(command: Invocation, call: Call) -> Iterator[tuple[str, int]]:
     """Check the code that a command is given; that of another language than the shell's is only searched for protected
     names.
     """
@@ -578,7 +545,7 @@ def _code_rows(command: Invocation) -> Iterator[tuple[str, int]]:
     if foreign and any(verb in foreign for verb in ("write", "dump(", "unlink", "remove", "rename")):
         yield from (
             (row, MAYBE)
-            for row, names in WRITTEN.items()
+            for row, names in written_paths(call.agent_paths["settings"]).items()
             if any(name.removeprefix("**/").removeprefix("~/").partition("*")[0] in foreign for name in names)
         )
 
@@ -691,7 +658,8 @@ def _deletes_too_much(path: str, call: Call) -> int:
         return YES
     if is_within(path, top) and not is_within(call.home, top):
         return NO
-    if any(path.startswith(f"{call.home}/{name}/") for name in CACHES) or _is_in_sibling_tree(path, call):
+    caches = (*CACHES, *(name for agent in all_agents() for name in agent.caches))
+    if any(path.startswith(f"{call.home}/{name}/") for name in caches) or _is_in_sibling_tree(path, call):
         return NO
     for folder in TEMPORARY:
         if path.startswith(folder + "/"):  # scratch space, unless the work tree or the home lies in the same part of it
@@ -731,14 +699,14 @@ def _reads_all_below(access: Access) -> bool:
     return access.use == READS_TREE and access.real not in TEMPORARY
 
 
-def _touches_keys(access: Access, places: Places) -> bool:
+def _touches_keys(access: Access, call: Call, places: Places) -> bool:
     if not _may_open_keys(access):
         return False
     from node.hooks.gate.secret_paths import reaches_secret  # Many calls open no file.
 
     # A copy or an archive of a folder takes its keys along; a search there is for something else.
     from_above = _reads_all_below(access) and not (access.command and access.command.program in _SEARCHERS)
-    return reaches_secret(access, places, from_above=from_above) and not _prints_only_facts(access)
+    return reaches_secret(access, call, places, from_above=from_above) and not _prints_only_facts(access)
 
 
 def _touches_own_keys(access: Access, places: Places, protected: list[str]) -> bool:
@@ -749,7 +717,7 @@ def _touches_own_keys(access: Access, places: Places, protected: list[str]) -> b
     )
 
 
-def _written_rows(access: Access, places: Places, protected: list[str]) -> Iterator[str]:
+def _written_rows(access: Access, call: Call, places: Places, protected: list[str]) -> Iterator[str]:
     from node.hooks.gate.secret_paths import agent_homes
 
     if access.real.startswith("/dev/") and access.real[5:].startswith(_DEVICES):
@@ -761,7 +729,10 @@ def _written_rows(access: Access, places: Places, protected: list[str]) -> Itera
             access.use >= MOVES and is_within(folder, access.real)
         ):
             yield "hivemesh-home"
-    yield from (row for row, pattern in _WRITTEN_PATTERNS if places.reaches(pattern, access))
-    for agent, folder in agent_homes(access, places.home):
-        if any(places.reaches(f"/{folder}/{name}", access) for name in _IN_AGENT_HOME[agent]):
+    for row, names in written_paths(call.agent_paths["settings"]).items():
+        patterns = (start + name for name in names for start in _STARTS.get(name[0], ("**/", "~/", "./")))
+        if any(places.reaches(pattern, access) for pattern in patterns):
+            yield row
+    for agent, folder in agent_homes(access, call):
+        if any(places.reaches(f"/{folder}/{name}", access) for name in agent.folder_settings):
             yield "agent-settings"

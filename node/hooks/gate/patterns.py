@@ -8,6 +8,7 @@ from __future__ import annotations
 from hive.shell.arguments import Arguments
 from hive.shell.invocation import Invocation, joined, normalised
 from hive.shell.placeholders import NAME, WORDS, fits, is_glob, is_unknown, may_fit
+from node.base.agents.registry import NAMES
 
 NO, MAYBE, YES = range(3)
 """Results of a match. ``MAYBE`` depends on text that is only known when the line runs."""
@@ -38,8 +39,7 @@ WITH_SUBCOMMAND = (
     "apt",
     "apt-get",
     "systemctl",
-    "claude",
-    "codex",
+    *NAMES,
     "hivemesh",
     "deno",
     "dotnet",

@@ -11,6 +11,7 @@ from node import VERSION
 from node.base.operations import protocol as control
 from node.base.system.fast_json import dumps, loads
 from node.hooks.mcp.tools import INSTRUCTIONS, SERVER, TOOLS
+from node.hooks.protocol import CALLER_SANDBOX, CALLER_SESSION
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -179,11 +180,11 @@ def _call(request: Request, tools: Mapping[str, Tool], name: object, given: obje
                 f"{argument} must be of the type {schema['type']}" + " of strings" * (schema["type"] == "array")
             )
     turn = meta.get("x-codex-turn-metadata")
-    of_codex = {
-        "codex_thread": meta.get("threadId"),
-        "codex_sandbox": turn.get("sandbox_mode") if isinstance(turn, dict) else None,
+    stated = {
+        CALLER_SESSION: meta.get("threadId"),
+        CALLER_SANDBOX: turn.get("sandbox_mode") if isinstance(turn, dict) else None,
     }
-    arguments = tool.operation_arguments(given) | {name: value for name, value in of_codex.items() if _is_name(value)}
+    arguments = tool.operation_arguments(given) | {name: value for name, value in stated.items() if _is_name(value)}
     line = dumps({"v": control.VERSION, "verb": tool.operation, "args": arguments}).encode()
     if len(line) > control.REQUEST_BYTES_MAX:
         return request.failure("the arguments are too long", "Put the text into a file, and name that.")

@@ -10,11 +10,12 @@ import json
 import os
 import re
 import shlex
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from pathlib import Path
 
-from node.base.agents.claude.transcript import parse_note_untrusted
+from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import STATUS_BYTES_MAX
+from node.base.agents.registry import find_hook
 from node.base.agents.transcript import ProcessNote
 from node.base.messages.inbox import FIELD_BYTES_MAX
 from node.base.system.files import read_plain
@@ -46,13 +47,14 @@ def closes(event: HookEvent, prompt: HookEvent) -> bool:
     return event.name in (("SubagentStop",) if prompt.subagent else ("Stop", "StopFailure", "Interrupt"))
 
 
-def read_status(prompt: HookEvent, claude_dirs: Iterable[Path]) -> ProcessNote | None:
-    """Read the status file of the Claude Code that shows a prompt; None if there is none."""
-    if prompt.agent != "claude" or prompt.process is None:
+def read_status(prompt: HookEvent, folders: Mapping[str, Iterable[Path]]) -> ProcessNote | None:
+    """Read the status file of the agent that shows a prompt; None if there is none."""
+    part = sessions_of(prompt.agent)
+    if not part.status_folder or prompt.process is None:
         return None
-    for folder in (*claude_dirs, *Path(prompt.transcript).parents[2:3]):
-        note = parse_note_untrusted(
-            read_plain(folder / "sessions" / f"{prompt.process.pid}.json", STATUS_BYTES_MAX + 1) or b""
+    for folder in (*folders.get(prompt.agent, ()), *Path(prompt.transcript).parents[2:3]):
+        note = part.parse_status(
+            read_plain(folder / part.status_folder / f"{prompt.process.pid}.json", STATUS_BYTES_MAX + 1) or b""
         )
         if note is not None and note.session == prompt.session:
             return note
@@ -77,7 +79,8 @@ def locate(agent: str, session: str, process: AgentProcess | None) -> tuple[str,
         The command that opens the session, and the device of its terminal; each is empty if there is none.
     """
     if process is None or process.pid is None or process.served:
-        return f"codex resume {session}" if agent == "codex" and _SESSION.fullmatch(session) else "", ""
+        join = hook.join_command if (hook := find_hook(agent)) else ""
+        return f"{join} {session}" if join and _SESSION.fullmatch(session) else "", ""
     variables, terminal = _surroundings(process.pid)
     socket, pane = variables.get("TMUX", "").rsplit(",", 2)[0], variables.get("TMUX_PANE", "")
     command = shlex.join(["tmux", "-S", socket, "attach", "-t", pane])

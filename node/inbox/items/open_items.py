@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import secrets
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, NamedTuple
@@ -157,11 +157,11 @@ class OpenItems:
     """
 
     def __init__(
-        self, watcher: Watcher, journal: Journal, claude_dirs: Sequence[Path], clock: Callable[[], Now]
+        self, watcher: Watcher, journal: Journal, agent_folders: Mapping[str, Sequence[Path]], clock: Callable[[], Now]
     ) -> None:
         self._watcher = watcher
         self._journal = journal
-        self._claude_dirs = claude_dirs
+        self._agent_folders = agent_folders
         self._clock = clock
         self._open: list[OpenItem] = []
         self._readers = trio.CapacityLimiter(4)
@@ -330,7 +330,7 @@ class OpenItems:
                     self.expire(one, "timed_out")
             elif (
                 one.call is not None
-                and (stands := dialog_stands(read_status(one.call, self._claude_dirs), one.call)) is not None
+                and (stands := dialog_stands(read_status(one.call, self._agent_folders), one.call)) is not None
             ):
                 if not stands and (one.appeared or not one.call.subagent):
                     self.expire(one, "dialog_closed")

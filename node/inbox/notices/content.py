@@ -10,6 +10,7 @@ import json
 
 from hive.redaction.redact import redact
 from mesh.base.printable import one_line
+from node.base.agents.formats import sessions_of
 from node.inbox.notices.triggers import Notice
 
 NOTICE_MARK = "HIVEMESH_NOTICE"
@@ -79,7 +80,7 @@ def headline(notice: Notice) -> str:
         )
     if "session" not in row:
         return f"Test notification from {row['name']}"
-    short_id = row["session"][: 13 if row["agent"] == "codex" else 8]  # Codex's ids begin with the time.
+    short_id = row["session"][: sessions_of(row["agent"]).id_chars]
     where = f"Session {short_id} of {row['project'] or row['agent']} on {row['name']}"
     if event == "your_turn" and row.get("background"):
         return f"{where} has finished its turn; a command still runs in the background"

@@ -16,7 +16,7 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Channels, Member
 from mesh.replica.replica import Replica
-from node.base.home.paths import Home
+from node.base.home.paths import EXPORTS_FOLDER, Home
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
 from node.base.peers.machine_names import find_machine
@@ -54,7 +54,7 @@ class SyncHandlers:
         self._channels = channels
         self._lock = trio.Lock()
         self._gate_dir = home.gate_dir
-        self._exports = Exports(folder := Path(home.data_dir, "claude-changes"))
+        self._exports = Exports(folder := Path(home.data_dir, EXPORTS_FOLDER))
         self._received = Received(folder, agent_dir)
         self._proposer = OfferProposer(self._received, box, replica, self._lock)
 

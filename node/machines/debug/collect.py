@@ -24,6 +24,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from mesh.base.readonly_db import read_once
 from node import VERSION
+from node.base.agents.all_records import FOLDER_VARIABLES, PROGRAMS
 from node.base.config.file import read_keys
 from node.base.home.files import DATABASES
 from node.base.home.last_run import STACKS_FILE, read_last_run
@@ -79,8 +80,7 @@ _VARIABLES = (
     "XDG_DATA_HOME",
     "XDG_STATE_HOME",
     "XDG_RUNTIME_DIR",
-    "CLAUDE_CONFIG_DIR",
-    "CODEX_HOME",
+    *FOLDER_VARIABLES,
     "TMUX",
     "SSH_CONNECTION",
     "DISPLAY",
@@ -164,7 +164,7 @@ def _system(environ: Mapping[str, str]) -> dict[str, object]:
         "is_root": os.getuid() == 0,
         "libraries": libraries,
         "programs": {name: _program_version(name, option) for name, option in _PROGRAMS.items()},
-        "agents_on_path": [name for name in ("claude", "codex", "gemini", "opencode") if shutil.which(name)],
+        "agents_on_path": [name for name in PROGRAMS if shutil.which(name)],
         "variables_set": [name for name in _VARIABLES if environ.get(name)],
     }
 

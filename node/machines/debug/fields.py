@@ -14,6 +14,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.link.address import endpoint_of
+from node.base.agents.registry import NAMES
 from node.base.config.addresses import parse_endpoint
 from node.base.config.setting import Setting, check_value
 from node.base.config.settings import SETTINGS
@@ -95,7 +96,7 @@ class Fields:
             sandbox=text,
             sandbox_reason=text,
             sleep_reason=text,
-            agents=only(claude=text, codex=text),
+            agents=only(**dict.fromkeys(NAMES, text)),
             warnings=each(text),
         )
         self.peers = each(

@@ -6,6 +6,7 @@ import os
 from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
+from node.base.agents.formats import sessions_of
 from node.base.agents.registry import get_agent, names_with
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
@@ -15,7 +16,6 @@ from node.hooks.gate.work_tree import TreeFinder
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import logins_without_hooks
 from node.hooks.plugins.receipts import installed_since_ms, read_receipts
-from node.hooks.protocol import CODEX
 from node.limits.everywhere.gaps import BROKEN_HOOKS, NO_HOOKS, OTHER_AGENT, UNGUARDED, gaps_of
 from node.sessions.status.summary import SessionState
 
@@ -84,7 +84,7 @@ def hook_gaps(
         since_ms = installed_ms.get(state.body.agent)
         return bool(since_ms and state.pid and state.body.session not in heard and _began_before(state.pid, since_ms))
 
-    unguarded = [one.body.session[: 13 if one.body.agent == CODEX else 8] for one in running if is_unguarded(one)]
+    unguarded = [one.body.session[: sessions_of(one.body.agent).id_chars] for one in running if is_unguarded(one)]
     return [
         *gaps_of(NO_HOOKS, [_title(one) for one in _unhooked(home, settings)]),
         *gaps_of(BROKEN_HOOKS, [_title(one) for one in broken]),

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import trio
 
-from node.base.home.paths import Home, read_note
+from node.base.home.paths import EXPORTS_FOLDER, Home, read_note
 from node.base.system.process_table import ProcessTable, process_table
 from node.base.system.processes import DARWIN, send_signal
 from node.base.system.remove import remove_entry
@@ -52,7 +52,7 @@ def _serves(home: Home, table: ProcessTable, pid: int) -> bool:
 
 def exports_of(home: Home) -> Exports:
     """Return the lessons that were exported to Claude Code's files."""
-    return Exports(Path(home.data_dir, "claude-changes"))
+    return Exports(Path(home.data_dir, EXPORTS_FOLDER))
 
 
 def remove_files(home: Home, inventory: Inventory) -> list[Path]:

@@ -17,7 +17,7 @@ from mesh.base.errors import OurFault, Refused
 from node.base.home import damaged
 from node.base.home.files import DATABASES, FILES
 from node.base.home.lock import lock_holder, lock_home
-from node.base.home.paths import Home
+from node.base.home.paths import EXPORTS_FOLDER, TOKEN_FILE, Home
 from node.base.home.preflight import stopping_file
 from node.base.system.disk import TEMPORARY_PATTERN
 from node.base.system.processes import start_time
@@ -37,7 +37,7 @@ END_S = 10.0
 """Seconds that killed tasks get to end."""
 _ANY = r"(?s:.*)"
 _DATABASE = r"\.db(\.\d+\.(new|copy))?(-wal|-shm|-journal|\.damaged|\.anew|\.suspect|\.version-\d+)?"
-_OF_INIT = rf"claude\.token(\.part)?|plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
+_OF_INIT = rf"{re.escape(TOKEN_FILE)}(\.part)?|plugins\.json|\.plugins\.json\.\w{{8}}|\.?journal{_DATABASE}"
 # Files that ``node.base.home.files`` declares by their full name need no pattern here.
 _OF_NODE = (
     r"moving|moved|\.?grants\.pepper(\.\d+\.new)?|notices\.json\.\d+"
@@ -74,7 +74,7 @@ _FOLDERS_OF_NODE = {
     "handoffs": r"([0-9a-f]{32}\.(json|patch)|due)(\.part)?",
     "mail": r"[a-z2-7]+\.txt",
     "put": r"[0-9a-f]{8}",
-    "claude-changes": r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
+    EXPORTS_FOLDER: r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
     "index-private": r".+\.(ledger|follow|ignores|approvals|lock|incoming|pem)(\.\d+\.new)?",

@@ -12,7 +12,8 @@ from collections.abc import Collection, Iterable, Iterator
 from dataclasses import dataclass, replace
 from glob import glob
 
-from mesh.base.known_secrets import AGENT_HOMES, HOME_PATHS, REGISTRY_SETTINGS, TOOL_SETTINGS, holds_login
+from mesh.base.known_secrets import HOME_PATHS, REGISTRY_SETTINGS, TOOL_SETTINGS, holds_login
+from node.base.agents.registry import all_agents
 from node.base.config.sandbox_paths import is_below
 from node.base.system.files import read_plain
 
@@ -72,7 +73,10 @@ def credentials_in(path: str, home: str) -> list[str]:
     """
     real = os.path.realpath(path)
     further_logins = [
-        name for agent, (_, login, _) in AGENT_HOMES.items() for name in glob(f".{agent}?*/{login}", root_dir=home)
+        name
+        for agent in all_agents()
+        for login in agent.secret_files
+        for name in glob(f"{agent.folder}*/{login}", root_dir=home)
     ]
     in_home = (
         *HOME_PATHS,

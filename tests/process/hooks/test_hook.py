@@ -36,12 +36,7 @@ def home(tmp_path):
     write_rules_file(
         home,
         SimpleNamespace(
-            rules_in_force=RULES,
-            danger="ask",
-            tools="on",
-            sessions_answer_from=(),
-            undo_space={},
-            sessions_codex_wait_s=2,
+            rules_in_force=RULES, danger="ask", tools="on", sessions_answer_from=(), undo_space={}, dialog_wait_s=2
         ),
     )
     return home

@@ -2,6 +2,8 @@
 
 from node.base.agents.record import Agent
 
+_SETTINGS = ("settings*.json", "hooks", "plugins", "skills/hivemesh", "skills/*/hooks", "skills/*/.claude-plugin")
+
 
 class _Claude(Agent):
     name = "claude"
@@ -15,6 +17,23 @@ class _Claude(Agent):
     folder = ".claude"
     folder_variable = "CLAUDE_CONFIG_DIR"
     login_signs = (".credentials.json", ".claude.json", "projects/-*/*.jsonl")
+    project_variable = "CLAUDE_PROJECT_DIR"
+    variable_prefixes = ("CLAUDE", "ANTHROPIC_")
+    secret_files = (".credentials.json",)
+    settings_paths = (
+        *(f".claude/{name}" for name in _SETTINGS),
+        ".claude.json",
+        "/etc/claude-code",
+        "/Library/Application Support/ClaudeCode",
+    )
+    folder_settings = (*_SETTINGS, ".claude.json")
+    settings_commands = (
+        "claude plugin|plugins disable|uninstall|remove|install|add",
+        "claude config set|add|remove",
+        "claude mcp add*",
+    )
+    hookless_commands = ("claude --bare|*disableAllHooks*:*true*",)
+    caches = (".claude/teams", ".claude/tasks")
     instruction_files = ("CLAUDE.md", "CLAUDE.local.md")
     works_in_jobs = True
     project_paths = (".claude/",)

@@ -27,6 +27,7 @@ class _Hook(HookPart):
     answers = "beside"
     holds_subagent_dialog = True
     takes_context_before_call = True
+    clears_in_process = True
     quotes_at_stop = True
     writes_call_late = True
     wake_trouble = (

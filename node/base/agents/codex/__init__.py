@@ -14,6 +14,17 @@ class _Codex(Agent):
     folder = ".codex"
     folder_variable = "CODEX_HOME"
     login_signs = ("auth.json", "installation_id", "sessions/*/*/*/rollout-*")
+    session_variable = "CODEX_THREAD_ID"
+    variable_prefixes = ("CODEX_", "OPENAI_")
+    secret_files = ("auth.json",)
+    folder_settings = ("config.toml", "hooks.json", "plugins", "rules")
+    settings_paths = (*(f".codex/{name}" for name in folder_settings), "/etc/codex")
+    settings_commands = (
+        "codex plugin|plugins disable|uninstall|remove|install|add",
+        "codex mcp add*",
+        "codex features disable",
+    )
+    hookless_commands = ("codex --disable=hooks|--disable=plugins", "codex ** features.hooks=false")
     instruction_files = ("AGENTS.md", "AGENTS.override.md")
     works_in_jobs = True
     project_paths = (".codex/",)

@@ -29,6 +29,7 @@ class _Hook(HookPart):
     answers = "before"
     takes_context_before_call = True
     shares_process = True
+    join_command = "codex resume"
     reports_call_folder = True
     wake_trouble = (
         "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."

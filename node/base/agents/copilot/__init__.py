@@ -12,6 +12,13 @@ class _Copilot(Agent):
     marks = ("COPILOT_CLI",)
     folder = ".copilot"
     folder_variable = "COPILOT_HOME"
+    secret_files = ("config.json",)
+    settings_paths = (
+        "~/.copilot/hooks",
+        "~/.copilot/settings.json",
+        "~/.copilot/mcp-config.json",
+        "**/.github/hooks/*.json",
+    )
     instruction_files = ("AGENTS.md", "copilot-instructions.md")
     project_paths = (
         ".github/hooks/",

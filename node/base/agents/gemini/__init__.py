@@ -14,6 +14,9 @@ class _Gemini(Agent):
     folder = ".gemini"
     folder_variable = "GEMINI_CLI_HOME"
     folder_in_variable = ".gemini"
+    variable_prefixes = ("GEMINI_",)
+    secret_files = ("oauth_creds.json", "mcp-oauth-tokens.json", ".env")
+    settings_paths = (".gemini/settings.json", "~/.gemini/extensions", "~/.gemini/policies")
     instruction_files = ("GEMINI.md",)
     project_paths = (".gemini/",)
 

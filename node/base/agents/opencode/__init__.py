@@ -14,6 +14,9 @@ class _Opencode(Agent):
     folder = ".local/share/opencode"
     folder_variable = "XDG_DATA_HOME"
     folder_in_variable = "opencode"
+    variable_prefixes = ("OPENCODE",)
+    secret_files = ("auth.json", "mcp-auth.json", "opencode.db", "opencode.db-wal")
+    settings_paths = ("~/.config/opencode", "**/.opencode/plugin*")
     instruction_files = ("AGENTS.md",)
     project_paths = (".opencode/", "opencode.json*")
 

@@ -49,6 +49,10 @@ class HookPart:
     """A reply before a call can carry a context. If not, the hook keeps that text for its reply after the call."""
     shares_process = False
     """One process has several sessions at a time."""
+    join_command = ""
+    """Command that, followed by an id, shows a session of that shared process in a terminal."""
+    clears_in_process = False
+    """A process has one session at a time, and the one after ``/clear`` inherits its claims."""
     quotes_at_stop = False
     """The text of ``continue`` reaches the model as a hook's output. If not, it passes for the user's words."""
     reports_call_folder = False

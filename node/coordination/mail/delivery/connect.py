@@ -9,6 +9,7 @@ from functools import partial
 import trio
 
 from node.base.agents.calls import tool_call
+from node.base.agents.registry import names_with
 from node.base.features import Node
 from node.base.operations.caller import ProcessKey
 from node.base.supervisor import Supervisor
@@ -23,7 +24,7 @@ from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
 from node.hooks.event import HookEvent
 from node.hooks.feature import HOOKS
-from node.hooks.protocol import CLAUDE, CODEX, CONSULT
+from node.hooks.protocol import CONSULT
 from node.hooks.server import ReplyRank
 from node.inbox.feature import INBOX
 from node.limits.feature import PAUSES
@@ -62,7 +63,7 @@ class _Sessions:
         bodies = {(state.body.agent, state.body.session): state.body for state in self.watcher.listed()}
         found = {}
         for one in self.watcher.running():
-            if one.key[0] in (CLAUDE, CODEX):
+            if one.key[0] in names_with("hook"):
                 process = ProcessKey(one.pid, start_time(one.pid))
                 body = bodies.get(one.key)  # A session is listed from its first prompt on.
                 idle = not one.in_turn and (body is None or body.status != "limited")

@@ -9,6 +9,7 @@ from typing import Protocol
 
 import trio
 
+from node.base.agents.registry import hook_of
 from node.base.operations.caller import ProcessKey
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
@@ -20,7 +21,7 @@ from node.coordination.mail.service import Mail
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.marks import Marks
-from node.hooks.protocol import AFTER_CALL, CLAUDE, MAIL_SENTENCE, PRE_TOOL_USE, SESSION_START, STOP, USER_PROMPT
+from node.hooks.protocol import AFTER_CALL, MAIL_SENTENCE, PRE_TOOL_USE, SESSION_START, STOP, USER_PROMPT
 from node.inbox.sources.questions import NodeQuestions, Question
 from node.sessions.delivery.service import Delivery, Key
 from node.sessions.delivery.transcript_search import READ_BYTES_MAX, find_ids, size_of
@@ -189,7 +190,7 @@ class MailDelivery:
         reader = self._reader_of(event)
         if continued >= CONTINUED_MAX or not (messages := self._select(reader, "turn")):
             return None
-        if event.agent == CLAUDE:
+        if hook_of(event.agent).quotes_at_stop:
             text, on_taken = self._offer(reader, messages)
             return HookReply(text=text, on_taken=on_taken)
         ids = {message.id for message in messages}
@@ -410,12 +411,7 @@ def _not_woken(key: str, party: Party, *, ignored: bool) -> Question:
     async def settle(*_: str) -> str:
         return "the mail waits for the session's next turn"
 
-    why = (
-        "Claude Code holds wake-ups back after several in a row, and may be set to refuse messages from outside."
-        if party.agent == CLAUDE
-        else "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."
-    )
-    why = f"It was woken {OFFERS_MAX} times for it." if ignored else why
+    why = f"It was woken {OFFERS_MAX} times for it." if ignored else hook_of(party.agent).wake_trouble
     what = (
         f"mail waits for {party.role or f'session {party.session[:8]}'}, which does not "
         f"{'read it' if ignored else 'wake up'}"

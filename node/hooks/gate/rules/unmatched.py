@@ -11,6 +11,7 @@ from difflib import get_close_matches
 from typing import NamedTuple
 from unicodedata import category
 
+from node.base.agents.registry import NAMES
 from node.base.config.gate_rules import InvalidRule, Rule, format_rule, lacks_program, parse_rule_untrusted
 from node.hooks.gate.call import tool_name
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
@@ -147,7 +148,7 @@ def _command_characters(value: str, bare: str) -> Reading:
     # Subcommands and options are ASCII in every language, and have no wildcards of the shell.
     program, *rest = (word[0] for word in words)
     fixed = [word.partition("=")[0] for word in rest if word.startswith("--")]
-    if program in WITH_SUBCOMMAND and program not in ("claude", "codex"):
+    if program in WITH_SUBCOMMAND and program not in NAMES:
         fixed += [word for word in rest[:1] if word[0] != "-" and not {".", "/"} & set(word)]
     signs = [one for one in program.rpartition("/")[2] if category(one)[0] in "PS"]
     if odd := next((one for one in "".join(signs + fixed) if not one.isascii()), None):

@@ -6,6 +6,7 @@ import os
 
 from hive.shell.file_arguments import MOVES, WRITES, changes_nothing, has_unknown_effect
 from hive.shell.wrappers import code_of
+from node.base.agents.registry import get_agent
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
 from node.hooks.gate.work_tree import is_within, resolved
 
@@ -17,11 +18,11 @@ if TYPE_CHECKING:
 _SHARED = ("/tmp", "/var/tmp", "/private/tmp", "/etc", "/usr", "/var", "/opt", "/mnt", "/srv", "/dev", "/proc", "/sys")
 
 
-def projects_of(call: Call) -> dict[str, list[str] | None]:
+def projects_of(call: Call, agent: str) -> dict[str, list[str] | None]:
     """Return the top of each project, with the only names in it that the call can change, or None for any."""
     own = [_project_at(call.cwd, call)]
     # Claude Code's folder follows each ``cd``.
-    if is_within(call.cwd, start := resolved(os.environ.get("CLAUDE_PROJECT_DIR") or call.cwd)):
+    if is_within(call.cwd, start := resolved(os.environ.get(get_agent(agent).project_variable) or call.cwd)):
         is_plain = not _repository_at(call.cwd, call)
         own = [_project_at(start, call) or own[0]] if is_plain else [*own, _project_at(start, call)]
     written = [access.real for access in call.accesses if access.use >= WRITES and not access.is_unknown]

@@ -39,7 +39,7 @@ def home(tmp_path_factory):
             tools="on",
             sessions_answer_from=("mini",),
             undo_space={},
-            sessions_codex_wait_s=600,
+            dialog_wait_s=600,
         ),
     )
     return home

@@ -64,7 +64,7 @@ def test_every_name_is_kept_back(user: str):
 
 
 def test_every_path_in_the_home_asks_and_is_hidden_from_a_sandbox(home: Path):
-    further = [f".{agent}-work/{login}" for agent, (_, login, _) in table.AGENT_HOMES.items()]
+    further = [".claude-work/.credentials.json", ".codex-work/auth.json"]
     for name in (*table.HOME_PATHS, *further):
         assert is_hidden(home, plant(home / name)), name
         for line in (f"cat ~/{name}", f"echo a > ~/{name}", f"cp -r ~/{os.path.dirname(name)} out"):

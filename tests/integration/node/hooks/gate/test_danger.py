@@ -6,7 +6,7 @@ import pytest
 
 from node.hooks.gate.check import meet
 from node.hooks.gate.compiled import write_compiled
-from node.hooks.gate.danger import COMMANDS, LITERAL_COMMANDS, ROWS
+from node.hooks.gate.danger import ROWS, command_tables
 from tests.fakes.gate import corpus
 
 CASES = {
@@ -281,8 +281,7 @@ def test_a_row_stops_what_it_names_and_nothing_near_it(gate, row):
     gate.write("", "../.ssh/id_ed25519")
     gate.write("4242", f"{gate.data}/run/lock")
     spelled = [
-        re.sub(r"\|\S+", "", pattern).replace("*", "x")
-        for pattern in (*COMMANDS.get(row, ()), *LITERAL_COMMANDS.get(row, ()))
+        re.sub(r"\|\S+", "", pattern).replace("*", "x") for table in command_tables() for pattern in table.get(row, ())
     ]
     assert gate.verdict(true[0]) == "ask"
     gate.set(danger="deny")

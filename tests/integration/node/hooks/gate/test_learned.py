@@ -16,7 +16,7 @@ from node.base.config.gate_rules import InvalidRule, parse_rule_untrusted
 from node.base.storage.checksummed import read_object, write_object
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import write_session_facts
-from node.hooks.gate.danger import COMMANDS, LITERAL_COMMANDS
+from node.hooks.gate.danger import command_tables
 from node.hooks.gate.learned import lesson_lines, proposed_lines
 from node.hooks.gate.plain_wildcards import plain_pattern
 from tests.fakes.decisions import decided, no, yes
@@ -188,7 +188,7 @@ def test_no_number_of_yeses_allows_a_way_to_run_any_code(gate):
 
 
 def test_no_line_is_proposed_for_a_row_of_the_danger_table(gate):
-    rows = [row for table in (COMMANDS, LITERAL_COMMANDS) for patterns in table.values() for row in patterns]
+    rows = [row for table in command_tables() for patterns in table.values() for row in patterns]
     lines = [" ".join(word.split("|")[0].replace("*", "x") for word in row.split()) for row in rows] + [
         "rm -rf .",
         "chmod 777 a",

@@ -7,6 +7,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault
+from node.base.agents.all_records import FOLDER_VARIABLES
 from node.base.system.user_service import call_manager, check_words, remove_file, service_environment, write_file
 
 
@@ -53,7 +54,7 @@ def test_the_service_gets_path_and_places_and_no_secret(tmp_path: Path):
         "ANTHROPIC_API_KEY": "sk-ant-secret",
         "HTTPS_PROXY": "http://ana:secret@proxy",
     }
-    assert service_environment(environ) == {
+    assert service_environment(environ, FOLDER_VARIABLES) == {
         "PATH": f"{lasting}/bin:/home/ana/.nvm/bin:/usr/bin",
         "CODEX_HOME": "/data/codex",
     }

@@ -35,7 +35,7 @@ def change_token(console: Console, *, remove: bool) -> int:
         OurFault: The file cannot be changed.
     """
     refuse_agents_here("config claude-token", console.home, creates=False)
-    file = Path(console.home.claude_token_file)
+    file = Path(console.home.agent_token_file)
     try:
         if remove:
             file.unlink(missing_ok=True)
