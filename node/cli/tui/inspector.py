@@ -17,8 +17,7 @@ from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
 from node.cli.tasks import task_report
 from node.cli.tasks.item_text import hanging, item_notes, text_lines
-from node.cli.tui.lines import Line, clipped, folded, spread
-from node.cli.tui.panes.line_view import diff_style
+from node.cli.tui.lines import Line, clipped, diff_style, folded, spread
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields

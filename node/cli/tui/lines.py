@@ -25,6 +25,11 @@ def width_of_line(line: Iterable[Span]) -> int:
     return sum(cell_len(escaped(text)) for text, _ in line)
 
 
+def diff_style(line: str) -> str:
+    """Return the style of a line of a diff."""
+    return "bold" if line.startswith("--- /") else {"+": "green", "-": "red", "@": "cyan"}.get(line[:1], "")
+
+
 def clipped(line: Iterable[Span], columns: int) -> Line:
     """Cut a line to a width, with an ellipsis where something is left out."""
     spans = [(escaped(text), style) for text, style in line if text]

@@ -16,8 +16,9 @@ from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
 from node.cli.tui.keys import ROW_ACTS
+from node.cli.tui.lines import diff_style
 from node.cli.tui.messages import ShowPane
-from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView, diff_style
+from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane
 from node.cli.tui.tree import halts_of, in_words, name_of, seconds

@@ -16,7 +16,8 @@ from node.cli.console import counted
 from node.cli.tasks.diff_and_apply import DIFF_S
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import ROW_ACTS
-from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView, diff_style
+from node.cli.tui.lines import diff_style
+from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, explained
 from node.cli.tui.tree import name_of, task_name
 

@@ -26,8 +26,9 @@ from node.cli.console import age, counted, shown
 from node.cli.table import Column, cut, machine, table_lines
 from node.cli.tasks.item_text import hanging, item_notes, ready_words, text_lines
 from node.cli.tui.client import NodeClient
+from node.cli.tui.lines import diff_style
 from node.cli.tui.messages import ShowPane
-from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView, diff_style, styled_rows
+from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView, styled_rows
 from node.cli.tui.panes.pane import CLOSE_KEYS, Act, ListPane, field_lines
 from node.cli.tui.state import POLL_S
 from node.inbox.items.offers import action_of, answer_arguments, offered

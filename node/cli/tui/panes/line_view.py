@@ -55,11 +55,6 @@ class _Row(NamedTuple):
     start: int
 
 
-def diff_style(line: str) -> str:
-    """Return the style of a line of a diff."""
-    return BOLD if line.startswith("--- /") else {"+": GREEN, "-": RED, "@": CYAN}.get(line[:1], "")
-
-
 def _fitting(text: str, columns: int) -> str:
     """Return the start of a text that fits into a width."""
     piece = text[: sum(1 for _ in takewhile(columns.__ge__, accumulate(map(get_character_cell_size, text))))]

@@ -15,7 +15,8 @@ from markdown_it.tree import SyntaxTreeNode
 from rich.text import Text
 
 from node.cli.console import shown
-from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, Line, diff_style
+from node.cli.tui.lines import diff_style
+from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, Line
 
 MARGIN = "  "
 """Stands before each row, so that none can pass for a heading of the screen."""
