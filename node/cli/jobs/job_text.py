@@ -67,6 +67,14 @@ def money(usd: float | None) -> str | None:
     return None if usd is None else f"${usd:.2f}"
 
 
+def cost_and_budget(job: Any) -> str | None:
+    """Describe what a job has cost, and of which budget. A job that has used no tokens has cost nothing."""
+    if not job["budget_usd"]:
+        return money(job["cost_usd"] or None)
+    spent = "unknown cost" if job["cost_usd"] is None and job.get("tokens") else money(job["cost_usd"] or 0)
+    return f"{spent} of {money(job['budget_usd'])}"
+
+
 def summary(job: Any) -> str:
     """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
     counts = Counter("lead" if step.get("stage") == "lead" else step["state"] for step in job["steps"])
@@ -81,10 +89,8 @@ def summary(job: Any) -> str:
         for state, word in _COUNTED.items()
         if counts[state]
     ]
-    if job["cost_usd"] or job["budget_usd"]:
-        parts.append(
-            f"{money(job['cost_usd'] or 0)}" + (f" of {money(job['budget_usd'])}" if job["budget_usd"] else "")
-        )
+    if cost := cost_and_budget(job):
+        parts.append(cost)
     if job["left_s"] is not None and not job["needs_person"]:
         parts.append(f"about {age(job['left_s'])} left")
     return ", ".join(parts)

@@ -81,10 +81,10 @@ def print_spend(console: Console, found: Mapping[str, Any]) -> None:
     )
     if rows:
         console.line()
-        console.text(
-            f"{'at least ' * found['approximate']}{dollars(found['total_usd'])} and {token_count(found['tokens'])} "
-            f"tokens {since}"
-        )
+        total = dollars(found["total_usd"])
+        if found["approximate"]:
+            total = f"at least {total}" if found["total_usd"] else "an unknown cost"
+        console.text(f"{total} and {token_count(found['tokens'])} tokens {since}")
     if found["limits"]:
         console.line()
         print_table(

@@ -157,6 +157,8 @@ class Budgets:
         known, until_s = self._callers.get((event.agent, event.session)), trio.current_time() + FIRST_COUNT_S
         while True:
             await self.ledger.catch_up()
+            if event.agent not in names_with("sessions"):
+                return ""  # It is never counted, so asking before each call would protect nothing.
             key = event.agent, event.session
             if self.watcher.has_transcript(*key) or (not event.transcript and self.is_counted_in_sandbox(*key)):
                 return ""

@@ -11,6 +11,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
+from node.base.agents.extras import QUOTAS
 from node.base.config.live import LiveSettings
 from node.base.features import Feature, Node
 from node.base.peers.record_readers import make_brake_sealer
@@ -54,7 +55,7 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
         return Wait("quota", why) if why else None
 
     def status() -> dict[str, object]:
-        agents = tuple(installed(context))
+        agents = tuple(agent for agent in installed(context) if agent in QUOTAS)
         without = [agent for agent in agents if not tracker.used_pct(agent)]
         return {"quota": tracker.rows(), "unmeasured": tracker.unmeasured(agents), "without_quota": without}
 

@@ -62,7 +62,7 @@ class SpendHandlers:
         reading = ["transcripts are still being read here, so some use is missing"] if self.watcher.progress else []
         warnings = [*ledger.prices.warnings, *filter(None, [ledger.trouble]), *reading]
         if UNRECORDED in unpriced:
-            warnings.append("some use is not recorded: a sub-agent's transcript is missing, or Codex kept only a total")
+            warnings.append("some use is not recorded: a transcript is missing, has only a total, or cannot be read")
         return {
             "since": rfc3339(since_ms),
             "by": by,

@@ -17,9 +17,12 @@ from mesh.base.db import Connection, Database
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.base.agents.pricing import ModelTotal
+from node.base.agents.registry import names_with
 from node.base.config.project_names import names_of
 from node.base.messages.spend import AMOUNT_MAX, FleetUse, PeriodUse, SpendBody
 from node.base.wakeup import Wakeup
+from node.hooks.event import HookEvent
+from node.hooks.protocol import PRE_TOOL_USE, STOP
 from node.limits.spend import store
 from node.limits.spend.entries import Amount, Place, gap, growth, name_of, priced, settle
 from node.limits.spend.periods import Calendar, PeriodClock
@@ -28,7 +31,9 @@ from node.limits.spend.records import UNNAMED_MODEL, Excess, excess
 from node.limits.spend.store import Sum
 from node.limits.spend.use import Period, Used
 from node.sessions.transcripts import token_usage
+from node.sessions.transcripts.stored_paths import concealed
 from node.sessions.transcripts.token_usage import SLOT_MS, Account
+from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
 
 TASK = "task"
@@ -76,6 +81,7 @@ class FleetLedger:
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
         self._told: dict[str, FleetUse] = {}
+        self._unrecorded: dict[tuple[str, str], str] = {}
         self._watcher = watcher
         self._period_clock = PeriodClock(clock())
         self._changed, self._due = Wakeup(), Wakeup()
@@ -277,11 +283,26 @@ class FleetLedger:
                     await self._watcher.database.write(partial(token_usage.taken, accounts=accounts))
                     if len(accounts) < BATCH:
                         break
+                await self._book_unrecorded()
                 self.troubles.pop("sessions", None)
             except MeshError as error:
                 if self.troubles.get("sessions") != error.message:
                     _log.error("the use of sessions is not counted: %s", error.message)
                 self.troubles["sessions"] = error.message
+
+    def observe(self, event: HookEvent) -> None:
+        """Note the work of an agent whose transcripts are not read, so that no sum passes for complete."""
+        if event.name in (PRE_TOOL_USE, STOP) and event.agent not in names_with("sessions"):
+            if len(self._unrecorded) < BATCH:
+                self._unrecorded[event.agent, event.session] = event.cwd
+            self.wake()
+
+    async def _book_unrecorded(self) -> None:
+        for key, cwd in list(self._unrecorded.items()):
+            project = (await trio.to_thread.run_sync(read_place, cwd)).project or ""
+            account = Account(0, 0, *key, concealed(project), 0, (), self.clock().wall_ms // SLOT_MS)
+            await self.database.write(partial(self._put_accounts, [account]))
+            del self._unrecorded[key]
 
     async def _tidy(self) -> None:
         """Follow a change of the time zone or of the prices, and keep the file within its bound."""

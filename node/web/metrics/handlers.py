@@ -104,6 +104,7 @@ class MetricHandlers:
             micro, tokens = ledger.database.read(partial(spend_store.totals, here=where == "here"))
             add(values, "hivemesh_cost_usd_total", where, amount=micro / 1_000_000)
             add(values, "hivemesh_tokens_total", where, amount=tokens)
+        add(values, "hivemesh_cost_incomplete", amount=1 if ledger.period("week").unpriced else 0)
         rows: list[dict[str, Any]] = quota.rows()
         fullest = {
             (row["agent"] if row["agent"] in KNOWN else None, row["window"]): row

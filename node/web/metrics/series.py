@@ -105,6 +105,7 @@ SERIES: Mapping[str, Series] = {
     "hivemesh_cost_usd_total": Series(
         "counter", "Cost of all agents at list prices, in US dollars; omits models without a price.", _WHERE
     ),
+    "hivemesh_cost_incomplete": Series("gauge", "1 if the cost omits some of this week's use, whose price is unknown."),
     "hivemesh_tokens_total": Series("counter", "Tokens of all agents.", _WHERE),
     "hivemesh_quota_used_ratio": Series(
         "gauge", "Highest quota usage among the agent's accounts; absent if unknown.", _QUOTA, dense=False

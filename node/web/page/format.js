@@ -24,6 +24,12 @@ export function dollars(usd) {
   return usd > 0 && usd < 0.005 ? "<$0.01" : usd.toLocaleString("en", { style: "currency", currency: "USD" });
 }
 
+/** Format a sum of costs; an approximate one leaves out the use without a price. */
+export function spent({ usd, approximate }) {
+  if (!approximate) return dollars(usd);
+  return usd > 0 ? `${dollars(usd)}+` : "unknown";
+}
+
 export function bytes(number) {
   const power = Math.min(3, Math.floor(Math.log10(Math.max(1, number)) / 3));
   return `${+(number / 1000 ** power).toFixed(1)} ${["B", "kB", "MB", "GB"][power]}`;

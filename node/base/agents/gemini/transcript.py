@@ -91,7 +91,11 @@ def _session(fields: dict[str, Any]) -> list[Row]:
         rows.append(Row(Kind.TITLE, text=title))
     messages = fields.get("messages")
     if type(messages) is list:
-        rows += [Row(Kind.USAGE, usage=usage) for message in messages if (usage := _usage(mapping(message)))]
+        rows += [
+            Row(Kind.USAGE, _time(message.get("timestamp")), usage=usage)
+            for message in messages
+            if (usage := _usage(mapping(message)))
+        ]
     return rows
 
 

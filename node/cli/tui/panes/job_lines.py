@@ -8,6 +8,7 @@ from typing import Any
 
 from mesh.base.errors import OurFault
 from node.cli.console import age, counted
+from node.cli.jobs.job_text import cost_and_budget
 from node.cli.limits.spend import dollars
 from node.cli.table import cut
 from node.cli.text_width import width_of
@@ -113,11 +114,7 @@ def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
     if any(item["kind"] in APPROVED_KINDS for item in items):
         return asked[:-1]
     base, untrusted = job["base"], job["untrusted"]
-    cost = (
-        " of ".join(dollars(usd) for usd in (job["cost_usd"] or 0, job["budget_usd"]))
-        if job["budget_usd"]
-        else job["cost_usd"] and dollars(job["cost_usd"])
-    )
+    cost = cost_and_budget(job)
     fields = (
         ("why", job["reason"]),
         ("left", None if job["left_s"] is None else f"about {age(job['left_s'])}"),

@@ -152,7 +152,7 @@ function jobDetail(id, part, chosen) {
     facts({
       Done: progress(job),
       Left: job.left_s != null && `about ${duration(job.left_s)}`,
-      Cost: [dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
+      Cost: [job.cost_usd == null && job.tokens ? "unknown" : dollars(job.cost_usd ?? (job.budget_usd && 0)), dollars(job.budget_usd)].filter(Boolean).join(" of "),
       Base: `${job.base.branch ?? job.base.commit.slice(0, 12)}${job.base.moved && job.state !== "accepted" ? ", which has moved" : ""}`,
       Round: job.round > 1 && String(job.round),
       "Pull requests": job.deliver === "pr" && pullRequests(job),

@@ -1,7 +1,7 @@
 // The column beside the sessions on a wide screen: the map, the cost and the latest tasks.
 
 import { h } from "../dom.js";
-import { counted, dollars } from "../format.js";
+import { counted, spent } from "../format.js";
 import { state } from "../state.js";
 import { panel } from "../widgets.js";
 import { map } from "./map.js";
@@ -17,7 +17,7 @@ export function overview() {
   const live = state.peers.filter((peer) => peer.state === "live").length + 1;
   return h("div.pane.overview",
     panel("Machines", h("a", { href: "#/machines" }, `${live} live`), state.topology && map(state.topology, 360)),
-    spend && panel("Cost", h("a", { href: "#/spend" }, `${spend.approximate ? "at least " : ""}${dollars(spend.total_usd)} in ${counted(DAYS, "day")}`),
+    spend && panel("Cost", h("a", { href: "#/spend" }, `${spent({ usd: spend.total_usd, approximate: spend.approximate })} in ${counted(DAYS, "day")}`),
       bars({ label: "Cost per day", rows: days(spend, DAYS), measure: "usd", width: 360, height: 120 })),
     tasks.length > 0 && panel("Tasks", h("a", { href: "#/tasks" }, "all"), h("ul.list", tasks.slice(0, TASKS_SHOWN).map((task) => taskRow(task)))));
 }

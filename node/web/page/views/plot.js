@@ -2,14 +2,14 @@
 
 import { get, path } from "../api.js";
 import { h } from "../dom.js";
-import { compact, counted, dollars } from "../format.js";
+import { compact, counted, dollars, spent } from "../format.js";
 import { resource } from "../resource.js";
 import { now } from "../state.js";
 
 const DAY_MS = 86_400_000;
 const MEASURES = {
-  usd: { axis: (value) => (value < 10 && value % 1 ? dollars(value) : `$${compact(value)}`), exact: dollars, least: 0.02 },
-  sessions: { axis: compact, exact: (value) => counted(value, "session"), least: 2 },
+  usd: { axis: (value) => (value < 10 && value % 1 ? dollars(value) : `$${compact(value)}`), exact: spent, least: 0.02 },
+  sessions: { axis: compact, exact: (row) => counted(row.sessions, "session"), least: 2 },
 };
 
 export const spendBy = (by, count, maxAgeMs = 30_000) => resource(`spend ${by} ${count}`, () => get(`${path("spend")}?by=${by}&days=${count}`), { maxAgeMs });
@@ -43,7 +43,7 @@ export function bars({ label, rows, measure, width, height }) {
   const line = (value) => [h("path.grid", { d: `M${left} ${y(value)}H${right}` }), h("text.axis", { x: left - 8, y: y(value) + 4 }, axis(value))];
   const bar = (row, at) =>
     h("g.day", { class: at === rows.length - 1 && "today" },
-      h("title", `${dayName(row.key)}: ${exact(row[measure])}`),
+      h("title", `${dayName(row.key)}: ${exact(row)}`),
       h("rect.slot", { x: left + at * slot, y: top, width: slot, height: bottom - top }),
       h("rect.bar", { x: left + (at + 0.16) * slot, y: y(row[measure]), width: 0.68 * slot, height: bottom - y(row[measure]), rx: Math.min(2, slot / 6) }),
       (rows.length - 1 - at) % every === 0 && h("text", { x: Math.min(left + (at + 0.5) * slot, width - 24), y: height - 9 }, dayName(row.key)));

@@ -1,7 +1,7 @@
 // Spend: cost and sessions over time, and where the cost comes from.
 
 import { h } from "../dom.js";
-import { compact, dollars } from "../format.js";
+import { compact, dollars, spent } from "../format.js";
 import { choice, heading, loading, panel, problem, table } from "../widgets.js";
 import { bars, dayName, days, spendBy } from "./plot.js";
 
@@ -19,7 +19,7 @@ function shares(title, by) {
   const { value, error } = spendBy(by, period, AGAIN_MS);
   const rows = value?.rows.slice(0, SHARES_SHOWN) ?? [];
   return panel(title, value?.rows.length > rows.length && h("span", `${rows.length} of ${value.rows.length}`), problem(error),
-    rows.length ? h("ul", rows.map((row) => share(row.key, dollars(row.usd), row.usd / value.total_usd, "amber"))) : h("p.legend", value ? "No use." : "Loading…"));
+    rows.length ? h("ul", rows.map((row) => share(row.key, spent(row), row.usd / value.total_usd, "amber"))) : h("p.legend", value ? "No use." : "Loading…"));
 }
 
 function limits(all) {
@@ -39,9 +39,9 @@ function report(spend) {
   return [
     doubts.map((text) => text && h("p.banner.amber", text)),
     h("dl.figures",
-      figure("Today", dollars(rows.at(-1).usd)),
-      figure(`${period} days${spend.approximate ? ", at least" : ""}`, dollars(spend.total_usd)),
-      figure("A day", dollars(spend.total_usd / period)),
+      figure("Today", spent(rows.at(-1))),
+      figure(`${period} days`, spent({ usd: spend.total_usd, approximate: spend.approximate })),
+      figure("A day", spent({ usd: spend.total_usd / period, approximate: spend.approximate })),
       figure("Tokens", compact(spend.tokens))),
     h("div.columns",
       panel("Cost per day", null, bars({ ...size, label: "Cost per day; the table below has the values", measure: "usd" })),
@@ -49,7 +49,7 @@ function report(spend) {
     limits(spend.limits),
     h("div.columns.three", shares("Projects", "project"), shares("Machines", "node"), shares("Models", "model")),
     h("details", h("summary", "The plots as a table"),
-      h("div.panel", table("Spend by day", ["Day", ">Cost", ">Sessions", ">Tokens"], rows.toReversed().map((row) => [dayName(row.key), dollars(row.usd), row.sessions, compact(row.tokens)])))),
+      h("div.panel", table("Spend by day", ["Day", ">Cost", ">Sessions", ">Tokens"], rows.toReversed().map((row) => [dayName(row.key), spent(row), row.sessions, compact(row.tokens)])))),
   ];
 }
 
