@@ -57,6 +57,8 @@ def row(
     refused = more.pop("refused", {})
     labels = {do: label for do, label in LABELS.items() if terminal or do in ("open", "show", "say", "move")}
     labels |= {"allow": "allow", "deny": "deny"} if status == "needs_you" else {}
+    if status not in ("ended", "unknown"):
+        labels["stop"] = "stop"
     return {
         "node": f"{machine}-id",
         "name": machine,

@@ -294,7 +294,7 @@ def _grouped(
     found = {group: _sorted(members, view.sort if group[0] else "status") for group, members in sorted(groups.items())}
     # What cannot be answered here must not push aside what can.
     found.get((0, NEEDS_YOU, ""), []).sort(
-        key=lambda one: not any(item.get("actionable", True) for item in state.items_of(one[1]))
+        key=lambda one: {item.get("actionable") for item in state.items_of(one[1])} == {False}
     )
     return found
 
@@ -405,6 +405,9 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
         and any(one["do"] == "show" and not one["refused"] for one in listed)
     ):
         labels |= {"diff": "Show the changes", "record": "Record its highlights"}
+    # Likewise a hold is known here before the session's machine reports the pause.
+    if entry.kind == "session" and entry.row["session"] in {one.get("session") for one in state.holds} - {None}:
+        labels["resume"] = "Resume"
     if any(one["do"] == "diff" and not one["refused"] for one in listed):
         labels |= {"apply": "Apply its changes", "undo": "Undo its changes"}
     elif entry.kind == "task":

@@ -26,7 +26,10 @@ function control(label, url, question, props) {
 export function stopButtons(row) {
   const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
   const question = row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
-  return (row.actions ?? []).filter((one) => one.do in KEYS && !one.refused).map((one) =>
+  // A machine that is away cannot report the pause, but its hold is known here.
+  const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
+  const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
+  return actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
     control(one.label, path(...subject, one.do), one.needs === "confirm" && may("manage") && question, { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] }));
 }
 

@@ -21,7 +21,7 @@ def running_job():
 
 def test_every_action_of_the_engine_has_a_key_of_its_own():
     assert {do for do, *_ in (*view._JOB_ACTIONS, *view._STEP_ACTIONS)} <= ACTION_KEYS.keys()
-    assert len({*ACTION_KEYS.values(), *"bpdefiqjkJKgG."}) == len(ACTION_KEYS) + 14
+    assert len({*ACTION_KEYS.values(), *"bpdefyqjkJKgG.szu"}) == len(ACTION_KEYS) + 17
 
 
 @in_asyncio
