@@ -15,9 +15,10 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
+from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
-from node.base.messages.access import Access
+from node.base.messages.access import ACCESS_REVISION, Access
 from node.base.messages.agents import LOGIN_REVISION
 from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
 from node.base.operations.best_row import best_row
@@ -162,6 +163,9 @@ class NewHandler:
             spec, own_tree=own_tree, path=spec.path if spec.path[:1] in (b"", b"/", b"~") else b"~/" + spec.path
         )
         check_terminal(spec)
+        if heard is not None and heard.presence.revision < ACCESS_REVISION and spec.agent not in (SHELL, *JOB_AGENTS):
+            message = f"{name} runs a version that cannot start {spec.agent} in a terminal"
+            raise Refused(message, reason="version", hint="update hivemesh there")
         _check_auto(call, spec)
         wanted = RunRequest(
             node,

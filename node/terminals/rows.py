@@ -8,7 +8,8 @@ from typing import Any
 
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Member
-from node.base.agents.catalog import TERMINAL_AGENTS
+from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
+from node.base.agents.registry import names_with
 from node.base.agents.transcript import one_line
 from node.base.peers.rights import naming_command
 from node.sessions.status.summary import NO_PROJECT, SessionBody, fleet_row
@@ -149,7 +150,7 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
     if row["status"] == "needs_you" and not (terminal and terminal.dialog):
         yield _action("allow", "Allow", "confirm", away or (None if row["task"] else unnamed))
         yield _action("deny", "Deny", "text", away)
-    if row["session"] and not row["task"] and row["agent"] in TERMINAL_AGENTS:
+    if row["session"] and not row["task"] and row["agent"] in names_with("hook"):
         yield from _session_actions(row, terminal, away or unnamed, lacks)
     if row["session"] and row["status"] != "ended":
         yield _stop_or_resume(row)
@@ -165,7 +166,7 @@ def _stop_or_resume(row: Row) -> dict[str, str | None]:
         return _action("stop", "Stop", "confirm", None)
     if "paused" in row["health"] or "stopped" in row["health"]:
         return _action("resume", "Resume", None, None)
-    refused = None if row["agent"] in TERMINAL_AGENTS else f"{row['agent']} has no hooks that could pause it"
+    refused = None if row["agent"] in names_with("hook") else f"{row['agent']} has no hooks that could pause it"
     return _action("stop", "Stop", None, refused)
 
 
@@ -174,6 +175,9 @@ def _session_actions(
 ) -> Iterator[dict[str, str | None]]:
     if row["status"] != "ended":
         yield _action("say", "Send a message", "text", unnamed)
+    if row["agent"] not in TERMINAL_AGENTS or not terminal_part(row["agent"]).can_move:
+        return
+    if row["status"] != "ended":
         yield _action(
             "compact",
             "Compact the conversation",

@@ -13,6 +13,25 @@ up the whole budget."""
 MICRO_A_CENT = 10_000
 
 
+def _usage_in(part: dict[str, Any]) -> dict[str, Any]:
+    """Return the usage in an event; that of the Gemini API and of Chat Completions gets the names of Responses."""
+    if isinstance(usage := part.get("usageMetadata"), dict):
+        counts = {name: value for name, value in usage.items() if type(value) is int}.get
+        return {
+            "input_tokens": counts("promptTokenCount", 0) + counts("toolUsePromptTokenCount", 0),
+            "output_tokens": counts("candidatesTokenCount", 0) + counts("thoughtsTokenCount", 0),
+            "input_tokens_details": {"cached_tokens": counts("cachedContentTokenCount")},
+        }
+    if not isinstance(usage := part.get("usage"), dict):
+        return {}
+    return {
+        "input_tokens": usage.get("prompt_tokens"),
+        "output_tokens": usage.get("completion_tokens"),
+        "input_tokens_details": usage.get("prompt_tokens_details"),
+        **usage,
+    }
+
+
 class ReplyCounter:
     """Reads the token usage from one response: a JSON document, or a stream of events.
 
@@ -24,12 +43,16 @@ class ReplyCounter:
     def __init__(self) -> None:
         self.whole = True
         self._line = bytearray()
+        self._is_document: bool | None = None
         self._model = ""
         self._highest: dict[str, int] = {}
 
     def take_untrusted(self, data: bytes) -> None:
         """Read the next bytes of the response."""
-        *ends, rest = data.split(b"\n")
+        if self._is_document is None and data.strip():
+            self._is_document = data.lstrip().startswith((b"{", b"["))
+        # A document may be indented over many lines.
+        *ends, rest = [data] if self._is_document else data.split(b"\n")
         for end in ends:
             self._add(end)
             self._read()
@@ -44,13 +67,14 @@ class ReplyCounter:
     def _read(self) -> None:
         line = bytes(self._line.removeprefix(b"data:"))
         self._line.clear()
-        if b'"usage"' not in line:
+        if b'"usage' not in line:
             return
         try:
             found = json.loads(line)
-            for part in (found, found.get("message"), found.get("response")):
-                if isinstance(part, dict) and isinstance(part.get("usage"), dict):
-                    self._count_usage(part.get("model"), part["usage"])
+            for event in found if isinstance(found, list) else [found]:
+                for part in (event, event.get("message"), event.get("response")):
+                    if isinstance(part, dict) and (usage := _usage_in(part)):
+                        self._count_usage(part.get("model") or part.get("modelVersion"), usage)
         except (ValueError, AttributeError, RecursionError):
             return
 
@@ -109,9 +133,9 @@ class UsageMeter:
         """Start to count a response."""
         return ReplyCounter()
 
-    def add(self, count: ReplyCounter) -> None:
-        """Add the cost of a finished response."""
+    def add(self, count: ReplyCounter, *, needs_usage: bool = False) -> None:
+        """Add the cost of a finished response; with ``needs_usage``, one that states none uses up the budget."""
         total = count.total()
-        if not count.whole:
+        if not count.whole or (needs_usage and not (total.input or total.output)):
             self.spent_micro = max(self.spent_micro, self._budget_micro)
         self.spent_micro += estimate_micro(total, self._prices, high=True)

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import os
+import re
 from collections.abc import Mapping
 from dataclasses import dataclass
 
 from node.base.agents.parts.task import JobPart, TaskPart
 from node.base.agents.parts.terminal import TerminalPart
 from node.base.agents.registry import all_agents, get_agent, names_with
+from node.base.system.process_table import ProcessTable
 
 CLAUDE, CODEX = "claude", "codex"
 AGENTS = (CLAUDE, CODEX)
@@ -137,6 +140,14 @@ def terminal_part(agent: str) -> TerminalPart:
     part = get_agent(agent).terminal
     assert part is not None, "the caller has checked the name"
     return part
+
+
+def agent_of_process(table: ProcessTable, pid: int) -> str:
+    """Return the one of TERMINAL_AGENTS whose program a process runs, also as a script of Node.js; else nothing."""
+    name = table.name(pid)
+    if name.startswith(("node", "MainThread")):
+        name = next((os.path.basename(word) for word in table.command(pid)[0][1:] if not word.startswith("-")), "")
+    return next((one for one in TERMINAL_AGENTS if re.match(rf"\.?{get_agent(one).program}\b", name)), "")
 
 
 def keeps_budget(agent: str) -> bool:

@@ -31,14 +31,16 @@ class Login:
     Attributes:
         file: Content of its login file, or empty.
         env: Environment variables with an API key and the server's address.
-        why_not: Reason why there are no credentials, or empty.
+        why_not: Reason why there are no credentials, or empty. An agent without ``enter`` adds the remedy.
         model: Model for a task that names none, since a gateway may not have the agent's default; or empty.
+        settings: Further facts about the provider, without secrets, in a form that the agent's folder chooses.
     """
 
     file: bytes = b""
     env: Mapping[str, str] = field(default_factory=dict)
     why_not: str = ""
     model: str = ""
+    settings: Mapping[str, Any] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,8 @@ _DESCRIBING_KEYS = (
     "file_path",
     "notebook_path",
     "pattern",
+    "path",
+    "dir_path",
     "url",
     "query",
     "question",
@@ -26,7 +28,7 @@ _DESCRIBING_KEYS = (
     "prompt",
 )
 """Arguments of a tool that describe its use best, in order of preference."""
-_SESSION = re.compile(r"[0-9a-f][0-9a-f-]{7,63}")
+_SESSION = re.compile(r"[0-9A-Za-z][0-9A-Za-z_-]{7,63}")
 OWN_TREE = re.compile(r"\A(/.*/tasks/[a-z0-9-]+/tree|/tree/[^/]+)/")
 
 

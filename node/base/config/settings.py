@@ -16,7 +16,7 @@ from mesh.base.errors import Usage
 from mesh.base.names import clean_name
 from mesh.link.address import Address, read_url
 from node.base.agents.record import Agent
-from node.base.agents.registry import all_agents
+from node.base.agents.registry import all_agents, names_with
 from node.base.agents.roles import split_key
 from node.base.config.addresses import API_PORT, MESH_PORT, Endpoint, parse_endpoint
 from node.base.config.file import Value, insert_items, read_keys, remove_item, remove_key, write_key
@@ -462,7 +462,7 @@ SETTINGS: tuple[Setting, ...] = (
         "choice",
         "shell",
         "Program that terminal new starts if you omit --agent.",
-        choices=("claude", "codex", "shell"),
+        choices=(*names_with("terminal"), "shell"),
     ),
     Setting(
         "terminals.after_boot",

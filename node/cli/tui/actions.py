@@ -11,6 +11,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError
 from mesh.base.quantities import read_usd
+from node.base.agents.registry import names_with
 from node.cli.console import counted, shown
 from node.cli.table import cut, machine
 from node.cli.tui.calls import Host
@@ -22,7 +23,7 @@ from node.cli.tui.task_actions import TaskActions
 from node.cli.tui.tree import Entry, actions_of, is_task
 from node.terminals.picture.input_box import find_input_box
 
-AGENTS = ("shell", "claude", "codex")
+AGENTS = ("shell", *names_with("terminal"))
 GOAL_ROWS = 10
 QUEUED_S = 2.0
 """Time between two looks at a message that waits for its session."""

@@ -6,17 +6,14 @@ from __future__ import annotations
 
 from collections.abc import Iterable
 
+from node.base.agents.registry import all_agents
 from node.jobs.plan.patterns import is_exact, matches
 
+_OF_AGENTS = dict.fromkeys(name for one in all_agents() for name in (*one.project_paths, *one.instruction_files))
 PROTECTED = (
-    "**/.claude/**",
+    *(f"**/{name}**" if name.endswith("/") else f"**/{name}" for name in _OF_AGENTS),
     "**/.mcp.json",
-    "**/.codex/**",
     "**/.agents/**",
-    "**/CLAUDE.md",
-    "**/CLAUDE.local.md",
-    "**/AGENTS.md",
-    "**/AGENTS.override.md",
     ".github/workflows/**",
     ".github/actions/**",
     ".gitlab-ci.yml",

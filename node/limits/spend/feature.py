@@ -66,7 +66,7 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     if ledger.prices.table is not PRICES:
         on_prices()
     node.get(TASKS).context.brakes.use_elsewhere = exchange.use_besides
-    node.get(TASKS).context.brakes.counted_micro = tasks.counted_micro
+    node.get(TASKS).context.brakes.with_counted = tasks.with_counted
     node.get(TASKS).context.brakes.book_run = tasks.book_run
     node.warnings.append(handlers.warnings)
     nursery.start_soon(_run, ledger, exchange, tasks, sandboxes)

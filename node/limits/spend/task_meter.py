@@ -19,7 +19,7 @@ from node.base.agents.registry import find_agent
 from node.base.agents.task_events import AgentFinished, Event, ModelReply
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry
-from node.base.messages.agents import COST_MICRO_MAX, AgentReport
+from node.base.messages.agents import COST_MICRO_MAX, TOKENS_MAX, AgentReport
 from node.base.supervisor import run_supervised
 from node.limits.spend import store
 from node.limits.spend.ledger import RETRY_S, TASK, FleetLedger
@@ -237,10 +237,10 @@ class TaskMeter:
                 await self._book(watch)
                 self._ledger.troubles.pop(source, None)
 
-    async def counted_micro(self, task: Task) -> int | None:
-        """Return the cost of a task that has just exited, from its transcripts; None if it is unknown."""
+    async def with_counted(self, task: Task, report: AgentReport) -> AgentReport:
+        """Complete the report of a task that has just exited from its transcripts; an unknown cost stays None."""
         if task.spec.agent is None or not _counts_transcripts(task.spec.agent.agent):
-            return None
+            return report
         watch, folder = (
             TaskWatch(task, task.spec.agent.agent, task.spec.agent.model),
             self._tasks.context.folder_of(task.key),
@@ -253,7 +253,13 @@ class TaskMeter:
         self._ledger.check_prices()
         totals = watch.tally.totals(None, watch.model)
         micro = cost_of(totals, self._ledger.prices.table).micro if totals else None
-        return micro and min(micro, COST_MICRO_MAX)
+        if micro is not None:
+            report = replace(report, cost_micro=min(max(micro, report.cost_micro or 0), COST_MICRO_MAX))
+        if report.input_tokens or report.output_tokens:
+            return report
+        read = sum(one.input + one.cache_read + one.write_5m + one.write_1h for one in totals)
+        written = sum(one.output for one in totals)
+        return replace(report, input_tokens=min(read, TOKENS_MAX), output_tokens=min(written, TOKENS_MAX))
 
     async def book_run(self, project: str, model: str, events: list[Event]) -> None:
         """Book an ended run that has left neither a task nor a transcript, as a task of its own."""

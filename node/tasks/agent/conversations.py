@@ -56,13 +56,17 @@ async def save_conversation(context: TaskContext, task: Task, session: str) -> b
 
 
 def _save(context: TaskContext, task: Task, session: str) -> bool:
-    found = next(open_conversations(context, task, session), -1)
+    return all(_save_file(context, task, session, one) for one in ("", *task_part(agent_of(task.spec)).companions))
+
+
+def _save_file(context: TaskContext, task: Task, session: str, ending: str) -> bool:
+    found = next(open_conversations(context, task, session, ending), -1)
     if found < 0:
-        return False
+        return bool(ending)  # A companion need not exist.
     with os.fdopen(found, "rb") as source, context.opened(task) as at:
         if os.fstat(found).st_size > CONVERSATION_BYTES_MAX:
             return False
-        with os.fdopen(open_file(at, CONVERSATION_FILE, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
+        with os.fdopen(open_file(at, CONVERSATION_FILE + ending, os.O_WRONLY | os.O_CREAT | os.O_TRUNC), "wb") as copy:
             copy.write(source.read(CONVERSATION_BYTES_MAX))
     return True
 
@@ -105,7 +109,7 @@ def _copy_session_files(agent: str, source: Path, target: Path, places: Containe
         raise OSError(errno.ELOOP, "their folders are too deep") from None
 
 
-def open_conversations(context: TaskContext, task: Task, session: str = "") -> Iterator[int]:
+def open_conversations(context: TaskContext, task: Task, session: str = "", ending: str = "") -> Iterator[int]:
     """Open the conversations in a task's home, or the one with an id; the caller closes each descriptor.
 
     Raises:
@@ -113,7 +117,7 @@ def open_conversations(context: TaskContext, task: Task, session: str = "") -> I
     """
     assert task.spec.agent is not None, "only agents have conversations"
     agent = task.spec.agent.agent
-    pattern = task_part(agent).conversation.format(session=session or "*")
+    pattern = task_part(agent).conversation.format(session=session or "*") + ending
     parts = f"home/{get_agent(agent).folder}/{pattern}".split("/")
     with ExitStack() as stack, context.opened(task) as at:
         here = at
@@ -166,7 +170,9 @@ def earlier_tasks(context: TaskContext, task: Task) -> Iterator[Task]:
 
 
 def earlier_usage(context: TaskContext, task: Task) -> AgentReport:
-    """Add up the cost and tokens of the earlier tasks of a conversation, since agents only report totals."""
+    """Add up the cost and tokens of the earlier tasks of a conversation, if its agent reports totals."""
+    if not task_part(agent_of(task.spec)).reports_totals:
+        return AgentReport()
     cost_micro = input_tokens = output_tokens = 0
     for report in (before.agent for before in earlier_tasks(context, task) if before.agent is not None):
         cost_micro += report.cost_micro or 0
@@ -213,17 +219,23 @@ def restore_conversation(context: TaskContext, before: Task, home: Path) -> str:
     agent, session = before.spec.agent.agent, before.agent.session
     path = f"{get_agent(agent).folder}/{task_part(agent).restored.format(session=session)}"
     try:
-        with opened_folder(home) as at, inner_place(at, path.encode(), make=True) as (inside, name):
-            fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
-        with (
-            os.fdopen(fd, "wb") as copy,
-            context.opened(before) as kept,
-            os.fdopen(open_file(kept, CONVERSATION_FILE), "rb") as source,
-        ):
-            shutil.copyfileobj(source, copy)
+        for ending in ("", *task_part(agent).companions):
+            if not ending or os.path.lexists(context.folder_of(before.key) / f"{CONVERSATION_FILE}{ending}"):
+                _restore_file(context, before, CONVERSATION_FILE + ending, home, path + ending)
         _copy_session_files(agent, context.folder_of(before.key) / SESSION_FILES, home, _CONTINUED)
     except OSError as error:
         raise OurFault(
             f"the earlier conversation cannot be copied into the task's home: {error.strerror}", hint="check the disk"
         ) from error
     return session
+
+
+def _restore_file(context: TaskContext, before: Task, kept_name: str, home: Path, path: str) -> None:
+    with opened_folder(home) as at, inner_place(at, path.encode(), make=True) as (inside, name):
+        fd = os.open(name, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, 0o600, dir_fd=inside)
+    with (
+        os.fdopen(fd, "wb") as copy,
+        context.opened(before) as kept,
+        os.fdopen(open_file(kept, kept_name), "rb") as source,
+    ):
+        shutil.copyfileobj(source, copy)

@@ -39,7 +39,9 @@ _REASONS = (
     ("error_max_budget_usd", *_BUDGET_USED),
     ("error_max_turns", "turns", "the agent reached its limit of turns"),
 )
-_OUTSIDE = re.compile(r"(WebFetch|WebSearch|search)\b|(Bash:|\$) .*\b(curl|wget|gh|git clone)\s")
+_OUTSIDE = re.compile(
+    r"(?i)((google_)?web_?(fetch|search)|search)\b|(bash:|shell:|run_shell_command:|\$) .*\b(curl|wget|gh|git clone)\s"
+)
 """Use of a tool that reads text from outside the repository."""
 EMPTY_REPORT = AgentReport()
 
@@ -247,8 +249,8 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
     kept = bool(account.session) and await save_conversation(context, task, account.session)
     note = await save_session_files(context, task) if kept else ""
     report = dataclasses.replace(account.report, session=account.session if kept else "")
-    if report.cost_micro is None and context.brakes.counted_micro:
-        report = dataclasses.replace(report, cost_micro=await context.brakes.counted_micro(task))
+    if context.brakes.with_counted:
+        report = await context.brakes.with_counted(task, report)
     return dataclasses.replace(exited, agent=report, final_state=final_state, note=note + exited.note)
 
 

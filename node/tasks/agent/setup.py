@@ -7,6 +7,7 @@ import os
 import re
 import shlex
 import subprocess
+import tempfile
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
@@ -15,11 +16,11 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import OurFault, Refused
-from node.base.agents.catalog import GATE, PLACES, TASK_AGENTS, task_part
+from mesh.base.errors import OurFault, Refused, Unreachable
+from node.base.agents.catalog import GATE, JOB_AGENTS, PLACES, TASK_AGENTS, task_part
 from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource
 from node.base.agents.parts.task import Launch
-from node.base.agents.registry import get_agent, title_of
+from node.base.agents.registry import find_agent, get_agent, title_of
 from node.base.config.sandbox_paths import is_below
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.login_shell import login_shell
@@ -56,6 +57,7 @@ the reason.
 """
 RENEW_S = 20.0
 """Time an agent's program has to renew its login before it is stopped."""
+_OWN_SERVER = "they need a provider with an address of its own"
 HERE = "this machine"
 READER_NOTE = " Your shell sees only programs that read, so `which` does not show what this machine has installed."
 GIVEN_NOTE = "HiveMesh: your user sent these files along. If the text above names them by other paths, use these:"
@@ -147,7 +149,7 @@ def _lack_of_named(context: TaskContext, agent: str, login: str) -> tuple[str, s
         lack = lack_of(with_login(context, agent, login), agent)
     except Refused as unknown:
         return unknown.reason, unknown.message
-    if lack is None or lack[0] == "no_agent":
+    if lack is None or lack[0] == "no_agent" or not task_part(agent).enter:
         return lack
     known, part, why_not = get_agent(agent), task_part(agent), login_here(context, agent, login).why_not
     folder = login_variables(context, agent, login)[known.folder_variable]
@@ -256,9 +258,8 @@ def why_unavailable(
     """Return why an agent cannot work on this machine, as a reason code and a sentence with a remedy; None
     if it can.
     """
-    if agent not in TASK_AGENTS:
+    if (known := find_agent(agent)) is None:
         return "no_agent", f"{machine} does not know the agent {agent}; update hivemesh there"
-    known = get_agent(agent)
     if find_program(program or agent, own) is None:
         if program not in ("", agent):  # The path stays on this machine.
             return (
@@ -273,7 +274,11 @@ def why_unavailable(
                 f"{known.title} cannot start on {machine}: {why}; start its node with the real programs in PATH",
             )
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
-    part, why_not = task_part(agent), login_of(agent, own, now_ms, token_file).why_not
+    if (part := known.task) is None:
+        return "no_agent", f"{known.title} cannot run as a task on {machine}; update hivemesh there"
+    why_not = login_of(agent, own, now_ms, token_file).why_not
+    if why_not and not part.enter:
+        return "no_login", f"{known.title} on {machine}: {why_not}"
     if why_not == KEYCHAIN:
         store = f"store it{'' if machine == HERE else ', there'}: hivemesh config claude-token"
         return (
@@ -333,7 +338,7 @@ async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | Non
         )
     await renew_login(context, task)
     name, me = task.spec.agent.agent, context.directory.me.name
-    lack = lack_of(context, name, login=task.spec.agent.login)
+    lack = lack_of(context, name, login=task.spec.agent.login) or await _why_unfit(context, task, name)
     if (
         lack is None
         and not context.is_mine(task.key.requester)
@@ -342,22 +347,52 @@ async def check_agent(context: TaskContext, task: Task) -> tuple[str, str] | Non
         return (
             "no_login",
             f"{title_of(name)} on {me} uses a login that cannot be used for other people's tasks; "
-            "start its node with an API key in the environment",
+            f"{'start its node with an API key in the environment' if task_part(name).server else _OWN_SERVER}",
         )
     return lack
 
 
+async def _why_unfit(context: TaskContext, task: Task, agent: str) -> tuple[str, str] | None:
+    """Return why an agent that has its program and a login must not do a task, as :func:`check_agent` does."""
+    known, part, me = get_agent(agent), task_part(agent), context.directory.me.name
+    if task.spec.step is not None and not known.works_in_jobs:
+        return "no_agent", f"{known.title} takes no steps of jobs on {me}"
+    if part.needs_sandbox and context.sandbox == "none":
+        return "sandbox", f"tasks of {known.title} need a sandbox, and {me} has none; there: hivemesh doctor"
+    if part.oldest_major and 0 <= await _major_version(context, agent) < part.oldest_major:
+        return (
+            "no_agent",
+            f"tasks need version {part.oldest_major} of {known.title}, and {me} has an older one, which would run the "
+            f"tree's plugins; there: {known.install}",
+        )
+    return None
+
+
+async def _major_version(context: TaskContext, agent: str) -> int:
+    """Ask an agent's program for the first number of its version; -1 if it does not tell."""
+    from node.base.agents.program_run import ProgramRun
+
+    if (program := program_of(context, agent)) is not None:
+        with trio.move_on_after(RENEW_S), suppress(OSError, Unreachable), tempfile.TemporaryDirectory() as empty:
+            run = ProgramRun(program.words, Path(empty), dict(context.environment))
+            await run.run("--version")
+            if found := re.search(rb"([0-9]{1,4})\.[0-9]", run.output):
+                return int(found[1])
+    return -1
+
+
 def agents_of(context: TaskContext) -> tuple[str, ...]:
     """List the agents that can run tasks here."""
-    return tuple(name for name, why_not in installed(context).items() if not why_not)
+    usable = (name for name, why_not in installed(context, TASK_AGENTS).items() if not why_not)
+    return tuple(name for name in usable if context.sandbox != "none" or not task_part(name).needs_sandbox)
 
 
-def installed(context: TaskContext) -> dict[str, str]:
+def installed(context: TaskContext, names: Iterable[str] = JOB_AGENTS) -> dict[str, str]:
     """Return the installed agents, each with the reason why it cannot run tasks; empty if it can.
 
     An expired login counts as usable, since it can be renewed.
     """
-    lacks = {name: lack_of(context, name, HERE) or ("", "") for name in TASK_AGENTS}
+    lacks = {name: lack_of(context, name, HERE) or ("", "") for name in names}
     return {
         name: "" if reason == "login_over" else sentence
         for name, (reason, sentence) in lacks.items()
@@ -392,6 +427,7 @@ def prepare_agent(
             "the agent is no longer installed",
         )
         raise Refused(sentence, reason=reason)
+    _check_place(context, task, spec.agent, cwd)
     trees = [] if context.has_mounts else link_earlier_trees(context, task)
     config = install_config(context, task, login, cwd, [str(inside), *trees], inside_home)
     spec = dataclasses.replace(spec, model=spec.model or config.model, effort=spec.effort or config.effort)
@@ -402,7 +438,7 @@ def prepare_agent(
     credentials = b""
     if not context.is_mine(task.key.requester) or (part.address in login.env and has_credential_proxy(context, task)):
         login, address, keys = part.with_placeholders(login, context.entropy)
-        proxy = ProxyCredentials(address, keys, spec.budget_cents)
+        proxy = ProxyCredentials(address, keys, spec.budget_cents, part.routes)
         credentials = encode_credentials(proxy)
         login = dataclasses.replace(login, env={**login.env, part.address: proxy.inside})
     before = earlier_task(context, task)
@@ -434,6 +470,7 @@ def prepare_agent(
         after_call=gate.after_call,
         wait_s=wait_s,
         trees=trees,
+        given=sorted({os.path.dirname(path) for path in config.given}),
         # In its own sandbox an agent could write neither its letters nor a commit.
         writable=(inside_home, str(context.folder_of(task.key) / "repo")) if step and not sandboxed else (),
         unprompted=step is not None and (sandboxed or step.read_only),
@@ -446,6 +483,21 @@ def prepare_agent(
     return dataclasses.replace(
         found, binds=(*found.binds, *config.binds), secrets=secrets, credentials=credentials, notes=config.notes
     )
+
+
+def _check_place(context: TaskContext, task: Task, agent: str, cwd: Path) -> None:
+    """Refuse a start without the sandbox that the agent needs, or in a tree that could make it run code."""
+    part, tree = task_part(agent), context.folder_of(task.key) / "tree"
+    if part.needs_sandbox and context.sandbox == "none":
+        raise Refused(f"tasks of {title_of(agent)} need a sandbox, which was switched off", reason="sandbox")
+    for path in (level / name for level in (cwd, *cwd.parents) for name in part.unsafe_files):
+        # A link may lead elsewhere in the sandbox than here.
+        if path.is_relative_to(tree) and (os.path.lexists(path) or path.parent.is_symlink()):
+            raise Refused(
+                f"{title_of(agent)} would load {path.relative_to(tree)}, which can run code past your rules; "
+                "remove that file from the tree, or choose another agent",
+                reason="agent_config",
+            )
 
 
 def has_credential_proxy(context: TaskContext, task: Task) -> bool:

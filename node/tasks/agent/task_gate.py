@@ -20,7 +20,7 @@ from dataclasses import dataclass, field, replace
 from typing import Any
 
 from mesh.base.errors import Refused
-from node.base.agents.catalog import GATE, HOOK, QUESTIONS
+from node.base.agents.catalog import GATE, HOOK, JOB_AGENTS, QUESTIONS
 from node.base.agents.parts.task import TOOL_S, TaskTools
 from node.base.agents.registry import all_agents, hook_of
 from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
@@ -154,6 +154,8 @@ def has_tools(context: TaskContext, task: Task) -> bool:
     agent's step.
     """
     agent, step = task.spec.agent, task.spec.step
+    if agent is not None and agent.agent not in JOB_AGENTS:
+        return False
     is_free = step is None or (agent is not None and bool(agent.caller) and not step.read_only)
     return is_free and context.settings.tools and context.is_mine(task.key.requester)
 

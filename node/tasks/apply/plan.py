@@ -9,6 +9,7 @@ from fnmatch import fnmatchcase
 
 from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
+from node.base.agents.registry import all_agents
 
 NAMED_MAX = 8
 """Number of files that a refusal of `apply` names; further ones are only counted."""
@@ -47,21 +48,11 @@ RUNS_LATER = (
     ".ci/",
     ".hivemesh/",
     # Agents with their instruction files, and editors.
-    "claude.md",
-    "claude.local.md",
-    "agents.md",
-    "agents.override.md",
-    "gemini.md",
-    "copilot-instructions.md",
+    *(name.lower() for agent in all_agents() for name in (*agent.instruction_files, *agent.project_paths)),
     ".cursorrules",
     ".windsurfrules",
     ".clinerules*",
     ".aider*",
-    ".opencode/",
-    "opencode.json*",
-    ".claude/",
-    ".codex/",
-    ".gemini/",
     ".cursor/",
     ".mcp.json",
     ".vscode/",
@@ -187,7 +178,9 @@ def runs_later(path: bytes, known: Iterable[str] = ()) -> bool:
     below = [text, *(text[at + 1 :] for at, char in enumerate(text[:-1]) if char == "/")]
     name = below[-1].rstrip("/")
     return any(
-        any(part.startswith(pattern) for part in below) if pattern.endswith("/") else fnmatchcase(name, pattern)
+        any(part.startswith(pattern) for part in below)
+        if pattern.endswith("/")
+        else fnmatchcase(name, pattern) or f"{pattern}/" in below
         for pattern in RUNS_LATER
     )
 

@@ -12,10 +12,11 @@ import json
 import re
 import socket
 import threading
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
+from http import HTTPStatus
 from http.client import HTTPConnection, HTTPException, HTTPSConnection
 from urllib.parse import urlsplit
 
@@ -62,7 +63,7 @@ _OURS = frozenset(
     )
 )
 """Request headers that the proxy writes itself or drops; so are all that begin with ``proxy-``."""
-_OPENING = {"x-api-key": "", "authorization": "Bearer "}
+_OPENING = {"x-api-key": "", "x-goog-api-key": "", "authorization": "Bearer "}
 """Headers that carry a key, with the text before it."""
 _LINE = re.compile(r"([A-Za-z0-9!#$%&'*+.^_`|~-]{1,100}):[ \t]*+([^\x00-\x08\x0a-\x1f\x7f]*)")
 
@@ -75,11 +76,13 @@ class ProxyCredentials:
         address: Address of the service, ``https://HOST/PATH``.
         keys: The real keys by their placeholders.
         budget_cents: Cost limit; 0 for none.
+        routes: Regular expressions for further paths to which the task's agent posts.
     """
 
     address: str
     keys: Mapping[str, str]
     budget_cents: int = 0
+    routes: Sequence[str] = ()
 
     @property
     def inside(self) -> str:
@@ -94,20 +97,23 @@ class ProxyRequest:
     Attributes:
         path: Path below that of the service's address, with the query.
         headers: Headers to forward.
+        needs_usage: It may have asked for a reply without usage, which then uses up the budget.
     """
 
     method: str
     path: str
     headers: tuple[tuple[str, str], ...]
     body_bytes: int
+    needs_usage: bool = False
 
 
-def read_request_untrusted(head: bytes, base: str) -> ProxyRequest:
+def read_request_untrusted(head: bytes, base: str, routes: Sequence[str] = ()) -> ProxyRequest:
     """Parse the head of a request for the service.
 
     Args:
         head: The head up to and including its empty line.
         base: Path of the service's address.
+        routes: As in :class:`ProxyCredentials`.
 
     Returns:
         The request, which is one that agents need.
@@ -127,7 +133,9 @@ def read_request_untrusted(head: bytes, base: str) -> ProxyRequest:
     target = words[1].partition("://")[2] or words[1]
     path = "/" + target.partition("/")[2]
     plain = path.partition("?")[0]
-    if not plain.startswith(f"{base}/") or (words[0], plain.removeprefix(base)) not in _SERVED:
+    below = plain.removeprefix(base)
+    is_further = words[0] == "POST" and any(re.fullmatch(route, below, re.ASCII) for route in routes)
+    if not plain.startswith(f"{base}/") or not (is_further or (words[0], below) in _SERVED):
         asked = ascii(f"{words[0][:16]} {plain}")[1:-1][:100]
         raise Refused(f"tasks may not use {asked} with this machine's key", reason="closed")
     sizes = {value for name, value in headers if name == "content-length"} or {"0"}
@@ -139,6 +147,7 @@ def read_request_untrusted(head: bytes, base: str) -> ProxyRequest:
         path,
         tuple(pair for pair in headers if pair[0] not in _OURS and not pair[0].startswith("proxy-")),
         int(size),
+        is_further,
     )
 
 
@@ -154,6 +163,7 @@ class CredentialProxy:
         self._tunnel = tunnel
         found = json.loads(packed)
         self._keys: dict[str, str] = found["keys"]
+        self._routes: list[str] = found.get("routes", [])
         self._there = urlsplit(found["address"])
         self._usage = UsageMeter(PRICES, found["budget_cents"])
         self._counting = threading.Lock()
@@ -166,7 +176,7 @@ class CredentialProxy:
             OSError: The task has closed the connection.
         """
         try:
-            request = read_request_untrusted(head, self._there.path.rstrip("/"))
+            request = read_request_untrusted(head, self._there.path.rstrip("/"), self._routes)
             with self._turns:
                 if self._usage.is_spent:
                     raise Refused(COST_LIMIT_REACHED, reason="budget")
@@ -195,7 +205,7 @@ class CredentialProxy:
                 left -= len(piece)
             if left > 0:
                 raise OSError("the task closed its connection")
-            self._relay_answer(peer, there)
+            self._relay_answer(peer, there, needs_usage=request.needs_usage)
         finally:
             there.close()
 
@@ -210,7 +220,7 @@ class CredentialProxy:
         stand_in = value.removeprefix(scheme)
         return scheme + self._keys.get(stand_in, stand_in)
 
-    def _relay_answer(self, peer: socket.socket, there: HTTPConnection) -> None:
+    def _relay_answer(self, peer: socket.socket, there: HTTPConnection, *, needs_usage: bool) -> None:
         """Forward the answer as it arrives and count its cost.
 
         An answer is read to its end even if the task no longer listens, because it costs the same.
@@ -230,7 +240,7 @@ class CredentialProxy:
                 listening = listening and _send(peer, piece)
         finally:
             with self._counting:
-                self._usage.add(count)
+                self._usage.add(count, needs_usage=needs_usage and answer.status == HTTPStatus.OK)
 
 
 def _send(peer: socket.socket, data: bytes) -> bool:
@@ -267,7 +277,12 @@ def _connect(there: HTTPConnection, tunnel: Tunnel) -> None:
 def encode_credentials(credentials: ProxyCredentials) -> bytes:
     """Encode the service and keys for the process that runs the proxy."""
     return json.dumps(
-        {"address": credentials.address, "keys": dict(credentials.keys), "budget_cents": credentials.budget_cents}
+        {
+            "address": credentials.address,
+            "keys": dict(credentials.keys),
+            "budget_cents": credentials.budget_cents,
+            "routes": list(credentials.routes),
+        }
     ).encode()
 
 

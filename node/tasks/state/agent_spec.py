@@ -10,9 +10,9 @@ from dataclasses import dataclass
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import plain_usd
-from node.base.agents.catalog import TASK_AGENTS, keeps_budget, task_part
+from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS, keeps_budget, task_part
 from node.base.agents.config import EFFORT, MODEL
-from node.base.agents.registry import DEFAULT
+from node.base.agents.registry import DEFAULT, one_of, refusal, title_of
 from node.base.config.policy_rules import TaskCaps
 from node.base.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
 from node.base.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
@@ -60,17 +60,9 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
         Usage: A value is invalid; the message names it.
     """
     if agent_request.agent not in TASK_AGENTS:
-        raise Usage(f"there is no agent {agent_request.agent[:40]!r}", hint=f"--agent {' or '.join(TASK_AGENTS)}")
-    check_prompt(agent_request.prompt)
-    if agent_request.model and not MODEL.fullmatch(agent_request.model):
-        raise Usage(f"{agent_request.model[:40]!r} is not a valid model name", hint="--model opus, for example")
-    if agent_request.effort and not EFFORT.fullmatch(agent_request.effort):
-        raise Usage(f"{agent_request.effort[:40]!r} is not a valid effort", hint="--effort high, for example")
-    if not _is_login(agent_request.login):
-        raise Usage(
-            f"{agent_request.login[:40]!r} is not the name of a login",
-            hint=f"--login work, for ~/.{agent_request.agent}-work",
-        )
+        message = refusal(agent_request.agent, "task").rpartition("; ")[0]
+        raise Usage(message, hint=f"--agent {one_of(TASK_AGENTS)}")
+    check_choices(agent_request, takes_effort=task_part(agent_request.agent).takes_effort)
     rules = tuple(agent_request.rules)
     if len(rules) > RULES_MAX or sum(len(rule.encode("utf-8", "replace")) for rule in rules) > RULES_BYTES_MAX:
         raise Usage(
@@ -110,6 +102,22 @@ def checked_agent_request(agent_request: AgentRequest) -> AgentSpec:
         rules,
         login=agent_request.login,
     )
+
+
+def check_choices(agent_request: AgentRequest, *, takes_effort: bool) -> None:
+    """Check the prompt, model, effort and login of a task or terminal; raises Usage."""
+    if agent_request.effort and not takes_effort:
+        raise Usage(f"{title_of(agent_request.agent)} has no option for the effort here", hint="leave --effort out")
+    check_prompt(agent_request.prompt)
+    if agent_request.model and not MODEL.fullmatch(agent_request.model):
+        raise Usage(f"{agent_request.model[:40]!r} is not a valid model name", hint="--model opus, for example")
+    if agent_request.effort and not EFFORT.fullmatch(agent_request.effort):
+        raise Usage(f"{agent_request.effort[:40]!r} is not a valid effort", hint="--effort high, for example")
+    if not _is_login(agent_request.login):
+        raise Usage(
+            f"{agent_request.login[:40]!r} is not the name of a login",
+            hint=f"--login work, for ~/.{agent_request.agent}-work",
+        )
 
 
 def _is_login(name: str) -> bool:
@@ -192,7 +200,7 @@ def agent_taking(option: str, last: str, why: str) -> tuple[str, str]:
 
 
 def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str, str]:
-    """Choose the agent for a task for which the user named none.
+    """Choose the agent for a task for which the user named none; never one whose tasks need a key and a sandbox.
 
     Args:
         project: Project in the user's current directory.
@@ -201,7 +209,7 @@ def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str,
     Returns:
         Name of the agent, and the reason for the choice.
     """
-    known = sorted((at_ms, where == project, agent) for at_ms, where, agent in used if agent in TASK_AGENTS)
+    known = sorted((at_ms, where == project, agent) for at_ms, where, agent in used if agent in JOB_AGENTS)
     here = [agent for _, same, agent in known if same]
     if here:
         return here[-1], f"last used in {project}"

@@ -14,6 +14,7 @@ from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.printable import truncate
 from node.base.agents.task_events import Event
+from node.base.messages.agents import AgentReport
 from node.base.messages.hold import MACHINE, PROJECT, Hold
 from node.base.messages.spend import FleetUse
 from node.base.operations.call import Call
@@ -85,7 +86,7 @@ class StartConditions:
             None without a line.
         job_cents: Returns the cost, or until their end the budget, of the jobs that a caller has started since a time.
         use_elsewhere: Returns the use of all machines but a worker, for a task of a project.
-        counted_micro: Returns the cost of a task whose agent states none; None if it is unknown.
+        with_counted: Completes the report of a task whose agent does not state all its use.
         book_run: Counts a run of an agent that is neither task nor session, from its project, model and events.
         cause_of: Returns the hash of the shared count whose limit has paused a running task, or nothing.
         status: Each returns further fields of ``hold status``.
@@ -100,7 +101,7 @@ class StartConditions:
         self.session_left: Callable[[CallingAgent], tuple[int, int] | None] = lambda agent: None
         self.job_cents: Callable[[bytes, int], int] = lambda caller, since_ms: 0
         self.use_elsewhere: Callable[[NodeId, str], FleetUse | None] = lambda worker, project: None
-        self.counted_micro: Callable[[Task], Awaitable[int | None]] | None = None
+        self.with_counted: Callable[[Task, AgentReport], Awaitable[AgentReport]] | None = None
         self.book_run: Callable[[str, str, list[Event]], Awaitable[None]] | None = None
         self.cause_of: Callable[[Task], bytes] = lambda task: b""
         self.status: list[Callable[[], Mapping[str, object]]] = []

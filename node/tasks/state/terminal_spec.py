@@ -5,6 +5,8 @@ from __future__ import annotations
 import re
 
 from mesh.base.errors import BAD_NAME, Usage
+from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
+from node.base.agents.registry import refusal
 from node.base.messages.tasks import KIND_TERMINAL, TaskSpec
 from node.base.messages.terminals import (
     NAME_BYTES_MAX,
@@ -14,7 +16,7 @@ from node.base.messages.terminals import (
     SHELL,
     TerminalSpec,
 )
-from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
+from node.tasks.state.agent_spec import AgentRequest, check_choices
 
 TERMINALS_MAX = 64
 """Terminals of one machine, ended ones included; a further one is refused."""
@@ -60,7 +62,10 @@ def check_terminal(spec: TerminalSpec) -> None:
     of_agents = {"--prompt": spec.prompt, "--model": spec.model, "--effort": spec.effort, "--resume": spec.resume}
     of_agents |= {"--login": spec.login, "what follows --": " " * len(spec.options)}
     if spec.agent != SHELL:
-        checked_agent_request(AgentRequest(spec.prompt or "-", spec.agent, spec.model, spec.effort, login=spec.login))
+        if spec.agent not in TERMINAL_AGENTS:
+            raise Usage(refusal(spec.agent, "terminal"))
+        request = AgentRequest(spec.prompt or "-", spec.agent, spec.model, spec.effort, login=spec.login)
+        check_choices(request, takes_effort=terminal_part(spec.agent).takes_effort)
     elif option := next((option for option, value in of_agents.items() if value), ""):
         raise Usage(f"{option} is for an agent, not for a shell", hint="use --agent claude or --agent codex")
     if re.search("[\0\ud800-\udfff]", options := "".join(spec.options)):

@@ -88,7 +88,7 @@ class CapacityServer:
             "allow" if isinstance(verdict, Allow) else "ask",
             "",
             "macos" if sys.platform == "darwin" else sys.platform[:32],
-            (asked.agent,) if asked.login else agents_of(context),
+            (asked.agent,) if asked.login else _wanted_first(agents_of(context), asked.agent),
             has_gpu(),
             context.settings.slots,
             busy_slots(live),
@@ -119,6 +119,11 @@ class CapacityServer:
             has_mirror=has_mirror,
             has_setup=has_setup,
         )
+
+
+def _wanted_first(agents: tuple[str, ...], wanted: str) -> tuple[str, ...]:
+    """Keep the wanted agent among the eight that a message can name."""
+    return agents if len(agents) <= 8 else tuple(sorted(agents, key=lambda name: name != wanted)[:8])
 
 
 def _caches(mirror: Mirror) -> tuple[bool, bool]:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import trio
 
-from node.base.agents.catalog import TERMINAL_AGENTS
+from node.base.agents.catalog import agent_of_process
 from node.base.messages.attach import Keys
 from node.base.system.process_table import process_table
 from node.base.system.process_terminal import tty_of
@@ -32,4 +32,4 @@ async def keys_for(frame: Keys, version: tuple[int, int], tty: str, *, has_agent
 
 def _runs_agent(tty: str) -> bool:
     table = process_table()
-    return any(table.name(pid).lstrip(".").startswith(TERMINAL_AGENTS) and tty_of(pid) == tty for pid in table.pids())
+    return any(agent_of_process(table, pid) and tty_of(pid) == tty for pid in table.pids())

@@ -5,9 +5,10 @@ from __future__ import annotations
 from collections.abc import Callable
 
 from node.base.agents.calls import tool_call
+from node.base.agents.registry import hook_of
 from node.base.system.late_keys import steady_ms
 from node.hooks.event import HookEvent
-from node.hooks.protocol import CODEX, PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.terminals.keystroke_guard import HOLD_MS, KeyGuard
 
 CALLS_MAX = 256
@@ -55,5 +56,5 @@ class PromptWatch:
 
     def unanswered(self, event: HookEvent) -> None:
         """Take an event whose hook has ended without a verdict: Codex and sub-agents show their dialog only then."""
-        if event.name == PERMISSION_REQUEST and (event.agent == CODEX or event.subagent):
+        if event.name == PERMISSION_REQUEST and (hook_of(event.agent).answers == "before" or event.subagent):
             self.observe(event)

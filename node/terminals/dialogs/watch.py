@@ -14,7 +14,7 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.names import unbase32
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
-from node.base.agents.catalog import TERMINAL_AGENTS
+from node.base.agents.catalog import agent_of_process
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.transcript import one_line
 from node.base.messages.inbox import DIALOG, QUESTION, SCREEN, THERE, SessionRequest
@@ -304,5 +304,5 @@ def _with_calls(dialog: Dialog, replaced: list[OpenItem]) -> Dialog:
 def _agent_below(executor: int) -> str:
     """Name the first agent among the processes of a terminal; blocks."""
     table = process_table()
-    names = (table.name(pid) for pid in (descendants(executor) if executor else ()))
-    return next((agent for name in names for agent in TERMINAL_AGENTS if name.startswith(agent)), "")
+    found = (agent_of_process(table, pid) for pid in (descendants(executor) if executor else ()))
+    return next(filter(None, found), "")

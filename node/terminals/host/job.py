@@ -11,7 +11,7 @@ from pathlib import Path
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import one_line
 from node.base.agents.catalog import terminal_part
-from node.base.agents.registry import get_agent
+from node.base.agents.registry import get_agent, title_of
 from node.base.config.sandbox_paths import is_below
 from node.base.home.paths import Home
 from node.base.messages.terminals import SHELL, TerminalSpec
@@ -70,7 +70,12 @@ class TerminalJobs:
             return
         if spec.login:
             login_folder(context, agent, spec.login)
-        part = terminal_part(agent)
+        part, here = terminal_part(agent), context.directory.me.name
+        if sandboxed and not part.takes_hooks:
+            raise Refused(
+                f"{title_of(agent)} cannot run in a terminal's sandbox; add --there, or use hivemesh delegate",
+                reason="sandbox",
+            )
         has_settings = part.hooks_option and any(word.partition("=")[0] == part.hooks_option for word in spec.options)
         if has_settings and (sandboxed or not self._has_plugin(agent, terminal_login(context, spec))):
             raise Usage(
@@ -78,6 +83,12 @@ class TerminalJobs:
                 hint="leave it out, or add --there" if sandboxed else "install them first: hivemesh init",
             )
         if not sandboxed and find_executable(program_name(context, agent), context.environment):
+            if not part.takes_hooks and not self._has_plugin(agent, terminal_login(context, spec)):
+                raise Refused(
+                    f"{title_of(agent)} has no hooks on {here}, so no rule would bind it; "
+                    f"there: hivemesh init --agent {agent}",
+                    reason="no_agent",
+                )
             return
         lack = lack_of(context, agent, login=spec.login)
         if lack is not None and lack[0] != "login_over":
@@ -103,6 +114,8 @@ class TerminalJobs:
             if state.sandboxed
             else user_folder(self.context, spec)
         )
+        if not terminal_part(spec.agent).transcript:
+            return state.session or spec.resume
         return state.session if state.session and find_transcript(spec.agent, folder, state.session) else spec.resume
 
     def session_to_write(self, task: Task) -> str:
@@ -195,10 +208,11 @@ class TerminalJobs:
                 spec, resume, hooks, resume_options(spec.agent, resume) if resume else (), first=state.attempt == 1
             )
             program = program_name(context, spec.agent)
+            own_prefix = terminal_part(spec.agent).prefix(spec.model, spec.options)
             folder = os.path.dirname(find_executable(program, context.environment) or "/")
             words, more = under_login_shell(
                 env["SHELL"],
-                [*prefix, *as_login, *in_project, program, *arguments],
+                [*prefix, *as_login, *in_project, *own_prefix, program, *arguments],
                 f"{folder}:{env.get('PATH', os.defpath)}",
             )
             env |= more

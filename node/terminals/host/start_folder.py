@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import NOT_FOUND, MeshError, Refused, Usage
+from node.base.agents.catalog import terminal_part
 from node.base.git.repository import find_repository
 from node.base.messages.tasks import TaskSpec
 from node.hooks.gate.projects.identity import differs, quick_identity
@@ -51,7 +52,7 @@ class Places:
             transcript = await trio.to_thread.run_sync(
                 lambda: find_transcript(terminal.agent, user_folder(self.context, terminal), terminal.resume)
             )
-        if terminal.resume and transcript is None:
+        if terminal.resume and transcript is None and terminal_part(terminal.agent).transcript:
             hint = "a session stays with its login; leave out --login" if terminal.login else "see hivemesh fleet --all"
             where = f" in the login {terminal.login}" * bool(terminal.login)
             raise Usage(

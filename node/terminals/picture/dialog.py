@@ -1,6 +1,8 @@
-"""Finds a dialog of Claude Code or Codex in the picture of a terminal, since many dialogs fire no hook.
+"""Finds an agent's dialog in the picture of a terminal, since many dialogs fire no hook.
 
-Both draw a dialog in place of the input box: indented, with a mark before the selected choice and the keys below. Only
+Copilot CLI and Gemini CLI draw it in a frame, at the end of the picture.
+
+The others draw it in place of the input box: indented, with a mark before the selected choice and the keys below. Only
 the agent itself writes in the first column, so no text in a dialog can pass for its upper edge and hide the rest.
 """
 
@@ -24,6 +26,11 @@ _KEYS = re.compile(
 _RULES = ("\u2500", "\u2594")
 _DASHED = "\u254c"
 _FOOTER_LINES = 2
+_NOTICES = ("\u26a0", "  ")
+"""Starts of the lines of a warning, which Gemini CLI keeps below a dialog."""
+_SIDE, _BOTTOM = "\u2502", "\u2570"
+_FRAMED_CHOICE = re.compile("([\u25cf\u276f ]) {1,2}([0-9]{1,2})\\. +(.*)")
+_INNER_EDGE = re.compile("[\u256d\u2570]?\u2500{9,}[\u256e\u256f]?")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +80,8 @@ def find_dialog(lines: Sequence[str], cursor_y: int, *, cursor_visible: bool) ->
     """Read the dialog from lines with colours; None if the agent shows none."""
     shown = [plain(line).rstrip() for line in lines]
     filled = [y for y, line in enumerate(shown) if line]
+    if framed := _framed_dialog(shown):
+        return framed
     marked = next((y for y in reversed(filled) if _SELECTED.match(shown[y])), None)
     # Codex leaves its hidden cursor anywhere, and its selected choice looks like its input box.
     in_box = cursor_visible or (marked is not None and shown[marked].startswith((_CLAUDE_MARK, "!")))
@@ -86,6 +95,49 @@ def find_dialog(lines: Sequence[str], cursor_y: int, *, cursor_visible: bool) ->
             choices = tuple(_label(shown[y:until]) for y, until in zip(starts, [*starts[1:], end], strict=True))
             return Dialog(_text_above(shown, starts[0]), choices, starts.index(marked))
     return None if footer is None else Dialog(_text_above(shown, footer))
+
+
+def _framed_dialog(shown: Sequence[str]) -> Dialog | None:
+    """Read a numbered menu in a frame, below which nothing else takes keys."""
+    frame: list[str] = []
+    menus: list[Dialog] = []
+    is_last = False
+    for line in (line.removeprefix(" ") for line in shown if line):
+        if line.startswith(_SIDE):
+            frame.append(line[2:].removesuffix(_SIDE).rstrip())
+            is_last = False
+            continue
+        if line.startswith(_BOTTOM) and (menu := _menu_in(frame)):
+            menus.append(menu)
+            is_last = True
+        elif not line.startswith(_NOTICES):
+            is_last = False
+        frame = []
+    if not is_last:
+        return None
+    # With two at once, the keys may go to either, so no choice is offered.
+    return menus[0] if len(menus) == 1 else Dialog("\n\n".join(one.text for one in menus))
+
+
+def _menu_in(lines: Sequence[str]) -> Dialog | None:
+    """Read the content of a frame. The last list counts, since the text above it may look like one."""
+    rows = [_FRAMED_CHOICE.fullmatch(line) for line in lines]
+    first = max((y for y, row in enumerate(rows) if row and row[2] == "1"), default=len(lines))
+    choices: list[str] = []
+    marked = []
+    for line, row in zip(lines[first:], rows[first:], strict=True):
+        if row and int(row[2]) == len(choices) + 1:
+            if row[1] != " ":
+                marked.append(len(choices))
+            choices.append(row[3])
+        elif line.startswith("  "):
+            choices[-1] += f" {line.strip()}"
+        else:
+            break
+    if len(marked) != 1:
+        return None
+    above = (line.removeprefix("? ").strip(_SIDE).rstrip() for line in lines[:first] if not _INNER_EDGE.fullmatch(line))
+    return Dialog(re.sub(r"\n{3,}", "\n\n", "\n".join(above)).strip("\n"), tuple(choices), marked[0])
 
 
 def _unmarked(line: str) -> str:

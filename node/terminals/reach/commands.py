@@ -6,12 +6,9 @@ import re
 from collections.abc import Iterable
 
 from mesh.base.printable import escaped
+from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
+from node.base.agents.registry import get_agent
 from node.tasks.state.terminal_spec import is_session_id
-
-RESUME = {"claude": "--resume", "codex": "resume", "gemini": "--resume", "opencode": "--session"}
-"""Argument with which each agent continues a session."""
-IN_TERMINALS = ("claude", "codex")
-"""Agents that ``new`` starts."""
 
 
 def command_text(words: Iterable[str]) -> str:
@@ -41,10 +38,10 @@ def resume_words(agent: str, session: str, folder: str, machine: str | None, *, 
         machine: Its machine, or None for this one.
         has_terminals: That machine opens terminals for this one.
     """
-    if agent not in RESUME or not is_session_id(session):
+    if agent not in TERMINAL_AGENTS or not is_session_id(session):
         return []
     folder = folder if folder.startswith("/") else ""
-    if has_terminals and agent in IN_TERMINALS:
+    if has_terminals and terminal_part(agent).takes_hooks:  # Any other agent may lack its plugin there.
         where = [machine] if machine else []
         return [
             "hivemesh",
@@ -58,6 +55,10 @@ def resume_words(agent: str, session: str, folder: str, machine: str | None, *, 
             "--attach",
         ]
     line = " && ".join(
-        command_text(words) for words in (*([["cd", folder]] if folder else []), [agent, RESUME[agent], session])
+        command_text(words)
+        for words in (
+            *([["cd", folder]] if folder else []),
+            [get_agent(agent).program, terminal_part(agent).resume_option, session],
+        )
     )
     return ["ssh", "-t", "--", machine, line] if machine else ["sh", "-c", line]

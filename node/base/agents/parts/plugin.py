@@ -169,8 +169,14 @@ def parse_json(data: bytes | None) -> Any:
 
 def read_settings(path: Path) -> Any:
     """Read JSON settings that may have comments; None if they are missing or invalid."""
-    data = read_plain(path, FILE_BYTES_MAX, follow=True) or b""
-    return parse_json(re.sub(rb'(?s)("(?:[^"\\]|\\.)*+"?)|//[^\n]*|/\*.*?(?:\*/|\Z)', rb"\1", data))
+    return parse_settings(read_plain(path, FILE_BYTES_MAX, follow=True) or b"")
+
+
+def parse_settings(data: bytes) -> Any:
+    """Parse JSON that may have comments and trailing commas; None if it is invalid."""
+    text = rb'(?s)("(?:[^"\\]|\\.)*+"?)|'
+    data = re.sub(text + rb"//[^\n]*|/\*.*?(?:\*/|\Z)", rb"\1", data)
+    return parse_json(re.sub(text + rb",(?=\s*+[\]}])", rb"\1", data))
 
 
 def script_plugin(commands: Mapping[str, str], script: str) -> str:

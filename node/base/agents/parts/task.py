@@ -65,6 +65,7 @@ class Launch:
         after_call: Further hooks, by event.
         wait_s: Time to wait for the answer to a permission request.
         trees: Further folders that it may use without asking.
+        given: Folders with the files from outside the tree that the person has sent along.
         writable: Folders that its own sandbox must let it write.
         unprompted: It does a job's step, and needs no permission for its usual tools.
     """
@@ -82,6 +83,7 @@ class Launch:
     after_call: Mapping[str, Handler] = field(default_factory=dict)
     wait_s: float = 60
     trees: Sequence[str] = ()
+    given: Sequence[str] = ()
     writable: Sequence[str] = ()
     unprompted: bool = False
 
@@ -129,10 +131,26 @@ class TaskPart(ABC):
     """It asks for permissions in a task, and takes ``--allow``."""
     usage_in_transcripts: bool = False
     """Its output lacks the model or the tokens of a reply, so the cost is read by its part ``sessions``."""
+    reports_totals: bool = False
+    """Its last event counts the whole conversation, and not only this run."""
+    takes_effort: bool = True
+    """It has an option for ``--effort``."""
+    needs_sandbox: bool = True
+    """In a task it neither asks for permissions nor has a sandbox of its own."""
+    routes: tuple[str, ...] = ()
+    """Regular expressions for further paths that the credential proxy lets it post to; each reply must state usage."""
+    oldest_major: int = 0
+    """If not 0, a program whose ``--version`` begins with a lower number is refused."""
+    unsafe_files: tuple[str, ...] = ()
+    """Files of a project that it cannot be kept from loading, and by which it would run the tree's code."""
     conversation: str
-    """Pattern of a conversation's file below the agent's folder; ``{session}`` stands for its id."""
+    """Pattern of a conversation's file below the agent's folder; ``{session}`` stands for its id or, as
+    ``{session:.8}``, for the id's start.
+    """
     restored: str
     """Path below that folder to which the file is copied for a follow-up."""
+    companions: tuple[str, ...] = ()
+    """Endings that are added to its name for further files of the conversation, such as SQLite's ``-wal``."""
     own_files: tuple[str, ...] = ()
     """Patterns of its state outside that folder, below ``home/`` and ``tmp/``, which is nobody's work."""
 
@@ -142,7 +160,7 @@ class TaskPart(ABC):
 
     @abstractmethod
     def launch(self, launch: Launch) -> Command:
-        """Build the arguments and files for a run without a terminal."""
+        """Build the arguments and files for a run without a terminal; may raise Refused."""
 
     @abstractmethod
     def reader(self) -> Callable[[Any], list[Event]]:
@@ -178,6 +196,8 @@ class TaskPart(ABC):
 class JobPart(TaskPart):
     """The part ``task`` of an agent whose record has ``works_in_jobs``."""
 
+    reports_totals = True
+    needs_sandbox = False
     review_models: tuple[str, str]
     """Models for a reviewer that has the author's agent; the first that is not the author's is taken."""
     model_names: str = ""

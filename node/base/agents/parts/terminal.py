@@ -69,12 +69,14 @@ class Sandbox:
 
 
 class TerminalPart(ABC):
-    """Starts the agent in a terminal, and reads its screen. Only :meth:`arguments` is required."""
+    """Starts the agent in a terminal. Only :meth:`arguments` is required."""
 
     resume_option: str = "--resume"
     """Argument before the id of a session that it continues."""
     transcript: str = ""
     """Pattern of a session's file below the agent's folder, with ``{session}``; empty if it has no file for each."""
+    takes_effort: bool = True
+    """It has an option for ``--effort``; if not, that is refused."""
     takes_hooks: bool = False
     """It takes hooks on its command line, and has :meth:`in_sandbox`. Any other agent needs its installed plugin."""
     hooks_option: str = ""
@@ -86,6 +88,10 @@ class TerminalPart(ABC):
     def arguments(self, start: Start) -> list[str]:
         """Build the words after its program."""
 
+    def prefix(self, model: str, user_options: Sequence[str]) -> list[str]:
+        """Return the words before its program outside a sandbox, such as ``env`` with a variable."""
+        return []
+
     def in_sandbox(self, sandbox: Sandbox) -> Command:
         """Return the further options and the files of its home in a sandbox."""
         raise NotImplementedError
@@ -93,6 +99,11 @@ class TerminalPart(ABC):
     def is_command(self, table: ProcessTable, pid: int, session: str, *, is_orphan: bool) -> bool:
         """Tell a session's command from servers and hooks, among the agent's children and its terminal's orphans."""
         return False
+
+    @property
+    def can_move(self) -> bool:
+        """It has its own :meth:`movable`; unlike a call of that, this imports nothing."""
+        return type(self).movable is not TerminalPart.movable
 
     def movable(self, folders: Sequence[Path]) -> AgentFolders | None:
         """Return the access to its conversations for a move or fork; None if they cannot move."""

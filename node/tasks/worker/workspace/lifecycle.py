@@ -25,7 +25,8 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
-from node.base.agents.catalog import GATE, KNOWN, QUESTIONS
+from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS
+from node.base.agents.registry import get_agent
 from node.base.messages.output import LeftOutput, LeftPath
 from node.base.system.cache import remove_aside
 from node.base.system.files import opened_folder, read_inner
@@ -78,7 +79,7 @@ _CACHES = (
     ".npm/_cacache",
 )
 """Folders of the home that last, beside those of the installers and of ``tasks.keep``. Logins and settings never do."""
-_AGENTS_OWN = (GATE, QUESTIONS, *(agent.folder for agent in KNOWN.values()))
+_AGENTS_OWN = (GATE, QUESTIONS, *(get_agent(name).folder for name in TASK_AGENTS))
 _BUILD_OUTPUT = re.compile(r"\.(o|a|so|obj|class)$|(^|/)(node_modules|target|build)/")
 _KILLED_CODE = 137
 _POLL_S = 0.02

@@ -1,0 +1,93 @@
+"""Gemini CLI in a task, with an API key.
+
+It reads its settings before ``--skip-trust`` takes effect, so it drops those of the tree with their hooks and servers.
+That is observed and not promised, so a test checks it.
+"""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from node.base.agents.credentials import Login, LoginSource, key_of, read_login_file
+from node.base.agents.gemini.output import Reader
+from node.base.agents.parts.task import Command, Launch, TaskPart
+from node.base.agents.registry import plugin_of
+from node.base.agents.task_events import Event
+
+if TYPE_CHECKING:
+    from node.base.agents.config import ConfigFormat
+
+_PROJECT = "task"
+"""Name of the folder with its chats, which it would derive from the tree's name."""
+_SETTINGS = {
+    "security": {"auth": {"selectedType": "gemini-api-key"}, "folderTrust": {"enabled": True}},
+    "privacy": {"usageStatisticsEnabled": False},
+    "general": {"enableAutoUpdate": False, "enableAutoUpdateNotification": False},
+    "advanced": {"ignoreLocalEnv": True},
+}
+_ASSIGNMENT = re.compile(r"""^[ \t]*(?:export )?(\w+)[ \t]*=[ \t]*["']?([^\s"'#\0]*)""", re.M)
+
+
+class _Task(TaskPart):
+    keys = (("GEMINI_API_KEY", "GEMINI_API_KEY"),)
+    address = "GOOGLE_GEMINI_BASE_URL"
+    server = "https://generativelanguage.googleapis.com"
+    usage_in_transcripts = True
+    takes_effort = False
+    routes = (r"/v1(beta)?/models/[\w.-]+:(streamG|g)enerateContent",)
+    unsafe_files = (".gemini/.env",)
+    conversation = f"tmp/{_PROJECT}/chats/session-*-{{session:.8}}.jsonl"
+    restored = f"tmp/{_PROJECT}/chats/session-2026-01-01T00-00-{{session:.8}}.jsonl"
+    own_files = ("tmp/gemini-*",)
+
+    def login(self, source: LoginSource) -> Login:
+        data = read_login_file(source.folder, ".env") or read_login_file(source.home, ".env")
+        stored = dict(_ASSIGNMENT.findall(data.decode("utf-8-sig", "replace")))
+        if key := key_of(self.keys, self.address, {**stored, **source.environ}):
+            return Login(env=key)
+        return Login(why_not="tasks need an API key; put GEMINI_API_KEY=KEY into ~/.gemini/.env there")
+
+    def launch(self, launch: Launch) -> Command:
+        words = ["--approval-mode=yolo", "--skip-trust", "--output-format=stream-json"]
+        words += [f"--model={launch.spec.model}"] if launch.spec.model else []
+        words += [f"--resume={launch.resume}"] if launch.resume else []
+        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
+        settings = {**_SETTINGS, "context": {"includeDirectories": [*launch.trees, *launch.given]}}
+        files[".gemini/settings.json"] = json.dumps(settings).encode()
+        files[".gemini/projects.json"] = json.dumps({"projects": {launch.start: _PROJECT}}).encode()
+        return Command(words, files)
+
+    def environment(self, temporary: str) -> dict[str, str]:
+        # A relaunched process would inherit the trust, and so load the tree's settings.
+        return {"GEMINI_CLI_NO_RELAUNCH": "true", "GEMINI_CLI_TRUST_WORKSPACE": ""}
+
+    def reader(self) -> Callable[[Any], list[Event]]:
+        return Reader().read_line
+
+    def config(self) -> ConfigFormat:
+        from node.base.agents.plain_config import PERMISSIONS, PlainConfig
+
+        return PlainConfig(
+            folder=".gemini",
+            instructions="GEMINI.md",
+            project_instructions=("GEMINI.md",),
+            reads_tree=True,
+            settings=("settings.json",),
+            project_settings=(".gemini/settings.json",),
+            project_folder=".gemini",
+            model=("model", "name"),
+            permissions=("tools.allowed", "tools.exclude", "tools.core", "policyPaths"),
+            ignored=("ui", "ide", "general", "privacy", "telemetry", "security.auth", "security.folderTrust"),
+            others={
+                "policies": PERMISSIONS,
+                "extensions": "the plugins in",
+                **dict.fromkeys(("agents", "commands"), "the subagents and commands in"),
+            },
+            locked=(".gemini/settings.json", ".gemini/extensions"),
+        ).as_format()
+
+
+PART = _Task()

@@ -1,0 +1,84 @@
+"""opencode 2 in a task, with one provider. Version 1 runs the tree's plugins whatever it is told, so it is refused."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Callable
+from typing import TYPE_CHECKING, Any
+
+from mesh.base.errors import Refused
+from node.base.agents.credentials import Login, LoginSource
+from node.base.agents.opencode.login import ADDRESS, KEY, SETTINGS_FILES, USUAL_KEYS, find_login
+from node.base.agents.opencode.output import Reader
+from node.base.agents.parts.task import Command, Launch, TaskPart
+from node.base.agents.registry import plugin_of
+from node.base.agents.task_events import Event
+
+if TYPE_CHECKING:
+    from node.base.agents.config import ConfigFormat
+
+_FOLDER = ".config/opencode"
+
+
+class _Task(TaskPart):
+    keys = tuple((variable, KEY) for variable in USUAL_KEYS.values())
+    address = ADDRESS
+    usage_in_transcripts = True
+    routes = ("/chat/completions", "/messages", r"/models/[\w.-]+:(streamG|g)enerateContent")
+    oldest_major = 2
+    conversation = "opencode.db"
+    restored = conversation
+    companions = ("-wal",)
+    own_files = (f"home/{_FOLDER}", "tmp/opencode*")
+
+    def login(self, source: LoginSource) -> Login:
+        return find_login(source)
+
+    def works_with_placeholders(self, login: Login) -> bool:
+        return ADDRESS in login.env
+
+    def launch(self, launch: Launch) -> Command:
+        spec, provider = launch.spec, launch.login.settings["name"]
+        # Without a model it could choose a free one, and send the code to a provider that the person does not use.
+        if not spec.model.startswith(f"{provider}/"):
+            raise Refused(
+                f"opencode's tasks on that machine use the provider {provider}; add --model {provider}/MODEL",
+                reason="no_login",
+            )
+        model = f"{spec.model}#{spec.effort}" if spec.effort else spec.model
+        words = ["run", "--standalone", "--auto", "--format=json", f"--model={model}", "--title=task"]
+        words += [f"--session={launch.resume}"] if launch.resume else []
+        files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
+        files[f"{_FOLDER}/opencode.json"] = json.dumps(launch.login.settings["config"]).encode()
+        return Command(words, files)
+
+    def environment(self, temporary: str) -> dict[str, str]:
+        return {f"OPENCODE_DISABLE_{what}": "1" for what in ("PROJECT_CONFIG", "AUTOUPDATE")}
+
+    def reader(self) -> Callable[[Any], list[Event]]:
+        return Reader().read_line
+
+    def config(self) -> ConfigFormat:
+        from node.base.agents.plain_config import PlainConfig
+
+        names = ("opencode.json", "opencode.jsonc")
+        return PlainConfig(
+            folder=_FOLDER,
+            instructions="AGENTS.md",
+            project_instructions=("AGENTS.md",),
+            reads_tree=False,
+            settings=SETTINGS_FILES,
+            project_settings=(*names, *(f".opencode/{name}" for name in names)),
+            project_folder=".opencode",
+            model=("model",),
+            permissions=("permission", "permissions", "tools"),
+            ignored=("provider", "providers", "theme", "keybinds", "tui", "autoupdate", "share", "server"),
+            others={
+                **dict.fromkeys(("plugin", "plugins", "tool", "tools"), "the plugins in"),
+                **dict.fromkeys(("agent", "agents", "command", "commands"), "the subagents and commands in"),
+            },
+            locked=(_FOLDER,),
+        ).as_format()
+
+
+PART = _Task()
