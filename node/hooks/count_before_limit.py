@@ -75,9 +75,9 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
         stored = read_brakes(gate_dir, LIMITS) or {}
         last = stored.get("counted", {}).get(f"{agent} {session}", {})
         # The replies of a sub-agent are in a file of its own, so the session's transcript does not grow with them.
-        is_current = (
-            not report["subagent"] and last.get("size") == size and time.time_ns() // 1_000_000 < stored["until_ms"]
-        )
+        # Without a transcript's size, nothing shows that the session has not gone on.
+        is_unchanged = not report["subagent"] and size >= 0 and last.get("size") == size
+        is_current = is_unchanged and time.time_ns() // 1_000_000 < stored["until_ms"]
         reached, counted = stored_standing(stored, agent, session, project, lines), last["lines"] if is_current else ()
     return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
 

@@ -50,7 +50,7 @@ def text_of(fields: Mapping[str, Any], *names: str) -> str:
     return next((value for name in names if isinstance(value := fields.get(name), str)), "")
 
 
-def recognise_agent(fields: Mapping[str, Any]) -> str:
+def recognise_agent(fields: dict[str, Any]) -> str:
     """Name the agent that wrote a hook's input; the environment cannot tell, because one agent may have started
     another.
     """

@@ -15,7 +15,9 @@ from typing import Any
 from unittest import mock
 
 from mesh.base import known_secrets
+from node.base.agents.abilities import ABILITIES, abilities_of
 from node.base.agents.all_records import guarded_paths
+from node.base.agents.registry import all_agents
 from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
 from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
@@ -270,7 +272,15 @@ def slash_commands() -> Iterator[str]:
     yield table(("command", "what it does"), rows)
 
 
+def abilities() -> Iterator[str]:
+    able = {agent: can for agent in all_agents() if any((can := abilities_of(agent)).values())}
+    rows = [("is tested with", *(", ".join(agent.tested) for agent in able))]
+    rows += [(about, *("yes" if can[name] else "no" for can in able.values())) for name, about in ABILITIES.items()]
+    yield table(("HiveMesh", *(agent.title for agent in able)), rows)
+
+
 BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
+    "agents.md": (abilities,),
     "commands.md": (commands,),
     "dangers.md": (dangers, danger_paths, danger_patterns),
     "http.md": (routes,),

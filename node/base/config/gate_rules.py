@@ -16,6 +16,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
+from node.base.agents.registry import NAMES, find_agent, one_of
 
 LINE_CHARS_MAX = 2000
 """Characters of a rule; a longer line is invalid."""
@@ -95,7 +96,8 @@ _FORMS = {
         "a project's name as `hivemesh fleet` shows it, or the whole name of its folder",
     ),
     "role": (r"[a-z][a-z0-9_-]{0,31}", "a role's name without its project, such as reviewer"),
-    "agent": ("claude|codex|gemini|opencode", "claude, codex, gemini or opencode"),
+    # Any name, so that a repository's line for an agent of a later version does not make every call ask.
+    "agent": ("[a-z]{1,16}", f"an agent's name, such as {one_of(NAMES[:3])}"),
     "inbox": (
         "any|permission|question|task|proposal|problem|gate",
         "any, permission, question, task, proposal, problem or gate",
@@ -338,8 +340,14 @@ def _check_limit(pairs: dict[str, str]) -> None:
         raise ValueError("the project of a limit is one name, without *")
     if "agent" in pairs and "quota" not in pairs and pairs["per"] not in ("session", "task"):
         raise ValueError("agent= goes only with quota=, per=session or per=task")
-    if pairs.get("agent", "claude") not in ("claude", "codex"):
-        raise ValueError("only claude and codex have a gate that can keep a limit")
+
+
+def is_too_new_for_0_3(rule: Rule) -> bool:
+    """Tell whether HiveMesh 0.3.0 takes a line for invalid because of the agent that it names."""
+    if "agent" not in rule.pairs:
+        return False
+    known = agent.in_0_3 if (agent := find_agent(rule.pairs["agent"])) else ""
+    return known != "hooks" if rule.action == "limit" else not known
 
 
 def _check_when(pairs: dict[str, str]) -> None:

@@ -269,7 +269,7 @@ def _project(text: str, value: str) -> str:
 
 def _agent(text: str, value: str) -> str:
     if not re.fullmatch(r"[a-z0-9_-]{1,32}", value):
-        raise _bad(text, "agent must be none (for a command), claude or codex")
+        raise _bad(text, "agent must be none (for a command) or an agent's name")
     return "" if value == NONE else value
 
 

@@ -11,6 +11,7 @@ from mesh.base.errors import Usage
 from node.base.agents.registry import names_with
 from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.home.lock import lock_holder
+from node.cli.agents.coverage import print_coverage
 from node.cli.agents.everywhere import Machines, ask_machines, print_reach, shared_lines, widening_command
 from node.cli.agents.rules import add_rule, remove_own_rule, warn_unprotected, widen
 from node.cli.amounts import typed_usd
@@ -79,6 +80,8 @@ def _limit(arguments: argparse.Namespace, console: Console) -> int:
     for line in (line for line in limits if line not in shared):
         console.note("one limit is set only on this machine; to bind all:")
         console.note(f"  {widening_command(console, line)}", quotes=True)
+    if added:
+        print_coverage(console)
     if rows:
         warn_unprotected(console)
         if lock_holder(console.home) is None:

@@ -81,7 +81,7 @@ def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
         )
     except (OSError, ValueError, subprocess.SubprocessError, MeshError):
         return Problem(f"the hook in {path} does not run, so no rule holds", UPGRADE)
-    reason = _refusal_in(plugin.agent, done.stdout)
+    reason = refusal_in(plugin.agent, done.stdout)
     if done.returncode or not reason:
         return Problem(f"the hook in {path} lets a force push pass", UPGRADE)
     return (
@@ -91,7 +91,7 @@ def probe_hook(plugin: Plugin, environ: Mapping[str, str]) -> Problem | None:
     )
 
 
-def _refusal_in(agent: str, printed: bytes) -> str:
+def refusal_in(agent: str, printed: bytes) -> str:
     """Return the reason in a hook's output, if that is exactly the agent's form of a denial or question."""
     reply, hook = parse_json(printed), hook_of(agent)
     values = [reply]

@@ -27,11 +27,11 @@ _WORDS = {
     NO_HOOKS: ("no hooks for sessions started by hand: {}", ADD_LOGINS),
     BROKEN_HOOKS: ("the hooks of {} do not work", "hivemesh doctor"),
     UNGUARDED: ("session {} runs without hooks; restart it", None),
-    OTHER_AGENT: ("{} takes no hooks; use Claude Code or Codex", None),
+    OTHER_AGENT: ("{} takes no hooks of HiveMesh", None),
     COMMAND: ("task {} runs an agent without hooks; use delegate for it", None),
     OUTDATED: ("the rules for {} cannot be written", "hivemesh doctor"),
     UNCOUNTED: ("limits count the login {} only after a restart of HiveMesh", RESTART),
-    SWITCHED_OFF: ("a file in .claude of {} has disableAllHooks; remove that key", None),
+    SWITCHED_OFF: ("the settings of {} switch the hooks off", "hivemesh status"),
     UNCHECKED: ("its hooks could not be checked yet", "hivemesh doctor"),
     UNREPORTED: (
         "it runs 0.3.0, which gives no new rule to running tasks or sandboxed terminals, and may lack hooks",

@@ -16,7 +16,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Member
-from node.base.config.gate_rules import parse_rule_untrusted
+from node.base.config.gate_rules import is_too_new_for_0_3, parse_rule_untrusted
 from node.base.config.live import LiveSettings
 from node.base.config.shared_rules import SharedRules, changed, short_hash, store_shared
 from node.base.journal.journal import Journal
@@ -223,6 +223,8 @@ class Everywhere:
         self, lines: Sequence[str], ended: Collection[str], *, is_change: bool = True
     ) -> list[dict[str, object]]:
         me, wanted = self.pages.directory.me, [self.state.ids_of(line) for line in lines]
+        names_new_agent = any(is_too_new_for_0_3(parse_rule_untrusted(line)) for line in lines)
+        needed = REPORT_REVISION if names_new_agent else EVERYWHERE_REVISION
         found = [_machine_json(me, "bound") | _enforcement_json(me, self._own_gaps(), is_here=True)]
         for member in sorted(self.others(), key=lambda one: one.name):
             theirs = self._published.get(member.node, Told())
@@ -231,7 +233,7 @@ class Everywhere:
             lacking = [ids for ids in wanted if theirs.lines.keys().isdisjoint(ids)]
             gaps = self._gaps_of(member)
             is_behind = bool(lacking) or left != kept or (bool(lines) and gaps is None)
-            if self.is_before(member.node, EVERYWHERE_REVISION):
+            if self.is_before(member.node, needed):
                 state = "too_old"
             elif lacking and me.roles.isdisjoint(roles_for(BRAKE)):
                 state = "refused"

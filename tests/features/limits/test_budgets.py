@@ -139,5 +139,5 @@ def test_a_login_that_is_not_counted_yet_and_a_folder_without_hooks_are_named(tm
         assert "the login .claude-work only after a restart" in said
         (settings := repository(node, "quiet") / ".claude").mkdir()
         (settings / "settings.local.json").write_text('{"disableAllHooks": true}')
-        assert "of quiet has disableAllHooks" in node.run("rule", "add", "deny tool=Write", cwd=settings.parent).err
+        assert "of quiet switch the hooks off" in node.run("rule", "add", "deny tool=Write", cwd=settings.parent).err
         assert "settings.local.json switches off" in str(node.ask("status")["warnings"])

@@ -9,7 +9,7 @@ class _Codex(Agent):
     program = "codex"
     install = "npm install -g @openai/codex"
     tested = ("0.171.0", "0.177.3")
-    since = "0.1.0"
+    in_0_3 = "hooks"
     marks = ("CODEX_SANDBOX", "CODEX_THREAD_ID")
     folder = ".codex"
     folder_variable = "CODEX_HOME"

@@ -13,12 +13,13 @@ class _Copilot(Agent):
     folder = ".copilot"
     folder_variable = "COPILOT_HOME"
     secret_files = ("config.json",)
+    folder_settings = ("hooks", "hivemesh", "settings.json", "mcp-config.json", "extensions", "installed-plugins")
     settings_paths = (
-        "~/.copilot/hooks",
-        "~/.copilot/settings.json",
-        "~/.copilot/mcp-config.json",
+        *(f"~/.copilot/{name}" for name in folder_settings),
         "**/.github/hooks/*.json",
+        "**/.github/copilot/settings*.json",
     )
+    settings_commands = ("copilot plugin|mcp install|add",)
     instruction_files = ("AGENTS.md", "copilot-instructions.md")
     project_paths = (
         ".github/hooks/",

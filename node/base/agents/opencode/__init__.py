@@ -9,14 +9,21 @@ class _Opencode(Agent):
     program = "opencode"
     install = "npm install -g @opencode/cli"
     tested = ("1.19.5", "2.2.5")
-    since = "0.1.0"
+    in_0_3 = "name"
     marks = ("OPENCODE",)
     folder = ".local/share/opencode"
     folder_variable = "XDG_DATA_HOME"
     folder_in_variable = "opencode"
     variable_prefixes = ("OPENCODE",)
     secret_files = ("auth.json", "mcp-auth.json", "opencode.db", "opencode.db-wal")
-    settings_paths = ("~/.config/opencode", "**/.opencode/plugin*")
+    settings_paths = (
+        "~/.config/opencode",
+        "**/.opencode/plugin*",
+        "**/opencode.json*",
+        "**/opencode/plugins/hivemesh.js",
+    )
+    settings_commands = ("opencode mcp|plugin add|remove",)
+    hookless_commands = ("opencode --pure",)
     instruction_files = ("AGENTS.md",)
     project_paths = (".opencode/", "opencode.json*")
 

@@ -11,7 +11,7 @@ from difflib import get_close_matches
 from typing import NamedTuple
 from unicodedata import category
 
-from node.base.agents.registry import NAMES
+from node.base.agents.registry import NAMES, names_with, refusal
 from node.base.config.gate_rules import InvalidRule, Rule, format_rule, lacks_program, parse_rule_untrusted
 from node.hooks.gate.call import tool_name
 from node.hooks.gate.patterns import WITH_SUBCOMMAND
@@ -287,11 +287,11 @@ _READERS = {
 def _impossible(rule: Rule) -> Unmatched | None:
     """Find conditions that no call meets together."""
     pairs, tool = rule.pairs, rule.pairs.get("tool", "")
+    if "agent" in pairs and pairs["agent"] not in (NAMES if rule.action == "when" else names_with("hook")):
+        return Unmatched(refusal(pairs["agent"], "hook"), [])
     if rule.action in ("when", "limit"):
         return None
     others = {name: value for name, value in pairs.items() if name != "tool"}
-    if pairs.get("agent") in ("gemini", "opencode"):
-        return Unmatched("only claude and codex have hooks that can keep a rule", [])
     if tool in (*WITH_SUBCOMMAND, "rm", "curl", "wget", "ssh", "sudo", "make"):
         return Unmatched(
             f"{tool} is a program, not a tool of an agent",

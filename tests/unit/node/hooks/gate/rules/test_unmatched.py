@@ -164,7 +164,8 @@ def test_a_line_that_denies_nothing_is_found_with_lines_that_do(
 @pytest.mark.parametrize(
     "line",
     [
-        "deny tool=Bash agent=gemini",
+        "deny tool=Bash agent=cursor",
+        "deny tool=Bash agent=later",
         "ask tool=Bash cost_usd=5 cost_usd_below=3",
         "allow command=make not_branch=main,master",
     ],
