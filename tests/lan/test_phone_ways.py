@@ -77,7 +77,6 @@ def pair(laptop: Host, page: Page, authority_log: Path) -> str:
         terminal.until("waiting for the phone", 90)
         page.open(url := re.search(r"https://\S+#code=\S+", terminal.text)[0])
         assert terminal.end() == 0
-    print(terminal.text)
     assert "warning" not in terminal.text
     assert "GET /dir" in authority_log.read_text()
     return url
@@ -115,7 +114,7 @@ def use_from_afar(page: Page, agents: Agents, laptop: Host, mini: Host, vps: Hos
     page.go("sessions")
     page.click("a.session")
     page.click(".detail button", "Stop")
-    until("the session is paused", lambda: "pause" in page.text(".outcome").lower() if page.has(".outcome") else False)
+    page.find(".detail button", "Resume")
     agents.models.release("stopped")
     claude.wait("paused")
     assert not (shop / "never").exists()

@@ -85,7 +85,7 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("--webhook and --content need --push URL")
     asked = {"name": arguments.name, **dict.fromkeys(consents, True)}
     may_ask = console.may_ask() and console.is_typed() and not console.yes
-    if way or may_ask:
+    if way or (may_ask and not arguments.is_old_spelling):
         asked |= _agree(console, way, may_ask=may_ask, may_say=arguments.say)
     return _pair(console, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
 

@@ -14,11 +14,13 @@ from ipaddress import ip_address
 from typing import Any
 from urllib.parse import urlsplit
 
-import josepy
 from acme import challenges, client, crypto_util, errors, messages
 from cryptography import x509
 from cryptography.hazmat.primitives.asymmetric import ec
 from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption, PrivateFormat
+from josepy.errors import Error as JoseError
+from josepy.jwa import ES256
+from josepy.jwk import JWK, JWKEC
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
@@ -34,7 +36,7 @@ DETAIL_CHARS_MAX = 400
 IP_PROFILE = "shortlived"
 """The only profile under which Let's Encrypt certifies IP addresses."""
 # The library passes on whatever an unexpected reply causes.
-_BAD_REPLY = (errors.Error, josepy.Error, x509.ExtensionNotFound, ValueError, LookupError, TypeError, AttributeError)
+_BAD_REPLY = (errors.Error, JoseError, x509.ExtensionNotFound, ValueError, LookupError, TypeError, AttributeError)
 
 
 def new_key() -> bytes:
@@ -59,7 +61,7 @@ class AcmeClient:
         """Accept the authority's terms and get a certificate; returns its chain and its new key in PEM format."""
         key, deadline = new_key(), datetime.now() + timedelta(seconds=ORDER_S)
         with self._connect() as acme:
-            acme.net.key = account = josepy.JWKEC.load(account_key)
+            acme.net.key = account = JWKEC.load(account_key)
             try:
                 acme.new_account(messages.NewRegistration.from_data(terms_of_service_agreed=True))
             except errors.ConflictError as exists:
@@ -75,7 +77,7 @@ class AcmeClient:
             advised, _ = acme.renewal_time(chain)
         return None if advised is None else int(1000 * advised.timestamp())
 
-    def _authorize(self, acme: client.ClientV2, account: josepy.JWK, authorization: Any, deadline: datetime) -> None:
+    def _authorize(self, acme: client.ClientV2, account: JWK, authorization: Any, deadline: datetime) -> None:
         if authorization.body.status == messages.STATUS_PENDING:
             offered = [one for one in authorization.body.challenges if isinstance(one.chall, challenges.HTTP01)]
             if not offered:
@@ -100,9 +102,7 @@ class AcmeClient:
     @contextmanager
     def _connect(self) -> Iterator[client.ClientV2]:
         roots: Any = os.environ.get("SSL_CERT_FILE") or True
-        net = client.ClientNetwork(
-            alg=josepy.ES256, verify_ssl=roots, user_agent=f"hivemesh/{VERSION}", timeout=REQUEST_S
-        )
+        net = client.ClientNetwork(alg=ES256, verify_ssl=roots, user_agent=f"hivemesh/{VERSION}", timeout=REQUEST_S)
         net.session.hooks["response"].append(self._note_wait)
         try:
             with net.session:
