@@ -15,6 +15,7 @@ from node.base.peers.purposes import PURPOSE_SPEND
 from node.base.peers.record_readers import make_brake_sealer
 from node.base.storage.databases import open_database
 from node.base.supervisor import Supervisor, run_supervised
+from node.hooks.feature import HOOKS
 from node.hooks.gate.projects.clones import restricted_by_name
 from node.limits.spend.handlers import SpendHandlers
 from node.limits.spend.ledger import FleetLedger
@@ -50,6 +51,7 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     exchange = Exchange(ledger, node.replica, node.channels, make_brake_sealer(node.keyring, node.replica))
     handlers = SpendHandlers(ledger, exchange, node.replica, node.get(WATCHER))
     node.get(WATCHER).on_read.append(ledger.wake)
+    node.get(HOOKS).observe(ledger.observe)
     ledger.unheard = exchange.unheard
     sandboxes = SandboxMeter(ledger, node.get(TERMINALS), node.get(WATCHER))
     of_tasks = TaskSessions(node.get(TASKS).context, ledger, node.get(WATCHER))

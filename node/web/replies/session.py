@@ -55,7 +55,7 @@ class Session(TypedDict):
     node: Annotated[str, "The id of the session's machine."]
     name: Annotated[str, "The name of the session's machine."]
     session: Annotated[str | None, "The id that the agent gave the session. Null for a terminal without a session."]
-    agent: Annotated[str, "`claude`, `codex`, `gemini`, `opencode` or `shell`."]
+    agent: Annotated[str, "`claude`, `codex`, the name of another agent, or `shell`."]
     title: Annotated[str | None, "The session's title."]
     project: Annotated[str | None, "The project in which the session began."]
     cwd: Annotated[str | None, "The latest working directory, without account names."]

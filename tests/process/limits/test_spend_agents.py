@@ -50,3 +50,16 @@ def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(s
     cost = sum(one["cost_usd"] for one in tasks)
     assert cost > 0
     until("their cost counts", lambda: used(laptop)["total_usd"] - before["total_usd"] == pytest.approx(cost, abs=5e-6))
+
+
+@needs("claude")
+def test_the_conversation_of_a_task_does_not_show_the_value_of_a_variable(scene: Scene) -> None:  # noqa: F811
+    laptop, mini, _, shop = scene
+    mini.run("config", "add", "tasks.env", "FRUIT")
+    laptop.environ["FRUIT"] = "gooseberry"
+    options = "--agent", "claude", "--allow", "Bash", "--env", "FRUIT", "--detach"
+    task = laptop.ask("delegate", "mini", *options, "Peel.\nDO printenv FRUIT\nSAY done", cwd=shop)["task"]
+    laptop.run("wait", task)
+    assert any("gooseberry" in path.read_text() for path in mini.home.glob("tasks/*/conversation"))
+    shown = laptop.run("session", "show", task, "--turns", "--json").out
+    assert ("Peel." in shown, "gooseberry" in shown) == (True, False)

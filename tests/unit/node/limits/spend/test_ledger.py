@@ -14,6 +14,8 @@ from mesh.base.names import project_from
 from node.base.agents import price_list
 from node.base.agents.pricing import PRICES, ModelTotal, parse_prices_untrusted
 from node.base.agents.task_events import ModelReply
+from node.base.messages.spend import UNRECORDED
+from node.hooks.event import HookEvent
 from node.limits.spend import store
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import DISTRUST_S, Calendar
@@ -23,6 +25,7 @@ from node.limits.spend.task_meter import TaskTally
 from node.sessions.transcripts import store as sessions_store
 from node.sessions.transcripts.sandbox_home import read_home
 from node.sessions.transcripts.token_usage import SLOT_MS
+from node.sessions.transcripts.transcript_state import TranscriptState
 from node.sessions.watcher import Watcher
 from tests.fakes.transcripts import Claude, Codex, claude_usage, compact
 
@@ -479,3 +482,30 @@ async def test_the_running_total_of_a_fork_is_incomplete(tmp_path, more):
             path = one.folder / f"codex/sessions/2026/11/25/rollout-{meta['id']}.jsonl"
             write_lines(path, {"type": "session_meta", "payload": meta}, *lines)
             assert (await one.count()).unpriced == marks
+
+
+async def test_an_agent_without_transcripts_is_listed_by_its_hook_and_makes_the_sums_incomplete(here, there):
+    pasted = '<pasted_content id="cabc">\nFix the tax\n</pasted_content id="cabc">'
+    for name, text in (("UserPromptSubmit", pasted), ("Stop", "fixed")):
+        event = HookEvent("acme", name, "s", NOON_MS, cwd="/srv/api", text=text)
+        here.watcher.observe(event)
+        here.ledger.observe(event)
+    await here.count()
+    (body,) = (state.body for state in here.watcher.listed())
+    assert (body.status, body.title, body.last_words, body.cost_micro) == ("your_turn", "Fix the tax", "fixed", None)
+    await there.hear(here)
+    assert there.ledger.period("day", "api").unpriced == (UNRECORDED,)
+
+
+async def test_a_sandbox_cannot_take_the_place_of_a_session_outside(here):
+    made = Claude("written", at_ms=NOON_MS)
+    made.prompt("mine")
+    here.watcher.observe(HookEvent("claude", "UserPromptSubmit", "heard", NOON_MS, cwd="/srv/api", text="mine"))
+    await here.count(made)
+    seen = TranscriptState(cwd="/tree/api", title="of the sandbox", turns=1)
+    for name in ("written", "heard", "own", "made-up"):
+        stored = sessions_store.StoredSession("claude", name, seen, (), NOON_MS, 0, 0, False, sandboxed=True)
+        here.watcher.show_sandboxed(stored, is_current=name != "made-up")
+    await here.count()
+    titles = {state.body.session: state.body.title for state in here.watcher.listed()}
+    assert titles == {"written": "mine", "heard": "mine", "own": "of the sandbox"}
