@@ -17,7 +17,6 @@ from textual.containers import Container
 from textual.widget import Widget
 
 from mesh.base.errors import MeshError
-from node.base.operations.unheard import away_names
 from node.cli.console import shown
 from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts, window_title
@@ -333,9 +332,7 @@ class FleetApp(App[None], inherit_bindings=False):
         if self.pane is not None:
             return
         if entry is None or entry.kind == "group":
-            self.inspector.show(
-                overview_lines(entry, self.sidebar.entries, self.view, size[0], away_names(self.state.peers))
-            )
+            self.inspector.show(overview_lines(entry, self.sidebar.entries, self.view, size[0], self.state))
             return
         preview = self._preview_lines if has_preview else None
         self.inspector.show(inspector_lines(entry, self.state, preview, size, self._now(), low=self._overview))

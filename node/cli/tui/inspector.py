@@ -4,15 +4,16 @@ figures, and its conversation, picture or output.
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import accumulate, zip_longest
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
-from node.base.operations.unheard import unheard_note
+from node.base.operations.unheard import away_names, unheard_note
 from node.cli.console import age, counted, shown
-from node.cli.sessions.fleet_table import context_text, cost_text, status_of, tokens_used, totals_line
+from node.cli.sessions.fleet_table import context_text, cost_text, status_of, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
 from node.cli.tasks import task_report
@@ -171,11 +172,11 @@ def _fields(entry: Entry, state: FleetState, now_s: float) -> Iterable[Field]:
 
 
 def overview_lines(
-    group: Entry | None, listed: Sequence[Entry], view: View, columns: int, away: Sequence[str]
+    group: Entry | None, listed: Sequence[Entry], view: View, columns: int, state: FleetState
 ) -> list[Line]:
     """Format a group, or say what to do with an empty list, unless some machines are away."""
     if group is None:
-        empty = shown(unheard_note(away, "sessions")) or (
+        empty = shown(unheard_note(away_names(state.peers), "sessions")) or (
             "No sessions yet.\n\nn opens a terminal with a shell or an agent.\nD hands a prompt to another machine, "
             "! a command.\nG starts a job from a goal.\n\nAgents that you start elsewhere appear by themselves."
         )
@@ -184,25 +185,26 @@ def overview_lines(
             for part in folded("Nothing matches; z clears the filters." if view.filtered else empty, columns)
         ]
     below = [entry for entry in listed if entry.parent == group.key]
-    sessions = [entry.row for entry in below if entry.kind == "session"]
+    statuses = Counter(in_words(status_of(entry.row)) for entry in below if entry.kind == "session")
     total = (
         f"{group.hidden} folded away"
         if group.hidden
-        else in_words(totals_line(sessions))
+        else ", ".join(f"{status}: {count}" for status, count in statuses.items())
         or counted(len(below), {"group/jobs": "job", "group/tasks": "task"}.get(group.key, "item"))
     )
     return [
         spread([(group.name, "bold")], [(group.aside, "cyan")], columns),
         (),
         *(((part, ""),) for part in folded(total, columns)),
-        *(line for entry in below[:MEMBERS_MAX] for line in _member_lines(entry, columns)),
+        *(line for entry in below[:MEMBERS_MAX] for line in _member_lines(entry, state, columns)),
     ]
 
 
-def _member_lines(entry: Entry, columns: int) -> list[Line]:
+def _member_lines(entry: Entry, state: FleetState, columns: int) -> list[Line]:
     """Format an entry of the chosen group: its whole name, and what it asks, does or has said."""
     row = entry.row
-    about = row.get("waiting_for") or row.get("doing") or row.get("last_words") or entry.aside
+    asked = next((item.get("summary") for item in state.items_of(row)), None) if entry.kind == "session" else None
+    about = asked or row.get("waiting_for") or row.get("doing") or row.get("last_words") or entry.aside
     return [
         (),
         spread([glyph_of(entry), (" " + entry.name, "")], [("".join(figures(row)[:1]), "dim")], columns),

@@ -28,7 +28,7 @@ def test_no_status_of_a_session_or_task_is_shown_as_an_identifier():
         for entry in (listed := entries(state, view, NOW_S, 600)):
             lines += entry_lines(entry, 60, NOW_S)
             if entry.kind == "group":
-                lines += overview_lines(entry, listed, view, 120, ())
+                lines += overview_lines(entry, listed, view, 120, state)
             else:
                 lines += inspector_lines(entry, state, None, (120, 48), NOW_S)
     text = " ".join(part for line in lines for part, _ in line)
