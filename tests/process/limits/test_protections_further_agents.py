@@ -1,0 +1,138 @@
+"""Each agent of ``RECIPES``, started by hand on ``mini``, under the protections that are typed on ``laptop``."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from concurrent.futures import ThreadPoolExecutor
+from pathlib import Path
+from typing import NamedTuple
+
+import pytest
+
+from node.base.agents.registry import get_agent
+from tests.fakes import agents as rig
+from tests.fakes.agents import Agents, needs, open_agent
+from tests.fakes.recipes import RECIPES
+from tests.process.limits.test_protections import TABLE
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import answer, name_answerers, verb
+
+pytestmark = needs("tmux", *(recipe.program for recipe in RECIPES.values()))
+RUN_S = 180
+LESSON = "Releases of this shop are made on Tuesdays."
+
+
+class Site(NamedTuple):
+    laptop: Node
+    mini: Node
+    agents: Agents
+    shop: Path
+
+    def session(self, status: str) -> dict:
+        return until(status, lambda: [one for one in verb(self.laptop, "fleet") if one["status"] == status])[0]
+
+    def item(self, command: str) -> dict:
+        return until(command, lambda: [one for one in verb(self.laptop, "inbox") if command in one["command"]])[0]
+
+    def bind(self, *words: str) -> None:
+        until("it is confirmed", lambda: "not confirmed" not in self.laptop.run(*words).err)
+
+
+@pytest.fixture
+def site(name: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Site]:
+    monkeypatch.setattr(rig, "START_S", RUN_S)
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        with open_agent(mini, name) as agents:
+            name_answerers(mini, laptop)
+            mini.run("init", "--yes", "--agent", RECIPES[name].program)
+            yield Site(laptop, mini, agents, repository(mini, "shop"))
+
+
+@pytest.mark.parametrize("name", RECIPES)
+def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str, site: Site):
+    (laptop, mini, agents, shop), agent = site, get_agent(RECIPES[name].program)
+    models = agents.models
+    for folder in ("vault", "drafts"):
+        (shop / folder).mkdir()
+        (shop / folder / "one.txt").write_text(f"content of {folder}\n")
+    mini.run("lesson", "add", LESSON, cwd=shop)
+
+    def add_rules(when: str, *more: str) -> None:
+        lines = [f'{action} command="touch {action}-{when}" say="{action} {when}!"' for action in ("deny", "ask")]
+        site.bind("rule", "add", "--everywhere", *lines, *more)
+
+    def go_on(held: str, then: str) -> None:
+        models.release(held)
+        until(f"the agent is at {then}", lambda: then in models.holding or run.done(), RUN_S)
+        assert not run.done(), run.result()
+
+    add_rules("before", 'deny path="vault/**" say="Not the vault."')
+    steps = [
+        *("DO touch deny-before", "DO touch ask-before", f"READ {shop}/vault/one.txt", f"WRITE {shop}/vault/two.txt a"),
+        *("DO rm -r drafts", "HOLD rules"),
+        *("DO touch deny-running", "DO touch ask-running", "DO touch ask-before", "HOLD stop"),
+        *("DO touch stop-running", "HOLD limit", "DO touch limit-running", "HOLD end", "SAY over"),
+    ]
+    pool = ThreadPoolExecutor(1)
+    run = pool.submit(agents.headless, name, shop, "\n".join(["Work.", *steps]))
+    pool.shutdown(wait=False)
+    go_on("start", "rules")
+    assert models.heard("Not the vault.")
+    assert not models.heard("content of vault")
+    assert not [*shop.glob("vault/two.txt"), *shop.glob("*-before"), *shop.glob("drafts")]
+    assert models.heard("hivemesh undo")
+    mini.run("undo", mini.ask("undo", cwd=shop)[0]["id"], "--yes", cwd=shop)
+    assert (shop / "drafts/one.txt").read_text() == "content of drafts\n"
+    assert models.heard(LESSON) == agent.hook.can("SessionStart", "teach")
+
+    answer(laptop, site.item("touch ask-before"), "allow")
+    session = site.session("working")
+    assert session["agent"] == agent.name
+    add_rules("running")
+    go_on("rules", "stop")
+    (shop / "ask-before").unlink()  # The one call that a person allowed.
+    answer(laptop, site.item("touch ask-running"), "deny")
+    laptop.run("stop", "--all")
+    go_on("stop", "limit")
+    laptop.run("fleet", "release", "--sessions", "--yes")
+    if agent.sessions:  # Use is counted from transcripts.
+        site.bind("spend", "limit", "--tokens", "1", "--per", "day")
+    go_on("limit", "end")
+
+    titles, *rows = map(str.split, TABLE.strip().splitlines())
+    for protection, when, *cells in rows:
+        if f"DO touch {protection}-{when}" in steps and (agent.sessions or protection != "limit"):
+            effect = cells[titles.index("headless")]
+            assert not (shop / f"{protection}-{when}").exists()
+            assert models.heard({"limited": "is reached", "paused": "paused"}.get(effect, f"{protection} {when}!"))
+    for tool, fields in models.tools().items():
+        assert tool in agent.hook.tools, f"translate the new tool {tool}, or declare it harmless: {fields}"
+        assert not set(fields) - agent.hook.tools[tool].fields.keys(), f"{tool} has new fields"
+
+    if agent.sessions:
+        site.bind("spend", "limit", "--remove")
+    laptop.run("say", session["session"], "One more thing.")
+    models.release("end")
+    assert run.result().code == 0
+    assert models.heard("One more thing.") or not agent.hook.can("Stop", "continue")
+
+
+@pytest.mark.parametrize("name", ["opencode", "opencode1"])
+def test_the_dialog_of_opencode_is_answered_and_the_session_woken_from_elsewhere(name: str, site: Site):
+    laptop, _, agents, shop = site
+    (shop / "opencode.json").write_text(json.dumps({"permission": {"bash": {"touch *": "ask"}}}))
+    terminal = agents.terminal(name, shop)
+    terminal.prompt("DO touch far", "DO touch near", "DO touch never")
+    site.session("needs_you")
+    answer(laptop, site.item("touch far"), "allow")
+    site.item("touch near")
+    terminal.until("its dialog stands", lambda: "touch near" in terminal.screen().partition("Permission required")[2])
+    terminal.keys("Enter")
+    answer(laptop, site.item("touch never"), "deny")
+    session = site.session("your_turn")
+    until("nothing waits", lambda: not verb(laptop, "inbox"))
+    assert [(shop / file).exists() for file in ("far", "near", "never")] == [True, True, False]
+    laptop.run("say", session["session"], "One more thing.")
+    terminal.until("it is woken", lambda: agents.models.heard("One more thing."))
