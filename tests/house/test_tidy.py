@@ -35,8 +35,12 @@ def test_the_top_level_is_fixed():
 def test_signatures_are_made_for_a_registered_purpose_only():
     """A signature without a context would be valid for everything."""
     for module in MODULES:
-        # The second signs X.509, with a key of its own.
-        if module in (ROOT / "mesh/base/crypto.py", ROOT / "query/server/self_signed.py"):
+        # The second signs X.509 and the third Web Push, each with a key of its own.
+        if module in (
+            ROOT / "mesh/base/crypto.py",
+            ROOT / "query/server/self_signed.py",
+            ROOT / "node/web/push/send.py",
+        ):
             continue
         for call in re.findall(r"\.sign\(\s*([^,)]*)", module.read_text()):
             assert call.startswith(("Context.", "kind", "context", "CERTIFICATE", "kinds.")), f"{module}: sign({call}"

@@ -44,9 +44,6 @@ _REPLY_HEADINGS = {
     "Session": "A session",
     "Task": "A task",
     "InboxItem": "An inbox item",
-    "ItemQuestion": "A question of an inbox item",
-    "ItemChoice": "A choice of a question",
-    "ItemAction": "An action of an inbox item",
     "Job": "A job",
     "Action": "An action",
 }

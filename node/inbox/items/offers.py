@@ -43,7 +43,11 @@ def with_offers(row: Row, spans: Spans = (), *, may_deny: bool = True, yes_label
 
 def offered(row: Row) -> dict[str, Any]:
     """Return a row with its offers, which a node that still runs an older version leaves out."""
-    return dict(row) if "asked" in row else with_offers(row) | {"of_older_node": True}
+    return (
+        dict(row)
+        if "asked" in row
+        else with_offers({"can_answer": True, "complete": True, **row}) | {"of_older_node": True}
+    )
 
 
 def answer_arguments(row: Row, action: Row, given: Row) -> dict[str, Any]:
