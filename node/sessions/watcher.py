@@ -297,7 +297,8 @@ class Watcher:
         ends = event.name == "SessionEnd" or (event.name == "Stop" and self._files_show_turns(key))
         if ends:
             self._hurry_until_s = self._clock().steady_s + PROCESS_PERIOD_S
-        unread = ends or not self._listing.folders(key) <= self._places.keys()
+        lacks_words = event.name == "Stop" and sessions_of(event.agent).stop_joins_replies
+        unread = ends or lacks_words or not self._listing.folders(key) <= self._places.keys()
         if unread or event.name == "SessionStart":
             self._due.set()
         if unread:

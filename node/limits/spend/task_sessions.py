@@ -16,7 +16,7 @@ from node.sessions.status.summary import SessionState, context_pct, usage_fields
 from node.sessions.transcripts.confined import confined
 from node.sessions.transcripts.sandbox_home import SandboxSession
 from node.sessions.watcher import Watcher
-from node.tasks.agent.conversations import CONVERSATION_FILE, SESSION_FILES
+from node.tasks.agent.conversations import CONVERSATION_FILE, SESSION_FILES, earlier_tasks
 from node.tasks.agent.session_row import session_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
@@ -35,8 +35,11 @@ class TaskSessions:
     _running: dict[str, TaskWatch] = field(default_factory=dict)
 
     def _shows_text(self, task: Task) -> bool:
-        """The values of a task's variables are masked in its output, but not in its transcript."""
-        return self.context.is_mine(task.key.requester) and not task.spec.env
+        """The values of variables are masked in a task's output, but not in its transcript, which follow-ups repeat."""
+        chain = [task, *earlier_tasks(self.context, task)]
+        if (first := chain[-1].spec.agent) is None or first.continues is not None:
+            return False  # An earlier task was removed, and may have had variables.
+        return self.context.is_mine(task.key.requester) and not any(one.spec.env for one in chain)
 
     def find(self, prefix: str) -> list[SandboxSession]:
         """List the last attempt of the owner's tasks whose id has a prefix; without one, of the newest tasks."""

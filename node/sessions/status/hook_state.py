@@ -230,6 +230,8 @@ def _signal_of(event: HookEvent, redact: Redact) -> Signal:
     part = sessions_of(event.agent)
     is_ended = part.gate_ends_silently and event.decision is not None and event.decision.get("ends_turn") is True
     text = call.subject if event.tool else "" if MAIL_SENTENCE in event.text else without_labels(event.text)
+    if event.name == "Stop" and part.stop_joins_replies:
+        text = ""
     if is_ended and event.decision:
         text = str(event.decision.get("reason", ""))
     return Signal(

@@ -15,6 +15,7 @@ class _Sessions(SessionsPart):
     roots = ("tmp",)
     rewrites = True
     spans_files = True
+    stop_joins_replies = True
     by_folder = True
     process_prefix = "gemini"
     scripts = ("gemini", "gemini.js")

@@ -188,6 +188,8 @@ class SessionsPart:
     """``SessionStart`` is fired only as part of the first turn."""
     writes_end_after_stop = False
     """The transcript gets the end of a turn only after all hooks of ``Stop`` have let it end."""
+    stop_joins_replies = False
+    """The text of ``Stop`` has all replies of the turn, so the last words are taken from the transcript."""
     gate_ends_silently = False
     """The gate can end a turn, and then no ``Stop`` is fired."""
     polls_during_hooks = False
