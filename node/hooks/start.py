@@ -13,6 +13,9 @@ if __name__ == "__main__":
     sys.path.append(packages)
     folder = os.stat(packages).st_ino
     try:
+        from node.hooks import finder
+
+        sys.meta_path.insert(0, finder)
         from node.hooks.program import Hook
     finally:
         # An update has exchanged the folder. Modules of two versions may not fit, and a failed hook lets the call run.
