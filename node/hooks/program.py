@@ -19,7 +19,6 @@ from node.base.system.fast_json import dumps
 from node.hooks.client import NODE_S, NodeClient
 from node.hooks.last_event import note_heard
 from node.hooks.marks import is_marked
-from node.hooks.moved_session import read_moved
 from node.hooks.protocol import (
     AFTER_CALL,
     CONSULT,
@@ -205,6 +204,8 @@ class Hook:
         if not self._dry and self._event != IDLE:
             note_heard(self._home, self._agent, self._event)
         if self._event in _STOPS:
+            from node.hooks.moved_session import read_moved
+
             refusal, self._notice = read_moved(self._home.gate_dir, self._agent, self._report["session"])
             if refusal:
                 self._refuse(refusal)

@@ -8,11 +8,12 @@ import time
 from pathlib import Path
 
 from mesh.base.errors import OurFault
+from node.base.agents.all_records import FOLDER_VARIABLES
 from node.cli.console import Console, shown
 from node.cli.demo.environment import DemoEnvironment, StepFailed, base_environ, interruptible
 from node.cli.demo.scenarios import SCENARIOS, Stage
 
-_OF_THE_USER = ("CLAUDE_CONFIG_DIR", "CODEX_HOME", "GEMINI_CLI_HOME", "XDG_")
+_OF_THE_USER = (*FOLDER_VARIABLES, "XDG_")
 """Starts of the variables that would lead the node to the user's sessions."""
 
 

@@ -76,6 +76,35 @@ def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     assert tree(node.user) == before
 
 
+def test_further_agents_are_named_but_get_no_hooks_by_an_update(node: Node, tmp_path: Path):
+    before = tree(node.user)
+    node.run("init", "--yes", "--agent", "claude")
+    (node.user / ".codex").rename(tmp_path / "aside")
+    (programs := tmp_path / "programs").mkdir()
+    for name in ("gemini", "opencode", "cursor-agent"):
+        (programs / name).symlink_to("/bin/sh")
+    node.environ["PATH"] = f"{programs}:{os.defpath}"
+    assert node.ask("init", "--upgrade")["changes"] == []
+    for words in (("init", "--check"), ("rule", "add", "deny tool=Write"), ("spend", "limit", "5", "--per", "day")):
+        said = node.run(*words).err
+        assert "guarded here: Claude Code\ninstalled, but not guarded: Gemini CLI and opencode;" in said
+    said = node.run("init", "--yes").err
+    assert "Claude Code, Gemini CLI and opencode\ninstalled, but HiveMesh cannot guard: Cursor" in said
+    node.run("init", "--purge", "--yes")
+    (tmp_path / "aside").rename(node.user / ".codex")
+    assert tree(node.user) == before
+
+
+def test_a_repository_may_name_an_agent_of_a_later_version(node: Node):
+    ((shop := repository(node, "shop")) / ".hivemesh").mkdir()
+    (shop / ".hivemesh/rules").write_text("deny tool=Bash agent=later\ndeny tool=Bash agent=copilot\n")
+    ran = node.run("rule", "check", cwd=shop)
+    assert "there is no agent 'later'" in ran.out
+    assert "0.3.0 does not know the agent in line 2" in ran.err
+    assert node.ask("rule", "test", "Bash", "make", cwd=shop)["verdict"] == "none"
+    node.run("rule", "add", "deny tool=Bash agent=cluade", code=2)
+
+
 def test_further_logins_are_named_and_added_only_on_request(node: Node):
     for name in (".claude-work/.claude.json", ".codex2/auth.json", ".claude.bak/.claude.json", ".claude-mem/a.json"):
         (node.user / name).parent.mkdir()

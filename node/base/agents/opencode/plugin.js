@@ -1,4 +1,3 @@
-/* global hook, process */
 // Passes the events of opencode 1 (`server`) and 2 (`setup`) to the hook, which decides everything.
 
 const WAITING_MAX = 8; // Idle sessions of a folder that a message can wake; each takes a process.

@@ -1,4 +1,3 @@
-/* global COMMANDS */
 import { spawn } from "node:child_process";
 
 const WAKE_EXIT_CODE = 2;

@@ -128,5 +128,6 @@ def test_a_hook_that_loads_while_the_versions_are_exchanged_starts_again(tmp_pat
         (hooks := tmp_path / folder / "node/hooks").mkdir(parents=True)
         (hooks / "program.py").write_text(program)
         shutil.copy(SCRIPT, hooks)
+        shutil.copy(Path(SCRIPT).with_name("finder.py"), hooks)
     words = [sys.executable, "-I", "-S", str(tmp_path / "packages/node/hooks/start.py"), "PreToolUse"]
     assert subprocess.check_output(words, input="{}", cwd=tmp_path, text=True) == "PreToolUse {}\n"
