@@ -9,7 +9,6 @@ from __future__ import annotations
 
 import os
 
-CODEX = "codex"
 SESSION_START, USER_PROMPT = "SessionStart", "UserPromptSubmit"
 SESSION_END = "SessionEnd"
 PRE_TOOL_USE, PERMISSION_REQUEST, STOP = "PreToolUse", "PermissionRequest", "Stop"

@@ -15,6 +15,8 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
+from node.base.agents.catalog import keeps_budget
+from node.base.agents.registry import all_agents
 from node.inbox.items.offers import read_picks
 from node.tasks.state.task import FINAL
 from node.web.actions import answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
@@ -242,7 +244,17 @@ async def _events(feed: Feed, request: Request) -> object:
 
 def me(request: Request) -> dict[str, object]:
     """Describe a request's token, with the rights that are in effect."""
-    return request.token.json() | {"rights": sorted(request.rights)}
+    agents = [
+        {
+            "name": one.name,
+            "title": one.title,
+            "task": one.has("task"),
+            "terminal": one.has("terminal"),
+            "budget": keeps_budget(one.name),
+        }
+        for one in all_agents()
+    ]
+    return request.token.json() | {"rights": sorted(request.rights), "agents": agents}
 
 
 def make_routes(parts: WebParts, feed: Feed) -> list[Route]:

@@ -4,16 +4,11 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Mapping
-from dataclasses import dataclass
 
 from node.base.agents.parts.task import JobPart, TaskPart
 from node.base.agents.parts.terminal import TerminalPart
 from node.base.agents.registry import all_agents, get_agent, names_with
 from node.base.system.process_table import ProcessTable
-
-CLAUDE, CODEX = "claude", "codex"
-AGENTS = (CLAUDE, CODEX)
 
 TASK_AGENTS = names_with("task")
 TERMINAL_AGENTS = names_with("terminal")
@@ -53,72 +48,6 @@ PLACES = (
     "/home/linuxbrew/.linuxbrew/bin",
 )
 """Folders besides PATH where installers put agents; a node started at login often has a shorter PATH than a shell."""
-
-
-@dataclass(frozen=True, slots=True)
-class Agent:
-    """Properties of one coding agent.
-
-    Attributes:
-        title: Its product name.
-        folder: Folder of its files, relative to the home folder.
-        folder_variable: Environment variable that sets another folder.
-        login: Name of the login file in that folder.
-        keys: Variables in the node's environment that may contain an API key, in order of preference; each with the
-            variable that passes the key to the agent.
-        address: Environment variable that sets another API server.
-        server: Address of the default API server.
-        install: Command that installs the agent.
-        enter: Command that logs the user in.
-        leave: Command that logs the user out.
-        renew: Arguments for a run that only renews an expired login.
-    """
-
-    title: str
-    folder: str
-    folder_variable: str
-    login: str
-    keys: tuple[tuple[str, str], ...]
-    address: str
-    server: str
-    install: str
-    enter: str
-    leave: str
-    renew: tuple[str, ...]
-
-
-KNOWN: Mapping[str, Agent] = {
-    CLAUDE: Agent(
-        "Claude Code",
-        ".claude",
-        "CLAUDE_CONFIG_DIR",
-        ".credentials.json",
-        (
-            ("CLAUDE_CODE_OAUTH_TOKEN", "CLAUDE_CODE_OAUTH_TOKEN"),
-            ("ANTHROPIC_AUTH_TOKEN", "ANTHROPIC_AUTH_TOKEN"),
-            ("ANTHROPIC_API_KEY", "ANTHROPIC_API_KEY"),
-        ),
-        "ANTHROPIC_BASE_URL",
-        "https://api.anthropic.com",
-        "npm install -g @anthropic-ai/claude-code",
-        "claude",
-        "claude auth logout",
-        ("auth", "status"),
-    ),
-    CODEX: Agent(
-        "Codex",
-        ".codex",
-        "CODEX_HOME",
-        "auth.json",
-        (("CODEX_API_KEY", "CODEX_API_KEY"), ("OPENAI_API_KEY", "CODEX_API_KEY")),
-        "OPENAI_BASE_URL",
-        "https://api.openai.com/v1",
-        "npm install -g @openai/codex",
-        "codex login",
-        "codex logout",
-        ("mcp", "list"),
-    ),
-}
 
 
 def task_part(agent: str) -> TaskPart:

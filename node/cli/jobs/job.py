@@ -7,6 +7,7 @@ from importlib import import_module
 
 from mesh.base.errors import Usage, outside
 from mesh.base.quantities import read_minutes
+from node.base.agents.registry import all_agents
 from node.cli.amounts import typed_usd
 from node.cli.console import Console, shown
 from node.cli.jobs.job_text import shown_state
@@ -163,7 +164,7 @@ def _add_starts(commands: Any) -> None:
     for option, metavar, about in (
         ("--name", "NAME", "name of the step"),
         ("--cwd", "DIR", "its folder, which also chooses the repository"),
-        ("--agent", "claude|codex", "the agent"),
+        ("--agent", "|".join(agent.name for agent in all_agents() if agent.works_in_jobs), "the agent"),
         ("--model", "M", "model, as the agent names it"),
         ("--role", "ROLE", "offer it to the session with this role first"),
     ):

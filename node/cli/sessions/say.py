@@ -7,6 +7,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
 from mesh.base.errors import Refused, Usage
+from node.base.agents.registry import names_with
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.names.resolve import misfit, session_named
@@ -42,9 +43,7 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
             reason="shared",
         )
     if target.session is None:
-        from node.base.agents.catalog import AGENTS
-
-        if target.row["agent"] in AGENTS and target.row["status"] != "ended":
+        if target.row["agent"] in names_with("hook") and target.row["status"] != "ended":
             # The Enter of `terminal type` could answer a dialog unseen, such as whether to trust the folder.
             raise Usage(
                 f"the agent in the {target.label} has no session yet",

@@ -10,7 +10,8 @@ from typing import Any
 
 from mesh.base.errors import Damaged, MeshError
 from node import VERSION
-from node.base.agents.catalog import KNOWN
+from node.base.agents.catalog import JOB_AGENTS
+from node.base.agents.registry import title_of
 from node.base.config.addresses import Endpoint
 from node.base.config.settings import Settings, load_settings
 from node.base.home.last_run import STACKS_FILE, read_last_run
@@ -203,10 +204,10 @@ def _check_version(node: Mapping[str, Any]) -> list[Check]:
 
 def _check_path(status: Mapping[str, Any], environ: Mapping[str, str]) -> list[Check]:
     """Name the agents that this terminal finds and the node does not."""
-    known = status.get("agents", KNOWN)
+    known = status.get("agents", JOB_AGENTS)
     hidden = [
-        (agent.title, path)
-        for name, agent in KNOWN.items()
+        (title_of(name), path)
+        for name in JOB_AGENTS
         if name not in known and (path := shutil.which(name, path=environ.get("PATH")))
     ]
     mend = f"restart it from this terminal: {RESTART}; with a service: hivemesh self service install"

@@ -6,6 +6,7 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
+from node.base.agents.registry import names_with, one_of
 from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve, run_instead
@@ -44,7 +45,11 @@ def register(name: str, parser: ArgumentParser) -> None:
         help="what the agent should do, in quotes; - reads it from stdin; one that begins with - needs -- before it",
     )
     parser.add_argument("more", nargs="*", default=[], help=argparse.SUPPRESS)
-    parser.add_argument("--agent", metavar="claude|codex", help="default: the one last used in this project")
+    parser.add_argument(
+        "--agent",
+        metavar="NAME",
+        help=f"{one_of(names_with('task'))}; default: whichever of the first two you last used",
+    )
     parser.add_argument("--model", metavar="M", help="model, as the agent names it")
     parser.add_argument("--effort", metavar="E", help="reasoning effort, as the agent names it")
     parser.add_argument("--login", metavar="NAME", help="login on MACHINE, such as work for its ~/.claude-work")

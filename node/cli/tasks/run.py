@@ -87,7 +87,7 @@ def add_options(parser: argparse.ArgumentParser) -> None:
         metavar="WISH",
         action="append",
         default=[],
-        help="with `any`, choose a machine with os=linux, os=macos, gpu, agent=claude or agent=codex; repeatable",
+        help="with `any`, choose a machine with os=linux, os=macos, gpu or agent=NAME; repeatable",
     )
     tree = parser.add_mutually_exclusive_group()
     tree.add_argument("--ref", metavar="REV", help="send this commit instead of the work tree")

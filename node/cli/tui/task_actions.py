@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 
 from mesh.base.errors import MeshError
+from node.base.agents.registry import names_with
 from node.cli.console import counted
 from node.cli.table import machine
 from node.cli.tui.calls import Calls, Host, some
@@ -65,7 +66,7 @@ class TaskActions(Calls):
     async def delegate(self, entry: Entry | None) -> None:
         """Ask for a prompt."""
         more = [
-            Field("agent", "agent", choices=(LAST_USED, "claude", "codex")),
+            Field("agent", "agent", choices=(LAST_USED, *names_with("task"))),
             Field("model", "model", placeholder="optional"),
         ]
         await self._ask_task(

@@ -7,7 +7,7 @@ from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
 
 from mesh.base.errors import MeshError, Refused, Usage
-from node.base.agents.catalog import AGENTS
+from node.base.agents.registry import names_with
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.jobs.job_orders import ORDER_S
@@ -91,7 +91,7 @@ def _require_pausable(target: Target) -> None:
         raise Refused(
             f"this session is {target.row['shared_by']}'s, and a share gives no right to stop it", reason="shared"
         )
-    if target.row["agent"] not in AGENTS:
+    if target.row["agent"] not in names_with("hook"):
         raise Refused(
             f"{target.label} runs {target.row['agent']}, which has no hooks that could pause it",
             reason="agent",

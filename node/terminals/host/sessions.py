@@ -13,7 +13,11 @@ from dataclasses import dataclass
 import trio
 
 from mesh.base.errors import MeshError
+from node.base.agents.catalog import agent_of_process
+from node.base.system.process_table import process_table
+from node.base.system.process_terminal import ancestors
 from node.base.system.processes import LINUX, stat_fields
+from node.sessions.processes.process_scan import AgentProcess
 from node.sessions.status.summary import SessionState
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_main_process
@@ -29,6 +33,16 @@ def _leader_of(pid: int | None) -> int | None:
         if pid and not (LINUX and stat_fields(pid)[:1] == [b"Z"]):
             return os.getsid(pid)
     return None
+
+
+def _shown_by(process: AgentProcess) -> int | None:
+    """Return the process that shows a session. An agent may run its private server in a process session of its own."""
+    pid = process.terminal_pid or process.pid
+    if pid and not process.served and _leader_of(pid) == pid:
+        parent = next(iter(ancestors(pid)), 0)
+        if parent and agent_of_process(process_table(), parent) == process.agent:
+            return parent
+    return pid
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,7 +87,7 @@ class TerminalSessions:
             if running and (one := self.watcher.process_of(state.body.agent, state.body.session))
         ]
         for process, state in sorted(alive, key=lambda pair: (pair[0].life.started_ms, -pair[1].body.last_active_ms)):
-            by_leader.setdefault(_leader_of(process.terminal_pid or process.pid), state)
+            by_leader.setdefault(_leader_of(_shown_by(process)), state)
         for terminal in running:
             found = self._in_sandbox(terminal) if terminal.sandboxed else by_leader.get(self._leader(terminal))
             session, working = (found.body.session, found.body.turn_status == "working") if found else ("", False)

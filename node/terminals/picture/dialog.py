@@ -17,7 +17,7 @@ from node.inbox.items.choices import Asked, Choice, Spans, as_lines
 from node.terminals.picture.input_box import find_input_box
 from node.terminals.picture.styles import plain
 
-_CLAUDE_MARK = "\u276f"
+_BOX_MARK = "\u276f"
 _SELECTED = re.compile(" *[\u276f\u203a] +(?=\\S)")
 _NUMBER = re.compile(r"([0-9]{1,3})\. +")
 _KEYS = re.compile(
@@ -84,12 +84,12 @@ def find_dialog(lines: Sequence[str], cursor_y: int, *, cursor_visible: bool) ->
         return framed
     marked = next((y for y in reversed(filled) if _SELECTED.match(shown[y])), None)
     # Codex leaves its hidden cursor anywhere, and its selected choice looks like its input box.
-    in_box = cursor_visible or (marked is not None and shown[marked].startswith((_CLAUDE_MARK, "!")))
+    in_box = cursor_visible or (marked is not None and shown[marked].startswith((_BOX_MARK, "!")))
     if in_box and find_input_box(lines, cursor_y) is not None:
         return None
     footer = next((y for y in filled[-_FOOTER_LINES:] if _KEYS.search(shown[y])), None)
     end = len(shown) if footer is None else footer
-    if marked is not None and marked < end and not shown[marked].startswith(_CLAUDE_MARK):
+    if marked is not None and marked < end and not shown[marked].startswith(_BOX_MARK):
         starts, numbered = _choice_starts(shown, marked, end)
         if len(starts) > 1 and (footer is not None or (numbered and shown[marked].startswith(" "))):
             choices = tuple(_label(shown[y:until]) for y, until in zip(starts, [*starts[1:], end], strict=True))

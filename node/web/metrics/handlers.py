@@ -13,7 +13,7 @@ import trio
 from mesh.base.clock import read_clock
 from mesh.base.names import base32
 from node import VERSION
-from node.base.agents.catalog import KNOWN
+from node.base.agents.registry import names_with
 from node.base.features import Node
 from node.base.home.files import DATABASES
 from node.base.home.log import BACKUPS
@@ -107,7 +107,7 @@ class MetricHandlers:
         add(values, "hivemesh_cost_incomplete", amount=1 if ledger.period("week").unpriced else 0)
         rows: list[dict[str, Any]] = quota.rows()
         fullest = {
-            (row["agent"] if row["agent"] in KNOWN else None, row["window"]): row
+            (row["agent"] if row["agent"] in names_with("extras") else None, row["window"]): row
             for row in sorted(rows, key=lambda row: row["used_pct"])
         }
         for labels, row in fullest.items():

@@ -9,8 +9,8 @@ from collections.abc import Mapping, Sequence
 from itertools import product
 from typing import Literal, NamedTuple
 
-from node.base.agents.catalog import KNOWN
 from node.base.agents.parts.extras import WINDOWS_MS
+from node.base.agents.registry import names_with
 from node.base.journal.events import EVENTS
 from node.base.messages.hold import SCOPES
 from node.base.messages.tasks import STATES
@@ -52,7 +52,7 @@ OLD_STATES = {
 }
 """claudectl's word for each state of a task."""
 _SIDE, _WHERE = {"side": (REQUESTED, WORKED)}, {"where": ("here", "elsewhere")}
-_QUOTA = {"agent": tuple(KNOWN), "window": tuple(WINDOWS_MS)}
+_QUOTA = {"agent": names_with("extras"), "window": tuple(WINDOWS_MS)}
 _SOURCES = ("hold", "repository", "rule", "limit", "claim", "danger", "evidence", "model", "none", OTHER)
 JOB_STATES = ("planning", "waiting", "running", "held", "ready", "accepted", "discarded", "failed", "cancelled")
 STEP_STATES = ("waiting", "ready", "running", "checking", "needs_human", "done", "failed", "skipped", "cancelled")

@@ -22,6 +22,7 @@ from mesh.base.errors import PeerFault
 from mesh.base.names import MeshId, NodeId, TaskId, node_id
 from mesh.link.address import Address
 from node.base.agents.api_usage import UsageMeter
+from node.base.agents.catalog import TASK_AGENTS
 from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import PRICES
 from node.base.config.egress_rules import read_head_untrusted
@@ -248,9 +249,16 @@ def take_head(data: bytes) -> None:
     assert not wanted.head or wanted.head.count(b"\r\n\r\n") >= 1
 
 
+_RECORDED = [
+    line
+    for path in sorted(Path(__file__).parents[2].glob("vectors/tasks/*.jsonl"))
+    for line in path.read_bytes().splitlines(keepends=True)[-4:]
+]
+
+
 def take_telling(data: bytes) -> None:
     """Whatever an agent writes, its account can be kept and sent."""
-    for agent in ("claude", "codex"):
+    for agent in TASK_AGENTS:
         account = AgentAccount(PRICES)
         account.take(EventParser(agent).take_untrusted(data))
         encode(account.report)
@@ -307,7 +315,7 @@ TASKS = {
         take_answer_of_models, (b'data: {"message":{"model":"m","usage":{"input_tokens":5}}}\n',)
     ),
     "node.base.agents.event_stream.EventParser.take_untrusted": Target(
-        take_telling, tuple(TOLD), near=st.lists(st.sampled_from(TOLD), max_size=9).map(b"".join)
+        take_telling, (*TOLD, *_RECORDED), near=st.lists(st.sampled_from(TOLD), max_size=9).map(b"".join)
     ),
     "node.base.config.egress_rules.read_head_untrusted": Target(
         take_head,

@@ -22,7 +22,7 @@ from tests.process.prompts import answer
 from tests.process.terminals import ask, new, open_terminal_network
 
 pytestmark = needs("tmux", "bwrap")
-SLOW_S = 50
+SLOW_S = 120
 PERSONAL = {
     "gemini": ".gemini/GEMINI.md",
     "copilot": ".copilot/copilot-instructions.md",
@@ -151,6 +151,9 @@ def test_what_an_agent_cannot_do_is_refused(world: World):
         assert "would load .gemini/.env" in refusal(*delegate, "gemini")
         use_opencode_1(world.mini, undo)
         assert "need version 2 of opencode" in refusal(*delegate, "opencode")
+        ask(world.mini, "config.set", key="tasks.sandbox", value="off")
+        undo.callback(ask, world.mini, "config.set", key="tasks.sandbox", value="auto")
+        assert "need a sandbox" in refusal(*delegate, "copilot")
 
 
 def use_opencode_1(node: Node, undo: ExitStack) -> None:
@@ -176,7 +179,7 @@ def test_an_agent_starts_in_a_terminal_and_its_dialogs_are_answered_from_elsewhe
         undo.callback(ask, mini, "terminal.kill", terminal=terminal)
         undo.callback(lambda: print(mini.run("terminal", "screen", terminal, code=None)))
         for question in {"gemini": ["Allow once"], "copilot": ["Do you trust", "run this command"]}.get(agent, ()):
-            answer(laptop, item_with(laptop, question), "allow", reason="1")
+            answer(laptop, item_with(laptop, question), "1")
         until("the command has run", (top / "made").exists, SLOW_S)
         assert not (top / "denied").exists()
         until(

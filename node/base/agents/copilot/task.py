@@ -57,7 +57,7 @@ class _Task(TaskPart):
         words += [f"--resume={launch.resume}"] if launch.resume else []
         files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         files[".copilot/settings.json"] = b'{"disableAllHooks": false}'
-        return Command(words, files, launch.login.settings)
+        return Command(words, files, {**launch.login.settings, "COPILOT_HOME": f"{launch.home}/.copilot"})
 
     def environment(self, temporary: str) -> dict[str, str]:
         # With the value `true`, the second would make it trust the tree.

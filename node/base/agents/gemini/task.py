@@ -58,7 +58,7 @@ class _Task(TaskPart):
         settings = {**_SETTINGS, "context": {"includeDirectories": [*launch.trees, *launch.given]}}
         files[".gemini/settings.json"] = json.dumps(settings).encode()
         files[".gemini/projects.json"] = json.dumps({"projects": {launch.start: _PROJECT}}).encode()
-        return Command(words, files)
+        return Command(words, files, {"GEMINI_CLI_HOME": launch.home})
 
     def environment(self, temporary: str) -> dict[str, str]:
         # A relaunched process would inherit the trust, and so load the tree's settings.

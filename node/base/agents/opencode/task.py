@@ -50,7 +50,8 @@ class _Task(TaskPart):
         words += [f"--session={launch.resume}"] if launch.resume else []
         files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         files[f"{_FOLDER}/opencode.json"] = json.dumps(launch.login.settings["config"]).encode()
-        return Command(words, files)
+        folders = {"XDG_CONFIG_HOME": f"{launch.home}/.config", "XDG_DATA_HOME": f"{launch.home}/.local/share"}
+        return Command(words, files, folders)
 
     def environment(self, temporary: str) -> dict[str, str]:
         return {f"OPENCODE_DISABLE_{what}": "1" for what in ("PROJECT_CONFIG", "AUTOUPDATE")}

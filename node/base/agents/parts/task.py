@@ -100,7 +100,7 @@ class Command:
     Attributes:
         arguments: Words after its program. They contain neither the prompt nor secrets.
         files: Contents by path relative to its home.
-        environ: Further variables.
+        environ: Further variables. Set those that move its folders, or a task's own could hide the gate from it.
     """
 
     arguments: Sequence[str]

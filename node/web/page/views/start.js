@@ -7,7 +7,8 @@ import { resource } from "../resource.js";
 import { drafts, may, redraw, state } from "../state.js";
 import { action, button, choice, confirmation, detail, draft, empty, field, form, openAfter, problem, refusal } from "../widgets.js";
 
-const AGENTS = [["claude", "Claude Code"], ["codex", "Codex"]];
+const agents = (ability) => (state.me?.agents ?? []).filter((one) => one[ability]).map((one) => [one.name, one.title]);
+const takesBudget = (agent) => agents("budget").some(([name]) => name === agent);
 /** Refusals that a yes lifts. Each is asked by itself, and a yes counts only for the one that was shown. */
 const QUESTIONS = ["needs_yes", "untracked", "setup", "auto_setup"];
 const OTHER = "other";
@@ -72,29 +73,29 @@ export function newTask() {
   const kind = draft("task kind") || "command";
   const text = typed("new task");
   const what = kind === "command" ? { argv: ["sh", "-c", text] } : { prompt: text, agent: kind };
-  const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && (draft("install") || "ask"), timeout: typed("task timeout"), budget_usd: kind === "claude" && budget("task budget") }) };
+  const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && (draft("install") || "ask"), timeout: typed("task timeout"), budget_usd: takesBudget(kind) && budget("task budget") }) };
   const machine = (one) => {
     const refused = refusal(one, "run");
     return [one.name, [one.name, one.self && "this machine", !one.mine && `of ${one.owner}`, refused].filter(Boolean).join(", "), Boolean(refused)];
   };
   return startForm({ noun: "task", right: "work", route: "tasks", body, ready: text, linkOf: (task) => link("tasks", task.task) },
-    h("div", choice("Kind of task", [["command", "Command"], ...AGENTS], kind, (value) => drafts.set("task kind", value))),
+    h("div", choice("Kind of task", [["command", "Command"], ...agents("task")], kind, (value) => drafts.set("task kind", value))),
     labelled(kind === "command" ? "Command" : "Prompt",
       field("textarea", "new task", { rows: 4, class: kind === "command" && "mono", spellcheck: String(kind !== "command"), autocapitalize: "off", "data-key": "i" }),
       kind === "command" && "It runs as sh -c."),
     labelled("Machine", select("machine", [["", "Any of my machines"], ...(workers().value ?? []).map(machine)])),
     placeFields("Files", "None: an empty folder", GOES_ALONG),
     mayInstall() && labelled("Dependencies", select("install", [["", "Ask once for this repository"], ["again", "Ask again"]])),
-    h("div.two", labelled("Time limit", field("input", "task timeout", { placeholder: "such as 30m" })), kind === "claude" && budgetField("task budget")));
+    h("div.two", labelled("Time limit", field("input", "task timeout", { placeholder: "such as 30m" })), takesBudget(kind) && budgetField("task budget")));
 }
 
 export function newSession() {
-  const agent = draft("session kind") || "claude";
+  const agent = draft("session kind") || agents("terminal")[0]?.[0];
   const body = given({ agent, node: draft("host"), install: mayInstall() && "ask", name: typed("session name"), prompt: agent !== "shell" && typed("new session") });
   const others = (workers().value ?? []).filter((one) => one.mine && !one.self && !refusal(one, "run"));
   const waits = action("start session").busy && state.inbox.some((item) => item.kind === "task" && item.name === body.node);
   return startForm({ noun: "session", right: "terminal", route: "terminals", body: { ...body, ...place() }, ready: true, linkOf: (one) => link("sessions", one.node, one.terminal, "terminal") },
-    h("div", choice("Program", [...AGENTS, ["shell", "Shell"]], agent, (value) => drafts.set("session kind", value))),
+    h("div", choice("Program", [...agents("terminal"), ["shell", "Shell"]], agent, (value) => drafts.set("session kind", value))),
     agent !== "shell" && labelled("First prompt", field("textarea", "new session", { rows: 4, placeholder: "optional", "data-key": "i" })),
     labelled("Machine", select("host", [["", "This machine"], ...others.map((one) => [one.name, one.name])])),
     placeFields("Folder", "The home folder", body.node && `${body.node} gets a copy of the repository, with what is not committed, and uses its sandbox if it has one.`),

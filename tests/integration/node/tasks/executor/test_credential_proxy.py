@@ -10,6 +10,7 @@ from collections.abc import Iterator
 import pytest
 
 from mesh.base.errors import Refused
+from node.base.agents.catalog import task_part
 from node.tasks.executor.credential_proxy import (
     CredentialProxy,
     ProxyCredentials,
@@ -76,6 +77,14 @@ def test_the_key_is_put_only_into_headers_that_authenticate(service: Models):
     (_, headers, _), (_, again, _) = service.seen
     assert {name for name, value in headers.items() if "sk-real" in value} == {"x-api-key", "authorization"}
     assert (headers["authorization"], again["authorization"]) == ("Bearer sk-real", "Basic stand-in")
+
+
+def test_the_routes_of_one_agent_are_open_only_to_it_and_count_for_the_budget(service: Models):
+    address, first = f"http://{service.address}", "POST /v1beta/models/claude-opus-5-5:generateContent HTTP/1.1"
+    proxy = CredentialProxy(encode_credentials(ProxyCredentials(address, {}, 1, task_part("gemini").routes)))
+    assert ask(proxy, "POST /v1beta/models/../files:generateContent HTTP/1.1")[0] == 403
+    assert [ask(proxy, first, b'{"contents": []}')[0] for _ in range(3)] == [200, 200, 403]
+    assert ask(CredentialProxy(encode_credentials(ProxyCredentials(address, {}))), first)[0] == 403
 
 
 def test_an_aborted_request_counts_for_the_budget(service: Models):

@@ -31,6 +31,27 @@ OPENAI = [
         },
     }
 ]
+CHAT = [
+    {
+        "model": "claude-opus-5-5",
+        "usage": {
+            "prompt_tokens": 11_000,
+            "prompt_tokens_details": {"cached_tokens": 10_000},
+            "completion_tokens": 100,
+        },
+    }
+]
+GOOGLE = [
+    {
+        "modelVersion": "claude-opus-5-5",
+        "usageMetadata": {
+            "promptTokenCount": 11_000,
+            "cachedContentTokenCount": 10_000,
+            "candidatesTokenCount": 60,
+            "thoughtsTokenCount": 40,
+        },
+    }
+]
 MICRO = 4_000 + 2_000 + 2_000
 """4, 0.2 and 20 dollars a million."""
 
@@ -44,7 +65,19 @@ def spent(data: bytes, size: int = 1 << 20, budget_cents: int = 0) -> UsageMeter
     return tally
 
 
-@pytest.mark.parametrize("events", [ANTHROPIC, OPENAI], ids=["anthropic", "openai"])
+@pytest.mark.parametrize("document", [*CHAT, *GOOGLE, GOOGLE])
+def test_an_indented_document_is_counted(document: object):
+    assert spent(b"\n" + json.dumps(document, indent=2).encode(), 1).spent_micro == MICRO
+
+
+def test_a_reply_that_was_asked_to_leave_out_its_usage_uses_up_the_budget():
+    meter = UsageMeter(PRICES, 100)
+    (count := meter.begin()).take_untrusted(b'data: {"choices": [], "usage": null}\n')
+    meter.add(count, needs_usage=True)
+    assert meter.is_spent
+
+
+@pytest.mark.parametrize("events", [ANTHROPIC, OPENAI, CHAT, GOOGLE], ids=["anthropic", "openai", "chat", "google"])
 def test_a_stream_is_counted_once(events: list[object]):
     data = b"".join(b"event: x\r\ndata: " + json.dumps(event).encode() + b"\r\n\r\n" for event in events)
     assert {spent(data, size).spent_micro for size in (1, 7, 100_000)} == {MICRO}

@@ -26,7 +26,7 @@ def test_an_agent_request_becomes_its_specification():
 @pytest.mark.parametrize(
     "change",
     [
-        {"agent": "gemini"},
+        {"agent": "acme"},
         {"prompt": " \n"},
         {"prompt": "a\0b"},
         {"prompt": "\udcff"},
@@ -102,7 +102,7 @@ def test_a_specification_is_one_command_or_one_agent_task():
 
 
 def test_the_default_agent_is_the_one_last_used():
-    used = [(1, "shop", "codex"), (3, "other", "claude"), (2, "shop", "claude"), (9, "shop", "gemini")]
+    used = [(1, "shop", "codex"), (3, "other", "claude"), (2, "shop", "claude"), (9, "shop", "acme")]
     assert last_agent("shop", used) == ("claude", "last used in shop")
     assert last_agent("new", used)[0] == "claude"
     assert last_agent("new", used[:1]) == ("codex", "last used on this machine")

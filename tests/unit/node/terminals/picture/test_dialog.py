@@ -110,3 +110,22 @@ async def test_enter_is_not_pressed_once_another_dialog_stands(monkeypatch: pyte
     with pytest.raises(Refused, match="no longer shows"):
         await choose.choose(terminal, terminal, seen, 1)
     assert typed == [b"\x1b[B"]
+
+
+def framed(*lines: str) -> list[str]:
+    """Draw a dialog as Gemini CLI 0.72.0 and Copilot CLI 1.0.102 do."""
+    return [f"\u256d{RULE}\u256e", *(f"\u2502 {line:38} \u2502" for line in lines), f"\u2570{RULE}\u256f"]
+
+
+def test_a_framed_menu_counts_only_while_it_alone_takes_the_keys():
+    def found(*lines: str) -> Dialog | None:
+        return find_dialog(lines, 0, cursor_visible=False)
+
+    menu = framed("? Shell", *framed("\u25cf 1. rm"), "Allow?", "", "  1. Yes, in", "     shop", "\u25cf 2. No")
+    dialog = found(*menu, "")
+    assert dialog == Dialog("Shell\n \u25cf 1. rm\nAllow?", ("Yes, in shop", "No"))
+    assert dialog.selected == 1
+    assert found(*menu, " > Type your message") is None
+    both = found(*menu, *framed("Trust?", "\u25cf 1. Yes", "  2. No"))
+    assert both is not None
+    assert both.choices == (), "Gemini CLI gives Enter to the upper one"
