@@ -30,6 +30,8 @@ def test_carried_files_and_lessons_outlast_the_update_and_a_namesake_gets_neithe
         until("the old version reads a lesson with a repository", lambda: "cents" in str(operate(mini, "hive.lessons")))
         laptop.run("rule", "add", "--everywhere", 'deny project=api command="touch *"', cwd=client)
         until("and a line with one", lambda: "touch" in mini.run("rule", "list").out)
+        said = laptop.run("rule", "add", "--everywhere", "deny tool=Bash agent=copilot").err
+        assert "mini is not bound: it is too old" in said
 
         mini.end()
         mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH

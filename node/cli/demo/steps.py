@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from node.base.agents.registry import names_with
 from node.cli.demo.agent import SESSION, ScriptedAgent
 from node.cli.demo.environment import DemoEnvironment, StepFailed, wait_for
 from node.cli.table import cut
@@ -166,7 +167,7 @@ class Demo:
             home.mkdir(mode=0o700)
             lines = [
                 f"{agent}_dir = {json.dumps(str(folders.get(agent, nowhere)))}"
-                for agent in ("claude", "codex", "gemini", "opencode")
+                for agent in dict.fromkeys((*names_with("sessions"), *names_with("plugin")))
             ]
             (home / "config.toml").write_text("\n".join(["[sessions]", *lines, ""]))
 
