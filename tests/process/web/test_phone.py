@@ -96,7 +96,11 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
         assert passed(local(), phone.token, routes) == set()
         assert passed(local(), colleague.token, routes) == watch | me | logout
     assert passed(outer(), colleague.token, routes) == watch | me | logout
-    looks = {(method, path) for method, path in routes if method == "GET"} - watch - {("GET", "/metrics")}
+    looks = (
+        {(method, path) for method, path in routes if method == "GET"}
+        - watch
+        - {("GET", "/metrics"), ("GET", "/api/phones")}
+    )
     looks -= {("GET", "/api/terminals/{terminal}/view"), ("GET", "/api/terminals/{terminal}/scrollback")}
     looks |= {("POST", "/api/push"), ("POST", "/api/push/off")}  # They tell a phone only what it may read.
     writer = world.phone(name="writer", say=True)
