@@ -10,7 +10,6 @@ class IndexListing:
     """The entries of an index. The *head* of an entry is its mode, object id and stage, separated by spaces.
 
     Attributes:
-        untracked: The paths that ``-o`` added.
         files: Paths of all files and links, each once.
         submodules: The commit of each submodule.
         conflicts: Paths with a merge conflict.
@@ -20,11 +19,7 @@ class IndexListing:
 
     def __init__(self, listed: bytes = b"") -> None:
         self._listed = listed
-        lines = listed.split(b"\0")[:-1]
-        # Git prints the untracked files first, and then the entries in the order of their paths.
-        first = bisect_left(lines, True, key=lambda line: not line.startswith(b"?"))
-        self.untracked = [line[2:] for line in lines[:first]]
-        self._lines = lines[first:]
+        self._lines = listed.split(b"\0")[:-1]
         self._tab = tab = self._lines[0].index(b"\t") if self._lines else 0
         self.files = self._paths = [line[tab + 1 :] for line in self._lines]
         self.submodules: dict[bytes, str] = {}
@@ -46,7 +41,7 @@ class IndexListing:
         listed = self._listed
         ends = (found.end() - 1 for found in re.finditer(re.escape(name) + b"\0", listed))
         lines = (listed[listed.rfind(0, 0, end) + 1 : end] for end in ends)
-        paths = (line[self._tab + 1 :] for line in lines if not line.startswith(b"?"))
+        paths = (line[self._tab + 1 :] for line in lines)
         return [path for path in paths if path.rpartition(b"/")[2] == name]
 
     def heads(self, path: bytes) -> list[bytes]:

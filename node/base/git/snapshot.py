@@ -15,7 +15,6 @@ import re
 import shutil
 import tempfile
 import time
-import zlib
 from collections.abc import Callable, Collection, Iterable
 from dataclasses import dataclass
 from functools import partial
@@ -50,7 +49,6 @@ SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
 # The copy of the index lives for a moment, so git 2.40 and later need not hash it at each write.
 _STAGE_CONFIG = {"core.ignoreStat": "false", "index.skipHash": "true"}
-_OTHERS = ("-o", "--exclude-standard")
 _UNREADABLE = re.compile(rb"(?m)^warning: could not open directory '(.+)/': ")
 _COMMITTED = re.compile(rb"^committer .* ([0-9]{1,15}) [+-][0-9]{4}$", re.MULTILINE)
 
@@ -233,18 +231,6 @@ async def setup_in(git: Git, repository: Path, commit: str) -> bytes:
     return bytes.fromhex(rest.partition(b"\t")[0].decode())
 
 
-def parent_of(sent: Path, commit: str) -> bytes | None:
-    """Return the id of a snapshot's parent without running git: empty if it has none, and None if the commit was not
-    written for this snapshot.
-    """
-    try:
-        text = zlib.decompress((sent / "objects" / commit[:2] / commit[2:]).read_bytes())
-    except (OSError, zlib.error):
-        return None
-    found = re.search(rb"\nparent ([0-9a-f]+)\n", text)
-    return bytes.fromhex(found[1].decode()) if found else b""
-
-
 def explain(failed: GitFailed) -> Refused:
     """Convert a git error into a refusal that tells the user how to fix the repository."""
     if _MISSING.search(failed.text):
@@ -323,8 +309,9 @@ class _Stage:
                 written_ns = repository.index.stat().st_mtime_ns
                 shutil.copyfile(repository.index, index)
                 os.utime(index, ns=(written_ns, written_ns))
-            _, self._changed = await run_both(partial(self._list_files, *_OTHERS), self._list_changes)
-            await self._stage_changes()
+            self._others, has_gaps = await run_both(self._list_others, self._stage_changes)
+            if has_gaps:  # An entry that is gone now may have hidden what is in its place.
+                self._others = await self._list_others()
         links = self._listed.submodules
         if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
             raise Refused(
@@ -335,9 +322,13 @@ class _Stage:
         for path, recorded in links.items():
             await self._add_submodule(path, recorded)
 
-    async def _list_files(self, *options: str) -> None:
-        self._listed = IndexListing(await self._run("ls-files", "-s", "-v", "-z", *options))
-        self._paths, self._others = self._listed.files, self._listed.untracked
+    async def _list_files(self) -> IndexListing:
+        self._listed = IndexListing(await self._run("ls-files", "-s", "-v", "-z"))
+        self._paths = self._listed.files
+        return self._listed
+
+    async def _list_others(self) -> list[bytes]:
+        return (await self._run("ls-files", "-z", "-o", "--exclude-standard")).split(b"\0")[:-1]
 
     async def _list_changes(self) -> dict[bytes, bytes]:
         """List the files that differ from the index, each with git's letter for the kind of change."""
@@ -345,11 +336,12 @@ class _Stage:
         fields = (await self._run("diff-files", *options)).split(b"\0")
         return dict(zip(fields[1::2], fields[0::2], strict=False))
 
-    async def _stage_changes(self) -> None:
+    async def _stage_changes(self) -> bool:
         """Stage tracked files as they are on disk, also those that git does not compare with the disk or would store
-        converted by a filter.
+        converted by a filter. Returns whether entries may have left the index.
         """
-        listed, changed = self._listed, self._changed
+        listed, changed = await run_both(self._list_files, self._list_changes)
+        self._changed = changed
         absent = {
             path: listed.object_id(path)
             for path, tag in listed.marked.items()
@@ -378,13 +370,20 @@ class _Stage:
             ("--remove", [path for path in changed if changed[path] != b"D"]),
         ):
             if paths:
-                await self._run("update-index", "-z", "--add", option, "--stdin", feed=b"\0".join(paths) + b"\0")
-        if self._unfetched or set(changed.values()) - {b"M"}:
-            # An entry that is gone now may have hidden what is in its place.
-            self._others = (await self._run("ls-files", "-z", *_OTHERS)).split(b"\0")[:-1]
+                # Version 4 shortens the paths, so there is less to write and to read again.
+                await self._run(
+                    "update-index",
+                    "--index-version=4",
+                    "-z",
+                    "--add",
+                    option,
+                    "--stdin",
+                    feed=b"\0".join(paths) + b"\0",
+                )
         if unread:
             fresh = (entry.partition(b"\t")[::2] for entry in (await self._run("ls-files", "-s", "-z")).split(b"\0"))
             self._local = [path for head, path in fresh if unread.get(path, head) != head]
+        return bool(self._unfetched or set(changed.values()) - {b"M"})
 
     async def _leave_out_unfetched(self, absent: dict[bytes, bytes]) -> None:
         """Leave out files that neither the sparse checkout nor the partial clone has on this machine.

@@ -18,9 +18,10 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Channel
 from node.base.git.bare import quoted
 from node.base.git.command import Git, GitFailed, feed_all
+from node.base.git.edits import list_edits, parent_of
 from node.base.git.history import estimate_pack, fits
 from node.base.git.parallel import run_both
-from node.base.git.snapshot import explain, parent_of
+from node.base.git.snapshot import explain
 from node.base.messages.tasks import TASK_MESSAGES, packed_commit
 from node.base.messages.transfer import PACK_BYTES_MAX, PACK_CHUNK_BYTES_MAX, PackChunk, WantPack
 from node.base.system.remove import remove_parts
@@ -232,7 +233,10 @@ async def write_pack(
     try:
         common = recent or await _find_common(git, sent, env, known)
         try:
-            await _pack(git, sent, env, commit, common, pack, may_be_large=not recent)
+            if recent and (edits := await list_edits(git, sent, commit, earlier[recent[0]], recent[0].hex(), env)):
+                await _pack_objects(git, sent, env, [], edits, pack)
+            else:
+                await _pack(git, sent, env, commit, common, pack, may_be_large=not recent)
         except GitFailed:
             # If one of those commits is incomplete here, git fails before it writes.
             if not common or os.fstat(pack).st_size:
@@ -264,15 +268,20 @@ async def _find_common(git: Git, sent: Path, env: dict[str, str], known: Iterabl
 async def _pack(
     git: Git, sent: Path, env: dict[str, str], commit: str, common: list[bytes], pack: int, *, may_be_large: bool
 ) -> None:
-    args = ["pack-objects", "--revs", "--stdout", "--delta-base-offset", "-q"]
+    options = ["--revs"]
     if common:
         # With --shallow the files of every given commit count as known, even if the new one does not descend from it.
-        args += ["--thin", "--shallow", "--no-sparse", "--no-use-bitmap-index"]
+        options += ["--thin", "--shallow", "--no-sparse", "--no-use-bitmap-index"]
     revisions = [commit, *(f"^{one.hex()}" for one in common)]
     if may_be_large:
         _check_size(await estimate_pack(git, sent, revisions, env))
+    await _pack_objects(git, sent, env, options, "".join(f"{one}\n" for one in revisions).encode(), pack)
+
+
+async def _pack_objects(git: Git, sent: Path, env: dict[str, str], options: list[str], feed: bytes, pack: int) -> None:
+    args = ["pack-objects", "--stdout", "--delta-base-offset", "-q", *options]
     async with git.open(args, cwd=sent, env=env, stdout=pack) as process:
-        await feed_all(process, "".join(f"{one}\n" for one in revisions).encode())
+        await feed_all(process, feed)
     _check_size(os.fstat(pack).st_size)
 
 

@@ -6,7 +6,7 @@ import os
 from pathlib import Path
 
 from mesh.base.names import NodeId
-from node.base.git.snapshot import parent_of
+from node.base.git.edits import parent_of
 from node.tasks.state.context import TaskContext
 
 

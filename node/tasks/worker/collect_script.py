@@ -53,7 +53,7 @@ STATUS = "STATUS"
 """File in the task's repository with the script's ``git status``, which also lists the ignored files."""
 STATUS_BYTES_MAX = 4 << 20
 """Size of that file; with a longer one, the whole tree is searched for the task's output."""
-_PLAIN_CHANGE = re.compile(r'(\?\?| M| D) .*[^/"]')
+_PLAIN_CHANGE = re.compile(r'(\?\?| M| D) .*[^/"]"?')
 _BLOCK_BYTES = 512
 
 SCRIPT = r"""

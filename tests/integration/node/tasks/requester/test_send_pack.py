@@ -78,4 +78,34 @@ async def test_an_edit_of_a_large_uncommitted_file_is_sent_as_a_difference(tmp_p
     sh(shop, "commit", "-q", "--allow-empty", "-m", "two")
     assert await edit_and_pack() < 1_000
     shutil.rmtree(tmp_path / "sent1")
+    assert await edit_and_pack() < 1_000, "an edit needs only the last snapshot"
+    (shop / "new").touch()
     assert await edit_and_pack() > len(content), "a snapshot that is deleted meanwhile costs only bytes"
+
+
+@pytest.mark.parametrize("keep_dirty", [False, True])
+async def test_each_small_pack_completes_the_one_before(tmp_path: Path, keep_dirty: bool):
+    large = random.Random(1).randbytes(50_000).hex()
+    shop = make(tmp_path / "shop", {"a/b/x": "0", "a/gone": "0", "c/line\nbreak": "0", "c/large": large})
+    sh(tmp_path, "init", "-q", "--bare", "there")
+    earlier: dict[bytes, Path] = {}
+    for edit in (
+        "true",
+        "echo 1 >a/b/x",
+        "echo 2 >a/b/x; echo 2 >>c/large",
+        "echo 3 >>c/large; chmod +x a/b/x",
+        "rm a/gone; git add a; echo 4 >a/b/x",
+        "echo 5 | tee c/line*",
+        "mv c/large a/b/",
+    ):
+        await trio.run_process(edit, shell=True, cwd=shop)
+        sent = tmp_path / f"sent{len(earlier)}"
+        snapshot = await take_snapshot(own_git(tmp_path), await find(shop), sent, yes=True, keep_dirty=keep_dirty)
+        commit = snapshot.git_state or snapshot.commit
+        with (tmp_path / "pack").open("wb") as pack:
+            await write_pack(GIT, sent, commit, pack.fileno(), earlier, earlier)
+        data = (tmp_path / "pack").read_bytes()
+        await trio.run_process(["git", "unpack-objects", "-q"], stdin=data, cwd=tmp_path / "there")
+        sh(tmp_path / "there", "rev-list", "--objects", "--quiet", commit)
+        assert not earlier or len(data) < 3_000, edit
+        earlier[bytes.fromhex(commit)] = sent

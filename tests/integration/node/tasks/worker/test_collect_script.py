@@ -16,7 +16,7 @@ import pytest
 from node.base.git.command import Git
 from node.base.messages.tasks import TaskSpec, has_result
 from node.tasks.state.result import HEAD_BYTES_MAX, ResultHeader, note_of, read_result_head_untrusted
-from node.tasks.worker.collect_script import AUTHOR, SETTINGS, collect_command
+from node.tasks.worker.collect_script import AUTHOR, SETTINGS, STATUS, collect_command, ignored_in
 from tests.fakes.trees import git, make_repository, write
 
 GIT = Git(os.environ, time_limit_s=60, trusted_home=False)
@@ -43,6 +43,10 @@ def left(tmp_path: Path) -> Left:
     sent = git(shop, "rev-parse", "HEAD")
     git(tmp_path / "tree", "checkout", "-q", "--detach", sent)
     git(tmp_path / "tree", "branch", "-q", "-D", "main")
+    # As in a task's repository; by these the script sees whether there may be branches.
+    (tmp_path / "repo/refs/heads").rmdir()
+    (tmp_path / "repo/packed-refs").unlink()
+    shutil.rmtree(tmp_path / "repo/refs/remotes")
     return Left(tmp_path, sent)
 
 
@@ -277,6 +281,7 @@ def test_unreadable_files_and_directories_are_named(left: Left, monkeypatch: pyt
     (left.folder / "messages").write_text(messages)
     script = (
         f'#!/bin/sh\n{shutil.which("git")} "$@" || exit\n'
+        f'case "$*" in *" status "*) head -n 1 {left.folder}/messages >&2 ;; esac\n'
         f'[ "$*" != "add -A --ignore-errors" ] || {{ cat {left.folder}/messages >&2; exit 1; }}\n'
     )
     (left.folder / "bin" / "git").write_text(script)
@@ -330,3 +335,23 @@ def test_a_deleted_repository_is_reported(left: Left):
         note_of(collect(left), ())
         == "the changes could not be collected: git could not read the work tree after the task"
     )
+
+
+@pytest.mark.parametrize(
+    ("script", "ignored"),
+    [
+        ("echo c >b.txt; chmod +x a.txt; touch ' x ' '!! y' '\"z' 'é\n' ./-n", set()),
+        ("rm a.txt; mkdir -p a.txt/out; touch a.txt/new a.txt/out/x 'a b.log'", {"a.txt/out", "a b.log"}),
+        ("mv a.txt c.txt; ln -s . link; mkdir logs; touch logs/a.log", {"logs/a.log"}),
+        ("touch new é.log", None),
+        ("ln -sf a.txt b.txt; touch a.log", None),
+    ],
+)
+def test_one_scan_finds_what_git_add_would_and_the_ignored_files(left: Left, script: str, ignored: set[str] | None):
+    subprocess.run(["sh", "-ec", script], cwd=left.tree, check=True)
+    tip = collect(left).tip
+    status = (left.folder / "repo" / STATUS).read_bytes()
+    assert ignored_in(status) == ignored
+    assert all(ignored_in(status[:size]) is None for size in range(len(status)))
+    git(left.tree, "add", "-A")
+    assert git(left.folder / "shop", "rev-parse", f"{tip}^{{tree}}") == git(left.tree, "write-tree")
