@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from node.base.agents.event_stream import EventParser
-from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, SessionStarted, ToolUsed
 from node.cli.console import Console, shown
 
 
@@ -35,6 +35,8 @@ class AgentOutput:
             self._console.output(stream, data)
             return
         for event in self._events.take_untrusted(data):
+            if isinstance(event, SessionStarted):  # Some agents name the session after their last message.
+                continue
             if isinstance(event, AgentFinished):
                 # The event repeats the last message, which is on stdout already if everything is printed there.
                 if self._answers or event.text != self._printed:

@@ -176,7 +176,7 @@ class AgentAccount:
             return (
                 "failed",
                 word,
-                f"the agent reports: {finished.error}. "
+                f"the agent reports: {finished.error.removesuffix('.')}. "
                 if finished.error and not text
                 else f"{text or 'the agent failed; see the output'}. ",
             )

@@ -1,7 +1,8 @@
 """Each protection against each way in which an agent runs, set before and after its start, here and elsewhere.
 
 The agents run on ``mini``. One command serves the cells of all ways, and the agents that start under one protection are
-the running ones of the next.
+the running ones of the next. The column ``delegated`` of the further agents is in
+``tests/process/tasks/test_further_agents.py``.
 """
 
 from __future__ import annotations

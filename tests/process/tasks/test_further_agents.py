@@ -107,7 +107,9 @@ def test_a_delegated_agent_obeys_the_protections_and_takes_a_follow_up(world: Wo
     until("it asks or ends", lambda: ask(laptop, "inbox") or row_of(laptop, task)["ended_at"], SLOW_S)
     assert ask(laptop, "inbox"), (row_of(laptop, task), laptop.run("logs", task, code=None))
     answer(laptop, item_with(laptop, "touch asked"), "deny")
-    assert "first done" in laptop.run("logs", "--follow", task, timeout_s=SLOW_S).out
+    ended = laptop.run("logs", "--follow", task, timeout_s=SLOW_S)
+    assert "first done" in ended.out
+    assert "saved for undo" not in ended.err, "the agent's own files are no work"
     assert models.heard("likes pears")
     assert models.heard("likes figs")
     assert all("key-of-the-test" in json.dumps(headers) for _, headers, _ in models.seen)

@@ -29,6 +29,7 @@ USUAL_KEYS = {
 _FORMS = {"provider": "options", "providers": "settings"}
 """Key of the providers and of their options, in the forms of versions 1 and 2; version 2 reads both."""
 _OF_MODEL = ("id", "modelID", "name", "limit", "cost", "capabilities", "reasoning", "tool_call", "modalities")
+_MODEL_LIST = ("OPENCODE_DISABLE_MODELS_FETCH", "OPENCODE_DISABLE_FREE_MODELS")
 _READ_MS_MAX = 500
 
 
@@ -52,7 +53,9 @@ def find_login(source: LoginSource) -> Login:
                 option: f"{{env:{one}}}" for option, one in (("apiKey", KEY), ("baseURL", ADDRESS)) if one in env
             }
             provider = {**_without_secrets(entry), _FORMS[form]: options}
-            return Login(env=env, model=model, settings={"name": name, "config": {form: {name: provider}}})
+            variables = {one: source.environ[one] for one in _MODEL_LIST if one in source.environ}
+            settings = {"name": name, "config": {form: {name: provider}}, "variables": variables}
+            return Login(env=env, model=model, settings=settings)
     whose = f" of the provider {chosen[:40]}" if chosen else ""
     return Login(why_not=f"tasks need an API key{whose}; store one there with `opencode auth login`")
 

@@ -29,7 +29,7 @@ class _Task(TaskPart):
     conversation = "opencode.db"
     restored = conversation
     companions = ("-wal",)
-    own_files = (f"home/{_FOLDER}", "tmp/opencode*")
+    own_files = (f"home/{_FOLDER}", "home/.bun/install/cache", "tmp/opencode*")
 
     def login(self, source: LoginSource) -> Login:
         return find_login(source)
@@ -51,7 +51,7 @@ class _Task(TaskPart):
         files = plugin_of(launch.spec.agent).gate_files(str(launch.gate["command"]), int(launch.gate["timeout"]))
         files[f"{_FOLDER}/opencode.json"] = json.dumps(launch.login.settings["config"]).encode()
         folders = {"XDG_CONFIG_HOME": f"{launch.home}/.config", "XDG_DATA_HOME": f"{launch.home}/.local/share"}
-        return Command(words, files, folders)
+        return Command(words, files, {**launch.login.settings["variables"], **folders})
 
     def environment(self, temporary: str) -> dict[str, str]:
         return {f"OPENCODE_DISABLE_{what}": "1" for what in ("PROJECT_CONFIG", "AUTOUPDATE")}
