@@ -114,7 +114,7 @@ async def test_a_job_is_approved_watched_and_accepted_on_80x24(fleet: Fleet) -> 
         await press(app, "q", "d")
         await shows(app, "Changes of limit", "+six")
         await press(app, "q", "j", ".")
-        await shows(app, "s  Tell its agent", "X  Cancel")
+        await shows(app, "i  Tell its agent", "X  Cancel")
         await until("the pane has read the step's task", lambda: app.pane._step["task"])
         await press(app, "enter")
         await until("the worker is watched", lambda: isinstance(app.pane, WorkerPane))
