@@ -87,20 +87,17 @@ class Desk:
             self.tui.keys(*(["y"] if word == "allow" else ["N", "Enter"]))
         else:
             self.page.browser.emulate(*((390, 844) if screen == "phone" else (1440, 900)))
-            card = self.page.find(".request:not(.over)", command)
-            place = self.page.browser.evaluate(
-                "(arguments[0].scrollIntoView({block: 'center'}), [...arguments[0].parentNode.children].indexOf(arguments[0]))",  # noqa: E501
-                card,
-            )
-            self.page.settle()
-            self.page.click(f".request:nth-child({place + 1}) button", word.capitalize())
+            card = f".request:not(.over):has(a[href*='{item['session']}'])"
+            self.page.browser.evaluate("arguments[0].scrollIntoView({block: 'center'})", self.page.find(card, command))
+            self.page.lacks(".request.over")  # The others move when an answered one leaves.
+            self.page.click(f"{card} button", word.capitalize())
         until(f"{command} is answered on the {screen}", lambda: not self.items(command))
 
     def _choose(self, command: str) -> bool:
         self.tui.keys("G", "Home")
         self.tui.click(command)
         time.sleep(2 * SETTLE_S)  # The TUI refuses an earlier key.
-        return f"| {command}" in self.tui.text()
+        return f"$ {command}" in self.tui.text()
 
 
 @contextmanager
@@ -115,7 +112,7 @@ def open_desk(folder: Path, browser: Browser) -> Iterator[Desk]:
         page.go("inbox")
         with open_window(laptop, laptop.words("fleet", "tui"), (120, 40)) as tui:
             tui.shows("? help")
-            tui.keys("w")
+            tui.keys("a")
             yield Desk(laptop, mini, agents, page, tui)
 
 

@@ -71,7 +71,7 @@ def test_allowed_calls_suggest_a_rule_until_one_is_undone(page: Page, machines: 
     page.click("h2 + ul a.lesson", "Let agents run `make tidy` without asking.")
     page.find(".detail", "allowed 2 times (ana)")
     assert "advice" not in page.text(".master")
-    latest = next(one for one in laptop.ask("undo", "--all") if "make tidy" in one["what"])
+    latest = next(one for one in laptop.ask("undo", "--all") if one["project"] == "undone" and one["by"].startswith("claude"))
     laptop.run("undo", latest["id"], "--changed")
     page.find(".detail", "allowed 2 times, undone or failed 1 time")
     page.lacks("a.lesson", "make tidy")
