@@ -6,9 +6,11 @@ import signal
 
 from tests.browser.fleet import Agent
 from tests.browser.page import Page
+from tests.fakes.agents import needs
 from tests.fakes.browser import needs_browser
 from tests.process.nodes import Node, repository, until
 from tests.process.prompts import Session, answer, reply, verb
+from tests.process.tui import open_window
 
 pytestmark = needs_browser
 
@@ -56,6 +58,7 @@ def test_a_lesson_that_a_trusted_machine_accepted_shows_as_accepted(page: Page, 
     page.find("a.lesson[aria-current] .badge", "accepted")
 
 
+@needs("tmux")
 def test_allowed_calls_suggest_a_rule_until_one_is_undone(page: Page, machines: list[Node]):
     laptop = machines[0]
     session = Session(laptop, shop := repository(laptop, "undone"))
@@ -71,7 +74,14 @@ def test_allowed_calls_suggest_a_rule_until_one_is_undone(page: Page, machines: 
     page.click("h2 + ul a.lesson", "Let agents run `make tidy` without asking.")
     page.find(".detail", "allowed 2 times (ana)")
     assert "advice" not in page.text(".master")
-    latest = next(one for one in laptop.ask("undo", "--all") if one["project"] == "undone" and one["by"].startswith("claude"))
+    with open_window(laptop, laptop.words("fleet", "tui")) as tui:  # In no repository, it lists all projects.
+        tui.shows("? help")
+        tui.keys("L")
+        tui.click("suggested rule  Let agents run `make tidy`")
+        tui.shows("allowed 2 times (ana)")
+    latest = next(
+        one for one in laptop.ask("undo", "--all") if one["project"] == "undone" and one["by"].startswith("claude")
+    )
     laptop.run("undo", latest["id"], "--changed")
     page.find(".detail", "allowed 2 times, undone or failed 1 time")
     page.lacks("a.lesson", "make tidy")

@@ -354,7 +354,8 @@ SETTINGS: tuple[Setting, ...] = (
         600,
         details="The delay lets you answer from another machine, so it applies only if `sessions.answer_from` names "
         "one. Prompts of Claude Code's background sub-agents are delayed too. Unless the value is 0, those prompts "
-        "also wait until somebody is at the terminal.",
+        "also wait until somebody is at the terminal. Codex can be answered after the delay too, if it runs with its "
+        "background server or in a HiveMesh terminal.",
     ),
     Setting(
         "sessions.auto_claims",

@@ -62,7 +62,7 @@ def evidence_of(row: Row) -> str:
     elif row["category"] == "failure":
         counts = {"failed": yes, "went well": no}
     else:
-        counts = {"confirmed": yes, "contradicted": no}
+        counts = {"seen": yes, "contradicted": no}
     if row.get("by_hand"):  # The statement itself is one of the counts.
         counts[list(counts)[1 if row["stance"] == "deny" else 0]] -= 1
     parts = [f"{what} {_times(count)}" for what, count in counts.items() if count > 0]

@@ -9,7 +9,7 @@ from typing import Any, ClassVar
 
 from textual import events
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import MeshError
 from node.cli.console import counted
 from node.cli.folder import current_folder
 from node.cli.hive.lessons import needs_review, state_of
@@ -79,7 +79,7 @@ class LessonsPane(ListPane):
 
     async def follow(self) -> None:
         """Read the lessons again and again."""
-        with suppress(Refused):  # The folder is in no repository.
+        with suppress(MeshError):  # The folder is in no repository; any other fault shows in the next call.
             self._project = (await self.client.call("profile.show", {"cwd": current_folder()}))["project"]
         while True:
             wanted = {"project": self._project, "with_general": True, "all": self._shows_all}
@@ -96,7 +96,7 @@ class LessonsPane(ListPane):
 
     async def _read_quotes(self, keys: list[str]) -> None:
         if keys:
-            with suppress(Usage):  # One was forgotten meanwhile.
+            with suppress(MeshError):  # One was forgotten meanwhile.
                 found = await self.client.call("hive.contents", {"lessons": keys})
                 self._quotes |= {row["lesson"]: row.get("quotes", []) for row in found}
 

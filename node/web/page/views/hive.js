@@ -17,7 +17,7 @@ function stateOf(row) {
 function lessonRow(row, chosen) {
   return h("li", { key: row.lesson },
     h("a.row.lesson", { href: link("hive", row.lesson), "data-row": true, "aria-current": chosen && "true" },
-      h("span.what", h("span.sentence", row.sentence), meta(row.place, row.evidence, row.use)),
+      h("span.what", h("span.sentence", row.sentence), h("span.hint", [row.place, row.evidence, row.use].filter(Boolean).join(" · "))),
       h("span.number", badge(stateOf(row)))));
 }
 
