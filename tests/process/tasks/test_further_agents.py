@@ -116,6 +116,8 @@ def test_a_delegated_agent_obeys_the_protections_and_takes_a_follow_up(world: Wo
     row = row_of(laptop, task)
     assert row["tokens"]["input"] >= 5000
     assert row["cost_usd"] > 0 if agent == "gemini" else row["cost_usd"] is None, "only Gemini's model has a price"
+    assert ask(laptop, "session.turns", session=task)[-1]["parts"][-1]["text"] == "first done"
+    assert laptop.ask("session", "search", "Remember plums")["hits"][0]["session"] == task
     laptop.run("apply", task, "--yes", cwd=top)
     assert "key-of-the-test" not in (top / f"{agent}.txt").read_text()
     (top / f"{agent}.txt").unlink()
