@@ -46,7 +46,7 @@ class _Hook(TranslatingHook):
     acts = {
         "SessionStart": ("teach",),
         "UserPromptSubmit": ("teach",),
-        "PreToolUse": ("deny", "allow"),
+        "PreToolUse": ("deny",),  # An `allow` would also override the user's own `--deny-tool`.
         "Stop": ("continue",),
     }
     takes_context_before_call = True

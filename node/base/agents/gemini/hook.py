@@ -76,6 +76,8 @@ class _Hook(TranslatingHook):
             fields["prompt"] = prompt.partition("</hook_context>")[2].lstrip() if has_lessons else prompt
         if fields.get("notification_type") == "ToolPermission":
             fields["notification_type"] = "permission_prompt"
+            if isinstance(details := fields.get("details"), dict):
+                fields["message"] = details.get("command") or details.get("filePath") or fields.get("message")
         if isinstance(response := fields.get("tool_response"), dict):
             fields["tool_response"] = response.get("llmContent")
             if isinstance(error := response.get("error"), dict):
