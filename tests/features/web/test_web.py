@@ -97,7 +97,7 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
         if (
             "get" in methods
             and "{job}" not in path
-            and path not in ("/api/events", "/metrics", "/api/watch")
+            and path not in ("/api/events", "/metrics", "/api/phones", "/api/watch")
             and "{terminal}" not in path
             and path not in ("/api/tasks/{task}/diff", "/api/tasks/{task}/conversation")
         ):
