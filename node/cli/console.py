@@ -85,6 +85,13 @@ def age(seconds: float | None) -> str:
     return f"{whole}s"
 
 
+def dollars(usd: float, *, at_least: bool = False) -> str:
+    """Format an amount; one of which only a part is known has a plus, or is unknown."""
+    if at_least and usd < 0.005:
+        return "unknown"
+    return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}{'+' * at_least}"
+
+
 def size(count: int | None) -> str:
     """Format a number of bytes or tokens: ``812``, ``12k``, ``3.4M``; unknown is a dash."""
     if count is None:

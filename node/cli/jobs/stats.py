@@ -8,8 +8,8 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.cli.client import call
-from node.cli.console import Console, age, shown
-from node.cli.limits.spend import dollars, token_count
+from node.cli.console import Console, age, dollars, shown
+from node.cli.limits.spend import token_count
 from node.cli.table import Column, print_table
 
 _HEADS = (

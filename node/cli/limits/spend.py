@@ -11,7 +11,7 @@ from mesh.base.errors import Usage
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.shared_rules import read_shared
 from node.cli.client import call
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, age, dollars, shown
 from node.cli.since import parse_since_ms
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note, warn_unheard
@@ -43,13 +43,6 @@ def _spend(arguments: argparse.Namespace, console: Console) -> int:
         )
     by = "node" if arguments.by == "machine" else arguments.by
     return console.show(call(console.home, "spend", {"since_ms": since_ms, "by": by}), print_spend)
-
-
-def dollars(usd: float, *, at_least: bool = False) -> str:
-    """Format an amount; one of which only a part is known has a plus, or is unknown."""
-    if at_least and usd < 0.005:
-        return "unknown"
-    return "<$0.01" if 0 < usd < 0.005 else f"${usd:,.2f}{'+' * at_least}"
 
 
 def token_count(count: int) -> str:

@@ -12,7 +12,7 @@ from types import FrameType
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
 from node.base.operations.protocol import NOTE
 from node.cli.client import Conversation, NodeGone, stream
-from node.cli.console import Console, counted, shown, size
+from node.cli.console import Console, counted, dollars, shown, size
 from node.cli.tasks.status_line import LiveLine, status_text
 
 TYPE_CHECKING = False
@@ -519,7 +519,7 @@ def _next_commands(task: Mapping[str, Any], result: Mapping[str, object]) -> lis
 def _print_result(task: Mapping[str, Any], console: Console) -> None:
     """Print a summary of the result and how to use it; that nothing changed is only worth a note after an agent."""
     found = _mapping(task.get("result"))
-    cost = "" if task.get("cost_usd") is None else f", ${task['cost_usd']:.2f}"
+    cost = "" if task.get("cost_usd") is None else f", {dollars(task['cost_usd'])}"
     if any(found.values()):
         from node.cli.tasks.task_report import result
 

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from node.base.operations.protocol import NOTE
-from node.cli.console import age, counted, size
+from node.cli.console import age, counted, dollars, size
 from node.cli.table import Column
 from node.cli.tasks.left_output import output_lines
 from node.cli.tasks.status_line import UNHEARD_S, elapsed
@@ -53,7 +53,7 @@ def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, .
         took(task, now),
         where,
         task["exit_code"],
-        None if cost is None else f"${cost:.2f}",
+        None if cost is None else dollars(cost),
         result(task.get("result")),
         again + first_line(what(task)),
     )
@@ -157,7 +157,7 @@ def details(
         ("agent", str(task.get("agent") or "")),
         ("continues", str(task.get("continues") or "")[:12]),
         ("message", str(task.get("message") or "")[:300]),
-        ("cost", "" if task.get("cost_usd") is None else f"${task['cost_usd']:.2f}"),
+        ("cost", "" if task.get("cost_usd") is None else dollars(task["cost_usd"])),
         ("result", result(task.get("result")) or ""),
         ("ref", str((task.get("result") or {}).get("ref") or "")),
         ("applied in", str(task.get("applied_in") or "")),
