@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import NamedTuple, Protocol
 
+from mesh.base.errors import Refused
 from node.base.agents.transcript import Owner, ProcessNote, Row, TokenUsage, ToolCall, ToolResult
 
 STATUS_BYTES_MAX = 64 << 10
@@ -172,7 +173,7 @@ class SessionsPart:
 
     def database(self) -> SessionDatabase:
         """Return the reader of the database that ``database_name`` names."""
-        raise NotImplementedError
+        raise AssertionError("only an agent with a database_name is asked for its database")
 
     def states_answers(self, *, attended: bool) -> bool:
         """Tell whether a result's verdict proves a person's answer; scripts and sub-agents are not attended."""
@@ -255,7 +256,7 @@ class SessionsPart:
 
     async def wake(self, idle: IdleSession, text: str) -> bool:
         """Give a session a text as its next prompt; returns whether the turn has begun, or raises Refused."""
-        raise NotImplementedError
+        raise Refused("this agent cannot be woken")
 
     def inbox_line(self, text: str) -> bytes | None:
         """Encode a message for the socket that a process names in its status file; None without such sockets."""
