@@ -94,7 +94,7 @@ class TerminalPart(ABC):
 
     def in_sandbox(self, sandbox: Sandbox) -> Command:
         """Return the further options and the files of its home in a sandbox."""
-        raise NotImplementedError
+        raise AssertionError("only an agent that takes hooks runs in a sandbox")
 
     def is_command(self, table: ProcessTable, pid: int, session: str, *, is_orphan: bool) -> bool:
         """Tell a session's command from servers and hooks, among the agent's children and its terminal's orphans."""
