@@ -9,6 +9,7 @@ import json
 import os
 import re
 import shlex
+from abc import ABC, abstractmethod
 from collections.abc import Callable, Mapping
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
@@ -79,7 +80,7 @@ class Registration(Protocol):
         """Return the digest by which the original settings are recognised."""
 
 
-class PluginPart:
+class PluginPart(ABC):
     """Gives the files that make the agent start HiveMesh's hook. Paths are relative to :meth:`folder`."""
 
     roots: tuple[str, ...]
@@ -101,9 +102,9 @@ class PluginPart:
     trust = ""
     """What the user must do before the agent runs new hooks; empty if nothing."""
 
+    @abstractmethod
     def files(self, starts: Starts) -> dict[str, str]:
         """Build the plugin's files by their paths."""
-        raise NotImplementedError
 
     def folder(self, sessions_folder: Path, environ: Mapping[str, str]) -> Path:
         """Return the folder from which the agent loads plugins, given the one with its sessions."""
@@ -111,15 +112,15 @@ class PluginPart:
 
     def gate_files(self, command: str, timeout_s: int) -> dict[str, bytes]:
         """Build the files, by path in a task's home, that run one shell line before each call; for ``task``."""
-        raise NotImplementedError
+        raise AssertionError("only the agent's own part `task` asks for these")
 
     def hooks(self, starts: Starts) -> dict[str, Any]:
         """Build the content of the hooks' file, for an agent that can also be given it in its arguments."""
-        raise NotImplementedError
+        raise AssertionError("only for an agent whose part `terminal` has `takes_hooks`")
 
     def installed_command(self, data: bytes) -> str:
         """Find the shell line for ``PreToolUse`` in the hooks' file; by default it is any JSON string there."""
-        found = re.search(rb'"((?:[^"\\\n]|\\.){1,9000} PreToolUse (?:[^"\\\n]|\\.)*+)"', data)
+        found = re.search(rb'"((?>[^"\\\n]|\\.){1,9000} PreToolUse (?>[^"\\\n]|\\.)*+)"', data)
         return str(parse_json(found[0]) or "") if found else ""
 
     def why_off(self, folder: Path) -> Problem | None:
@@ -174,7 +175,7 @@ def read_settings(path: Path) -> Any:
 
 def parse_settings(data: bytes) -> Any:
     """Parse JSON that may have comments and trailing commas; None if it is invalid."""
-    text = rb'(?s)("(?:[^"\\]|\\.)*+"?)|'
+    text = rb'(?s)("(?>[^"\\]|\\.)*+"?)|'
     data = re.sub(text + rb"//[^\n]*|/\*.*?(?:\*/|\Z)", rb"\1", data)
     return parse_json(re.sub(text + rb",(?=\s*+[\]}])", rb"\1", data))
 
