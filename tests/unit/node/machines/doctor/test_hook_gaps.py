@@ -39,7 +39,7 @@ def plugin(tmp_path, monkeypatch) -> Plugin:
         ("claude", (), True, (), [("unguarded", "one", 1)]),
         ("claude", (), True, ("one",), []),
         ("claude", ("unguarded",), False, ("one",), [("unguarded", "one", 1)]),
-        ("gemini", (), False, (), [("other_agent", "gemini", 1)]),
+        ("cursor", (), False, (), [("other_agent", "cursor", 1)]),
     ],
 )
 def test_a_running_session(plugin, agent, health, began_before_hooks, heard, wanted):
