@@ -140,7 +140,7 @@ def approved_in_the_terminal(session: Session) -> None:
         session.fleet.agents.models.release(session.project)
     if terminal.agent == "codex":
         terminal.wait_dialog()
-        assert session.row["session"] in json.dumps(session.item(can_answer=False)["open"])
+        assert session.item(can_answer=True, until=None)["command"] == command
     with session.becomes("working", doing=f"Bash {command}"):
         terminal.answer()
     with session.becomes("your_turn", status_source="hook", last_words="one", doing=None):
