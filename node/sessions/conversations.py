@@ -49,16 +49,24 @@ class Source:
     Attributes:
         paths: Its own transcripts.
         instead: What hooks or its task say of it, in case those have nothing.
+        prompt: The prompt of its task, as the user gave it.
     """
 
     agent: str
     paths: list[str]
     subagents: list[store.Subagent] = field(default_factory=list)
     instead: list[Row] = field(default_factory=list)
+    prompt: str = ""
+
+    def as_given(self, row: Row) -> Row:
+        """Remove the notes and lessons that the worker adds to a task's prompt; a search would find them in all."""
+        if self.prompt and row.kind is Kind.PROMPT and row.text.startswith(f"{self.prompt}\n\n"):
+            row.text = self.prompt
+        return row
 
     def rows(self, read: ReadLines | None = None) -> Iterator[Row]:
         """Return its events, oldest first; the iterator blocks, and parses only the lines that ``read`` chooses."""
-        return _all_rows(self.agent, self.paths, read) if self.paths else iter(self.instead)
+        return map(self.as_given, _all_rows(self.agent, self.paths, read)) if self.paths else iter(self.instead)
 
 
 @dataclass(frozen=True, slots=True)
@@ -134,7 +142,7 @@ class Conversations:
                 prompt = [Row(Kind.PROMPT, kept.since_ms, text=kept.prompt[:PROSE_CHARS_MAX])] if kept.prompt else []
                 subagents = store.as_subagents(one for one in positions if one.helper)
                 own = [one.path for one in positions if not one.helper]
-                return Source(agent, own[: detail.FILES_MAX], subagents, heard or prompt)
+                return Source(agent, own[: detail.FILES_MAX], subagents, heard or prompt, kept.prompt.strip())
         return Source(agent, paths, instead=heard)
 
     async def describe(self, agent: str, session: str) -> dict[str, Any]:
@@ -164,6 +172,7 @@ class Conversations:
         status = next((s.body.status for s in listed if (s.body.agent, s.body.session) == (agent, session)), "ended")
         paths = _subagent_paths(subagents, subagent) if subagent else source.paths
         rows = await trio.to_thread.run_sync(partial(_read_rows, agent, paths, count, helper=bool(subagent)))
+        rows = list(map(source.as_given, rows))
         if not _parts_in(rows):
             rows = self.hook_rows.rows(agent, session, subagent) if subagent else source.instead
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}

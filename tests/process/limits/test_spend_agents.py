@@ -34,7 +34,7 @@ def test_a_real_agents_task_counts_while_it_runs_and_once_when_it_is_continued(s
         "its row has a cost", lambda: [one for one in verb(laptop, "fleet") if one["task"] == task and one["cost_usd"]]
     )
     turns = verb(laptop, "session.turns", session=task)
-    assert (turns[0]["parts"][0]["text"][:5], turns[1]["state"]) == ("Work.", "running")
+    assert (turns[0]["parts"][0]["text"][-8:], turns[1]["state"]) == ("SAY done", "running")
     models.release(agent)
     laptop.run("wait", task)
     laptop.run("say", task, "SAY more")
