@@ -325,15 +325,14 @@ async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -
     return {path: head.replace(" blob ", " ") for head, _, path in entries}
 
 
-async def check_out(git: Git, folder: Path, commit: str, only: Mapping[str, str] | None = None) -> None:
+async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] | None = None) -> None:
     """Check the commit out into the task's ``tree``. The node never runs git there again.
 
     Args:
         git: Git without any user's configuration.
         folder: The task's folder, with ``repo`` from :func:`take_tree_untrusted` and an empty ``tree``.
         commit: The received commit.
-        only: The files to write, if tree and index have all others already. Each has its mode and id as in
-            :func:`list_tree`, or an empty text if the index has those too.
+        only: The files to write, if tree and index have all others already.
 
     Raises:
         Refused: Git failed.
@@ -341,7 +340,7 @@ async def check_out(git: Git, folder: Path, commit: str, only: Mapping[str, str]
     If cancelled: ``tree`` contains a part of the files.
     """
     repo, tree = folder / "repo", folder / "tree"
-    env = {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(tree)}
+    env = {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(tree), "GIT_LITERAL_PATHSPECS": "1"}
     try:
         # A sandbox shows the tree under a second path, where git would take a subfolder for the top if the first one
         # were stated.
@@ -351,9 +350,8 @@ async def check_out(git: Git, folder: Path, commit: str, only: Mapping[str, str]
         if only is None:
             await run(["read-tree", "-u", "--reset", commit])
         elif only:
-            if entries := "".join(f"{head}\t{path}\0" for path, head in only.items() if head):
-                await run(["update-index", "-z", "--index-info"], feed=os.fsencode(entries))
-            await run(["checkout-index", "-f", "-u", "-z", "--stdin"], feed=os.fsencode("\0".join(only) + "\0"))
+            args = ["checkout", "-q", "--pathspec-from-file=-", "--pathspec-file-nul", f"{commit}^{{tree}}"]
+            await run(args, feed=os.fsencode("\0".join(only) + "\0"))
     except GitFailed as failed:
         raise Refused(f"the tree cannot be checked out: {last_line(failed.text)}", reason="checkout") from failed
     # By this file the command finds the repository.

@@ -10,7 +10,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Collection, Iterable, Mapping, Sequence
+from collections.abc import Collection, Iterable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -43,7 +43,9 @@ checkout.
 """
 UNIGNORED_DEPTH_MAX = 64
 """Levels of new folders that git does not ignore; a workspace with more is not kept."""
-_LARGE_INDEX_BYTES = 1 << 20
+_FEW_FILES = 100
+"""Git compares each named file with every entry of the index, so for more files a whole checkout is faster."""
+_LARGE_INDEX_BYTES = 128 << 10
 _REPORT_S = 0.03
 """Time for the report of a task's end to leave, which would wait for Python's lock while a large index is read."""
 
@@ -97,6 +99,8 @@ class KeptTree:
     def _keep_index(self) -> None:
         if not self.repository.exists():
             make_bare(self.repository, sha256=len(self.commit) == 64)
+        # Ext4 writes an overwritten file to disk at once, and the next sync of the node would wait for that.
+        (self.repository / "index").unlink(missing_ok=True)
         # Git needs the index's time to notice changes within the same second.
         shutil.copy2(self.folder / "repo" / "index", self.repository / "index")
 
@@ -158,7 +162,7 @@ class KeptTree:
             UnusableWorkspace, OSError, ValueError, MeshError: The tree must not be used.
         """
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
-        changes, entries = await self._changes()
+        changes = await self._changes()
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
         has_new_rules = _has_name([*changes, *altered], ".gitignore")
         may_delete = added or deleted or has_new_rules
@@ -166,7 +170,7 @@ class KeptTree:
         if added:
             await run_sync(lambda: self._drop(output, _in_the_way(output, set(added))))
             await run_sync(lambda: files.delete_altered(self.path, self.sent_files(), added))
-        written = {path: entries.get(path, "") for path in (*changes, *altered) if changes.get(path) != "D"}
+        written = {path for path in (*changes, *altered) if changes.get(path) != "D"}
         await self._write(written, ended_ns, has_deletions=bool(deleted))
         if may_delete:
             link, sent = (self.path / ".git").read_bytes(), await run_sync(self.sent_files)
@@ -186,8 +190,8 @@ class KeptTree:
             await run_sync(lambda: self._drop(self._output(not_output), matches))
             await run_sync(delete_paths, self.path, matches)
 
-    async def _changes(self) -> tuple[dict[str, str], dict[str, str]]:
-        """Return git's letter for each file in which the commit differs from the last one, and its new mode and id."""
+    async def _changes(self) -> dict[str, str]:
+        """Return git's letter for each file in which the commit differs from the last one."""
         repo = self.folder / "repo"
         args = ["diff-index", "--cached", "-R", "-z", "--no-renames", self.commit]
         fields = _split(await self.git.run(args, cwd=repo, env={"GIT_DIR": str(repo)}))
@@ -196,11 +200,13 @@ class KeptTree:
             raise UnusableWorkspace(".gitattributes changed")
         if any(stat.S_ISLNK(int(head[1], 8)) for head in changes.values()):  # Tools see only the target's time.
             raise UnusableWorkspace("a symbolic link changed")
-        letters = {path: head[-1] for path, head in changes.items()}
-        return letters, {path: f"{head[1]} {head[3]}" for path, head in changes.items()}
+        return {path: head[-1] for path, head in changes.items()}
 
-    async def _check_out_changes(self, written: Mapping[str, str]) -> None:
+    async def _check_out_changes(self, written: Collection[str]) -> None:
         """Write some files, while git looks whether anybody has changed others since the tree was cleaned."""
+        if len(written) > _FEW_FILES:
+            await self.check_out()
+            return
         args = ["diff-files", "--name-only", "-z"]
         env = {
             "GIT_DIR": str(self.repository),
@@ -218,7 +224,7 @@ class KeptTree:
         else:
             await self.check_out()
 
-    async def _write(self, paths: Mapping[str, str], ended_ns: int, *, has_deletions: bool) -> None:
+    async def _write(self, paths: Collection[str], ended_ns: int, *, has_deletions: bool) -> None:
         """Check the commit out so that every tool notices the change of some paths.
 
         Python compares only a source's size and second, so within one second a file may only grow. The ``make`` of
@@ -242,7 +248,7 @@ class KeptTree:
         if unnoticed:
             await run_sync(delete_paths, self.path, unnoticed)
             await self._wait_past(next_ns)
-            await self._check_out_changes(dict.fromkeys(unnoticed, ""))
+            await self._check_out_changes(unnoticed)
 
     def _disk_time_ns(self) -> int:
         """Return the time that a file gets now, which lags the system's clock by up to a tick."""

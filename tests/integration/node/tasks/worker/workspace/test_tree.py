@@ -183,6 +183,16 @@ async def test_files_that_were_changed_between_two_runs_are_written_again(tmp_pa
         assert (runs.folder / "tree" / name).read_text() == (runs.source / name).read_text()
 
 
+@pytest.mark.parametrize("names", [[":!a", "*", "[a]", "-f", "b\\c\n"], [f"many/{number}" for number in range(101)]])
+async def test_changed_files_are_written_whatever_their_names_and_number(tmp_path: Path, names: list[str]):
+    runs = Runs(tmp_path, dict.fromkeys(["a", *names], "0"))
+    await runs.tree().check_out()
+    written_ns = (runs.folder / "tree/a").stat().st_ctime_ns
+    await runs.send(dict.fromkeys(names, "11"))
+    assert {(runs.folder / "tree" / name).read_text() for name in names} == {"11"}
+    assert (runs.folder / "tree/a").stat().st_ctime_ns == written_ns
+
+
 async def test_only_the_sent_rules_and_marked_caches_keep_a_file(tmp_path: Path):
     runs = Runs(tmp_path, {".gitignore": "*.o\n*.log\n__pycache__\n", "pkg/m.py": ""})
     await runs.tree().check_out()
