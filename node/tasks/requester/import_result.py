@@ -109,6 +109,7 @@ class _Import:
         self._back = self._folder / "back"
         self._top = Path(os.fsdecode(task.origin))
         self._ref = ref_of(task.text_id, task.key.attempt)
+        self._is_measured = False
 
     async def _run(self, *args: str, **env: str) -> bytes:
         return await self._git.run(
@@ -128,8 +129,11 @@ class _Import:
         try:
             async with aclosing(read_chunks(result, self._head.size)) as chunks:
                 await run_both(self._check_repository, partial(index_pack, self._git, self._back, chunks))
-            origin = partial(self._check_origin, self._head, os.fstat(result).st_size - self._head.size)
-            _, found = await run_both(origin, self._check_commits)
+            received = self._head
+            found = await self._check_commits()
+            # Only the tree of the last commit is measured, but most results have no other.
+            self._is_measured = found.commits == 1 and not (received.unmerged or received.artifacts)
+            await self._check_origin(received, os.fstat(result).st_size - received.size)
             head = self._head
             artifacts = await self._check_out_artifacts() if head.artifacts else 0
         except GitFailed as failed:
@@ -148,7 +152,7 @@ class _Import:
     async def _check_origin(self, head: ResultHeader, pack_bytes: int) -> None:
         if sent := self._task.spec.tree:
             tops = [top for top in (head.tip, head.unmerged, head.artifacts) if top]
-            await check_origin(self._git, self._back, sent, tops, pack_bytes)
+            await check_origin(self._git, self._back, sent, tops, pack_bytes, is_measured=self._is_measured)
 
     async def _check_commits(self) -> TaskResult:
         """Check the returned commits. Their origin is not known yet, so nothing of them may leave ``back``."""
@@ -297,9 +301,8 @@ class _Import:
             The ref, or an empty string if the repository refused it; the notes give the reason.
         """
         try:
-            await copy_missing(
-                self._git, self._own_git, self._back, self._top, [tip, "--not", f"{self._task.spec.tree}^@"]
-            )
+            new = [tip, "--not", f"{self._task.spec.tree}^@"]
+            await copy_missing(self._git, self._own_git, self._back, self._top, new, is_measured=self._is_measured)
             await self._create_ref(ref, tip)
         except (GitFailed, Refused, OurFault) as fault:
             self._notes.append(

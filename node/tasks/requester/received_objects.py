@@ -42,7 +42,27 @@ async def _list(git: Git, back: Path, *tops: str) -> bytes:
     return await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, stdout_bytes_max=LISTED_BYTES_MAX)
 
 
-async def check_origin(git: Git, back: Path, sent: str, tops: Sequence[str], pack_bytes: int) -> None:
+async def _list_changed(git: Git, back: Path, *revisions: str) -> bytes:
+    """List commits and the objects by which each differs from its first parent, without reading unchanged folders.
+
+    That includes all that :func:`_list` finds. A folder that occurs many times is read each time.
+    """
+    args = ["log", "--format=%H%n%T", "--raw", "-t", "--no-abbrev", "--no-renames", "--diff-merges=first-parent"]
+    log = await git.run([*args, *revisions], cwd=back, env={"GIT_DIR": str(back)}, stdout_bytes_max=LISTED_BYTES_MAX)
+    ids = []
+    for line in log.split(b"\n"):
+        if line.startswith(b":"):
+            _, _, _, new, kind = line.partition(b"\t")[0].split()
+            if kind != b"D":
+                ids.append(new)
+        elif line:
+            ids.append(line)
+    return b"".join(one + b"\n" for one in dict.fromkeys(ids))
+
+
+async def check_origin(
+    git: Git, back: Path, sent: str, tops: Sequence[str], pack_bytes: int, *, is_measured: bool = False
+) -> None:
     """Check that a result consists only of received objects and of the tree that was sent.
 
     Commit ids are widely known. A result that named another commit or file of the user's repository by its id
@@ -54,12 +74,14 @@ async def check_origin(git: Git, back: Path, sent: str, tops: Sequence[str], pac
         sent: Commit that the other machine was sent.
         tops: The objects that it returned.
         pack_bytes: Size of the received pack; git appends the borrowed base objects behind it.
+        is_measured: It returned only commits, and the tree of every new one is known to be within the limits.
 
     Raises:
         BadResult: The result refers to other objects of the user's repository.
     """
+    listing = _list_changed if is_measured else _list
     offsets, fresh = await run_both(
-        partial(_pack_offsets, git, back, sha256=len(sent) == 64), partial(_list, git, back, *tops, "--not", sent)
+        partial(_pack_offsets, git, back, sha256=len(sent) == 64), partial(listing, git, back, *tops, "--not", sent)
     )
     came = {name for name, at in offsets if at < pack_bytes - len(sent) // 2}
     not_received = {*fresh.split(), *(name for name, _ in offsets)} - came
@@ -79,7 +101,9 @@ async def _pack_offsets(git: Git, back: Path, *, sha256: bool) -> list[tuple[byt
     return [(name, int(at)) for at, name, *_ in map(bytes.split, listed.splitlines())]
 
 
-async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str]) -> None:
+async def copy_missing(
+    git: Git, own_git: Git, back: Path, top: Path, revisions: Sequence[str], *, is_measured: bool = False
+) -> None:
     """Copy the objects that the user's repository lacks, those of submodules included, which are stored elsewhere.
 
     Args:
@@ -88,8 +112,10 @@ async def copy_missing(git: Git, own_git: Git, back: Path, top: Path, revisions:
         back: Repository that has the objects.
         top: Top of the user's work tree.
         revisions: The commits, as arguments of ``git rev-list``.
+        is_measured: The tree of each is known to be within the limits, which allows a faster listing.
     """
-    ids = await _list(git, back, *revisions)
+    listing = _list_changed if is_measured else _list
+    ids = await listing(git, back, *revisions)
     known = await own_git.run(
         ["cat-file", "--buffer", "--batch-check"], cwd=top, feed=ids, stdout_bytes_max=2 * LISTED_BYTES_MAX
     )
