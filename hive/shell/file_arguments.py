@@ -217,13 +217,13 @@ def is_known_program(name: str) -> bool:
 def patched_files(patch: str) -> list[str]:
     """List the files that a patch in Codex's format, or a unified diff, changes."""
     files = []
-    is_codex = "*** Begin Patch" in patch or " File: " in patch
+    has_markers = "*** Begin Patch" in patch or " File: " in patch
     for line in patch.split("\n"):
         if "*** " in line and line.lstrip().startswith(
             ("*** Add File:", "*** Update File:", "*** Delete File:", "*** Move to:")
         ):
             files.append(line.partition(":")[2].strip())
-        elif not is_codex and line.startswith(("--- ", "+++ ")):
+        elif not has_markers and line.startswith(("--- ", "+++ ")):
             name = line[4:].partition("\t")[0].strip()
             files.append(name[2:] if name.startswith(("a/", "b/")) else name)
     return files
