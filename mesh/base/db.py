@@ -185,7 +185,7 @@ def _migrate(connection: apsw.Connection, path: Path, schema: Sequence[str], *, 
         if version > len(schema):
             raise _too_new(path, len(schema), durable=durable)
         for script in schema[version:]:
-            connection.execute(script)
+            connection.execute(script, can_cache=False)  # It never runs again.
         connection.execute(f"PRAGMA user_version={len(schema)}")
     except BaseException:
         # A full or failing disk ends the transaction by itself; a second rollback would hide the reason.

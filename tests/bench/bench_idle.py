@@ -15,11 +15,11 @@ from contextlib import ExitStack, closing
 from pathlib import Path
 
 from mesh.overlay.peer_selection import FULL_MESH_MAX
-from tests.bench.bench_fleet import CALM_S, NearNode, asked, carried_bytes, cpu_s, pid_of
+from tests.bench.bench_fleet import CALM_S, NearNode, asked, carried_bytes, cpu_s, pid_of, resident_mb
 from tests.lan.lab import missing, open_lab
 from tests.process.nodes import ROOT, Network, until
 
-WHAT = ("% of a core", "wake-ups/s", "B/s both ways")
+WHAT = ("% of a core", "wake-ups/s", "B/s both ways", "MB resident")
 
 
 def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[int]:
@@ -54,7 +54,7 @@ def wakes(pid: int) -> int:
 
 
 def counted(pids: list[int]) -> list[float]:
-    """Read the counters behind WHAT, as means of the nodes."""
+    """Read the counters behind the rates of WHAT, as means of the nodes."""
     return [statistics.mean(of(pid) for pid in pids) for of in (lambda pid: 100 * cpu_s(pid), wakes, carried_bytes)]
 
 
@@ -79,6 +79,8 @@ def main() -> None:
             c: [(b - a) / options.seconds for a, b in zip(before[c], counted(pids), strict=True)]
             for c, pids in fleets.items()
         }
+        for checkout, pids in fleets.items():
+            rates[checkout].append(statistics.mean(map(resident_mb, pids)))
     print(
         f"an idle node with {options.nodes - 1} links, mean of {options.nodes}; "
         f"load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores"

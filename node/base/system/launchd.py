@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import plistlib
 import pwd
 import re
 import subprocess
@@ -11,7 +10,6 @@ import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from pathlib import Path
-from xml.parsers.expat import ExpatError
 
 from mesh.base.errors import OurFault
 from node.base.system.user_service import (
@@ -188,6 +186,8 @@ def render_agent(comment: str, label: str, command: Sequence[str], environ: Mapp
         environ: Variables to set for it.
         user: For a daemon, the user as whom it runs.
     """
+    import plistlib  # Late, to keep a node without launchd small.
+
     content = {
         "Label": label,
         **({"UserName": user} if user else {}),
@@ -210,6 +210,9 @@ def parse_agent(content: bytes) -> Definition:
     Args:
         content: The file; one that someone damaged starts nothing.
     """
+    import plistlib
+    from xml.parsers.expat import ExpatError
+
     try:
         found = plistlib.loads(content)
         return Definition([str(word) for word in found["ProgramArguments"]], dict(found["EnvironmentVariables"]))

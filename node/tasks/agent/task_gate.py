@@ -15,6 +15,7 @@ import re
 import shlex
 import subprocess
 import sys
+import zlib
 from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass, field, replace
 from typing import Any
@@ -46,7 +47,8 @@ FINISH_FILE = f"{GATE}/finish.json"
 """File in the home of a job's agent that tells its hook that the budget is used up."""
 _ENTRY, _TOOLS_ENTRY = "node.hooks.task_hook", "node.hooks.mcp.task_server"
 _AGENT_MODULES = [f"node.base.agents.{one.name}" + (".hook" if one.has("hook") else "") for one in all_agents()]
-HOOK_MODULES = marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER, *_AGENT_MODULES))
+_HOOK_MODULES = zlib.compress(marshal.dumps(collect(_ENTRY, _TOOLS_ENTRY, IMPORTER, *_AGENT_MODULES)), level=1)
+"""Collected at the node's start, since an update replaces the files. Compressed, since it stays in memory."""
 TOOLS_FILE = "tools.py"
 """Script of the MCP server in the gate's folder; a task that has it has a socket to the node."""
 RUN_CODE_FILE = "run_code.py"
@@ -71,6 +73,11 @@ class TaskGate:
     binds: tuple[Bind, ...]
     tools: TaskTools | None = None
     after_call: Mapping[str, Mapping[str, str | int]] = field(default_factory=dict)
+
+
+def hook_modules() -> bytes:
+    """Return the bundle from which the hook and the MCP server in a sandbox import their modules."""
+    return zlib.decompress(_HOOK_MODULES)
 
 
 def build_task_gate(
@@ -111,7 +118,7 @@ def build_task_gate(
     script = hook_start("TaskHook", '[(*sys.argv, "PreToolUse")[2], "--agent", sys.argv[1], "--home", folder]')
     files = {
         "start.py": script.encode(),
-        "modules": HOOK_MODULES,
+        "modules": hook_modules(),
         "gate/rules.json": json.dumps(with_present_rules(context, task, compiled)).encode(),
         "empty/.keep": b"",
     }

@@ -14,8 +14,6 @@ from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from dataclasses import dataclass, field
 from urllib.parse import quote, unquote, urlsplit
-from xml.etree import ElementTree
-from xml.sax.saxutils import escape
 
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import parse_toml, table
@@ -319,6 +317,10 @@ def _read_go(found: Registries, own: Mapping[str, str]) -> None:
 
 
 def _read_maven(found: Registries, own: Mapping[str, str]) -> None:
+    # Imported late, to keep an idle node small.
+    from xml.etree import ElementTree
+    from xml.sax.saxutils import escape
+
     for path in (f"{own.get('HOME')}/.m2/settings.xml", "/etc/maven/settings.xml"):
         with suppress(ElementTree.ParseError):
             for mirror in ElementTree.fromstring(_text(path)).iterfind("{*}mirrors/{*}mirror"):

@@ -23,8 +23,8 @@ from node.hooks.gate.compiled import compile_rules, read_compiled
 from node.tasks.agent.config import install_config, write_home
 from node.tasks.agent.setup import AgentSetup, has_credential_proxy, lack_of, login_here, program_of
 from node.tasks.agent.task_gate import (
-    HOOK_MODULES,
     PYTHON,
+    hook_modules,
     hook_start,
     python_binds,
     with_denied_paths,
@@ -119,7 +119,7 @@ def _write_hooks(context: TaskContext, task: Task, start: str, denied_paths: Seq
     own = context.folder_of(task.key)
     for name in ("gate", "run", "empty"):
         (own / HOOKS_FOLDER / name).mkdir(0o700, parents=True, exist_ok=True)
-    (own / HOOKS_FOLDER / "modules").write_bytes(HOOK_MODULES)
+    (own / HOOKS_FOLDER / "modules").write_bytes(hook_modules())
     (own / HOOKS_FOLDER / "start.py").write_text(
         hook_start("TerminalHook", f"[sys.argv[1], '--agent', {task.spec.terminal.agent!r}, '--home', folder]")
     )

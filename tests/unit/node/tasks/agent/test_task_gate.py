@@ -18,7 +18,7 @@ def test_a_task_gets_no_when_line_and_only_a_trusted_one_gets_allow_lines():
 
 
 def test_every_module_of_the_hook_loads_without_the_installation(tmp_path):
-    (tmp_path / "modules").write_bytes(task_gate.HOOK_MODULES)
+    (tmp_path / "modules").write_bytes(task_gate.hook_modules())
     (tmp_path / "start.py").write_text(
         task_gate.hook_start("TaskHook", "[]").rpartition("TaskHook(")[0] + "for name in modules: __import__(name)"
     )
