@@ -200,7 +200,9 @@ def test_a_recorded_session_stays_alive_after_the_clock_was_set_and_has_a_termin
     (tmp_path / f"sessions/{note['pid']}.json").write_text(json.dumps(note))
     scan = AgentProcesses({"claude": [tmp_path]}, table)
     scan._domain = ""
-    (found,) = scan._claude(tmp_path / "sessions", SimpleNamespace(steady_s=0.0, wall_ms=note["startedAt"]))
+    (found,) = scan._by_status(
+        "claude", str(tmp_path / "sessions"), SimpleNamespace(steady_s=0.0, wall_ms=note["startedAt"])
+    )
     assert (found.life.state, found.life.word, found.terminal_pid) == ("alive", "busy", note["pid"])
 
 

@@ -86,7 +86,7 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         pairing=pairing,
         discovery=FakeDiscovery(sighting()),
         obstacles=lambda: made.obstacles,
-        replica=SimpleNamespace(members=lambda: made.members),
+        replica=SimpleNamespace(members=lambda: made.members, describe_admins=lambda: "an admin machine"),
         dial_join=None,
     )
     made = SimpleNamespace(meeting=meeting, letting_in=letting_in, able=True, obstacles="", members=[], call=FakeCall())
