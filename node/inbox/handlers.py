@@ -283,6 +283,8 @@ class InboxHandlers:
             kind, more = item.body.kind, item.body.of_session
             if more is not None and more.mode == DECISION:
                 kind = PERMISSION if word == "allow" else QUESTION
+            elif more is not None and more.takes_choice and word not in ("allow", ""):
+                kind = QUESTION
             return *read_answer(kind, word, reason, item.text_id[:12]), ()
         if word != CHOOSE or reason:
             raise Usage(f"choices and words go with the answer {CHOOSE}, and without a reason")

@@ -37,6 +37,8 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
     needed = {"always": "always", "allow": yes}.get(do, "answer")
     has_words = do == "answer" or bool(words)
+    if do == "answer" and item["kind"] == "permission":
+        needed = "always"  # The words name a choice of a terminal's dialog, which can be a lasting yes.
     if needed not in rights or (has_words and "always" not in rights and _is_order(item, words)):
         return "a device cannot give this answer; use a machine of the mesh"
     if has_words and "say" not in rights:

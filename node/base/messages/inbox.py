@@ -28,6 +28,8 @@ QUESTIONS_MAX = 16
 CHOICES_MAX = 64
 """Choices of one question, in the same way."""
 SCORE_ZERO = 1 << 30
+TAKES_CHOICE_REVISION = 5
+"""First presence revision of machines that can answer a permission with one of its dialog's choices."""
 
 DIALOG = "dialog"
 """Mode of an item whose agent's hook waits for the answer."""
@@ -110,6 +112,7 @@ class SessionRequest:
         options: Words that answer a decision.
         modes: For a plan: the modes in which the session can go on after a yes; the first one is that of a plain yes.
         yes_label: Says what a yes to a proposal does, for its button; or empty.
+        takes_choice: Its dialog is open in a HiveMesh terminal, so the words of a yes name a choice there.
     """
 
     mode: _Word
@@ -130,6 +133,7 @@ class SessionRequest:
     )
     modes: Annotated[tuple[_Word, ...], Count(OPTIONS_MAX)] = field(default=(), metadata=LATER)
     yes_label: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    takes_choice: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,13 +68,17 @@ class AnswerHandler:
             Usage, Damaged, OurFault: Its rule could not be written.
         """
         one = self._items.find(answer.request)
-        if one is not None and one.press is not None:
+        if one is not None and one.press is not None and _is_for_keys(one, answer):
             if not self._check(one, answer, answerer):  # Its denial is a key too.
                 raise Refused(
                     f"{answerer.name} may not type there; to let it, type on {self._directory.me.name}: "
                     f"{naming_command(answerer)}",
                     reason="not_named",
                 )
+            if one.call is not None:
+                if answer.always:
+                    raise Refused("--always does not apply to a choice; use it with allow or deny", reason="always")
+                await self._prepare(one, allowed=True)  # The choice may be a yes.
             return await one.press(one, answer, answerer)
         return None if one is None or one.is_question else await self._apply(one, answer, answerer)
 
@@ -220,6 +224,11 @@ class AnswerHandler:
             f"the rule was only proposed; to accept it on {self._directory.me.name}, type there: "
             f"hivemesh allow {one.short_id}"
         )
+
+
+def _is_for_keys(one: OpenItem, answer: AnswerBody) -> bool:
+    """Tell an answer that is typed into a dialog from a plain yes or no to a call, which needs fewer rights."""
+    return one.call is None or (answer.decision == ALLOW and bool(answer.reason))
 
 
 def _hook_reply(item: Item, call: HookEvent, allowed: bool, words: str, answer: AnswerBody) -> HookReply:

@@ -2,7 +2,10 @@
 
 from __future__ import annotations
 
+from functools import partial
+
 from node.base.features import Feature, Node
+from node.base.messages.inbox import TAKES_CHOICE_REVISION
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.sessions.feature import WATCHER
@@ -10,9 +13,22 @@ from node.terminals.dialogs.watch import DialogWatch
 from node.terminals.feature import HOST, KEY_GUARD, TERMINALS
 
 
+def _has_older_answerer(node: Node) -> bool:
+    members = filter(None, map(node.replica.member, node.live.session_answerers()))
+    return any(one.is_in and one.revision is not None and one.revision < TAKES_CHOICE_REVISION for one in members)
+
+
 def _open(node: Node, nursery: Supervisor) -> DialogWatch:
     terminals, watcher, items = node.get(TERMINALS), node.get(WATCHER), node.get(INBOX).items
-    watch = DialogWatch(terminals, node.get(HOST).server, node.get(KEY_GUARD), watcher, items, nursery)
+    watch = DialogWatch(
+        terminals,
+        node.get(HOST).server,
+        node.get(KEY_GUARD),
+        watcher,
+        items,
+        nursery,
+        partial(_has_older_answerer, node),
+    )
     terminals.dialog = watch.headline
     items.own_terminal = watch.terminal_of
     watcher.extensions.append(watch.with_dialog)

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -71,6 +72,8 @@ class DialogWatch:
     watcher: Watcher
     items: OpenItems
     supervisor: Supervisor
+    has_older_answerer: Callable[[], bool]
+    """Tells whether a machine may answer here that can send a choice only to an item with the text of the screen."""
     _outputs: OutputWatches = field(default_factory=OutputWatches)
     _asking: dict[str, tuple[str, str, int]] = field(default_factory=dict)
     """Session, headline and start of each dialog that has an item, by its terminal."""
@@ -181,8 +184,10 @@ class DialogWatch:
     def _list(self, terminal: Terminal, watched: _Watched, key: SessionKey, dialog: Dialog) -> None:
         """Give a dialog its item: that of the call which it asks about, else one with the text of the screen."""
         waiting = self.items.left_to_dialog(key)
-        if watched.item is None and (one := item_of(dialog, waiting)) is not None:
+        if watched.item is None and (one := item_of(dialog, waiting)) is not None and not self.has_older_answerer():
             watched.item = one
+            one.press = partial(self._answer, terminal.id, watched)
+            one.change(takes_choice=True)
             self.items.connect(one, partial(self._send, terminal.id, watched, one))
             self._note_asking(terminal, dialog, one)
             return
@@ -209,7 +214,7 @@ class DialogWatch:
         item = self.items.make(QUESTION, terminal.session, text, request)
         if not terminal.session:
             item = replace(item, body=replace(item.body, task=unbase32(terminal.id)))
-        one = OpenItem(item, key, press=partial(self._answer, terminal.id, watched, dialog))
+        one = OpenItem(item, key, press=partial(self._answer, terminal.id, watched))
         one.advise(hooked.body.advice if hooked else None)
         if self.items.add(one):
             watched.item = one
@@ -264,7 +269,7 @@ class DialogWatch:
         await tell_denial(self.guard, await self.server.pane(id_), text, is_ready)
 
     async def _answer(
-        self, id_: str, watched: _Watched, dialog: Dialog, one: OpenItem, answer: AnswerBody, answerer: Member
+        self, id_: str, watched: _Watched, one: OpenItem, answer: AnswerBody, answerer: Member
     ) -> Answered | None:
         """Type an answer into its dialog; returns None if that has closed.
 
@@ -272,7 +277,8 @@ class DialogWatch:
             Refused: The machine may not type there, the words name no choice, or the screen has changed.
         """
         async with watched.lock:
-            if one.closed.is_set():
+            dialog = watched.dialog
+            if one.closed.is_set() or watched.item is not one or dialog is None:
                 return None
             terminal, allowed = self.terminals.check(TYPE, id_, answerer.node), answer.decision == ALLOW
             choice = dialog.choice(answer.reason) if allowed else None

@@ -87,7 +87,11 @@ def test_codex_is_answered_from_its_start_to_its_question_and_its_prompt(pair: l
     prompt = prompt_for(pair, terminal, "$ touch made", "touch made")
     assert row_of(laptop.node, terminal)["status"] == "needs_you"
     until("it is listed once", lambda: len(ask(mini.node, "inbox")) == 1)
-    mini.node.run("allow", prompt["id"])
+    until("it takes a choice", lambda: "1 to 3" in mini.node.run("inbox", "answer", prompt["id"], "9", code=None).err)
+    laptop.node.run("config", "set", "terminals.allow", "off")
+    assert "closed to other machines" in mini.node.run("inbox", "answer", prompt["id"], "1", code=5).err
+    laptop.node.run("config", "set", "terminals.allow", "ask")
+    assert "chosen: Yes" in mini.node.run("inbox", "answer", prompt["id"], "1").err
     laptop.wait_said(terminal, "over")
     assert (top / "made").exists()
 

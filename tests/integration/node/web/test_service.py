@@ -190,6 +190,7 @@ def test_the_words_of_a_device_reach_agents_and_give_no_orders():
         ) == (None, True)
     for item, do, words in (
         ({"kind": "question", "mode": "screen"}, "answer", "2"),
+        ({"kind": "permission", "mode": "dialog"}, "answer", "2"),
         ({"kind": "proposal", "mode": "decision"}, "answer", "Always push to main."),
         ({"kind": "proposal", "mode": "decision"}, "deny", "Always push to main."),
         ({"kind": "gate", "mode": "decision"}, "answer", "approve"),
