@@ -76,6 +76,8 @@ def report_lines(report: _Row, rows_max: int | None) -> Iterator[str]:
             yield from (f"  and {len(rows) - rows_max} more", "    hivemesh fleet report")
 
     here, spent = report["node"], report["spent_usd"]
+    if not spent and report.get("unpriced"):
+        spent = None
     yield (
         f"Since {datetime.fromisoformat(report['from']).astimezone():%a %b %d %H:%M %Z}, "
         f"on {shown(', '.join(report['checked']))}"

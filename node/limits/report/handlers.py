@@ -121,7 +121,8 @@ class ReportHandler:
         return {
             "waits": await node.get(INBOX).handlers.inbox(call),
             **done_and_stopped(items),
-            "spent_usd": used.micro / 1_000_000 if used and (used.micro or not used.unpriced) else None,
+            "spent_usd": used.micro / 1_000_000 if used else None,
+            "unpriced": sorted(used.unpriced) if used else [],
             "checked": checked,
             "unheard": unheard,
             "notes": [one_line(note, 2 * TEXT_BYTES_MAX) for note in notes],
