@@ -425,6 +425,9 @@ class FleetApp(App[None], inherit_bindings=False):
 
     async def on_show_pane(self, wish: ShowPane) -> None:
         """Go from one pane to the next; the bottom line names the page that it belongs to."""
+        if self._opened and self._opened[0] == "task":  # Between a task and its conversation, the entry stays.
+            await self._fill(wish.kind, wish.subject, self._opened)
+            return
         page = {"job": "jobs", "worker": "jobs", "conversation": "search"}.get(wish.kind, wish.kind)
         await self._fill(wish.kind, wish.subject, (page, None))
 

@@ -141,6 +141,7 @@ class ConversationPane(Pane):
         self._parts: dict[Key, Part] | None = None
         self._unfolded: set[Key] = set()
         self._search: dict[str, Any] | None = subject.get("search")
+        self._from_task: dict[str, Any] | None = subject.get("from_task")
         self._wanted_s = seconds(subject.get("at")) if self._search else None
         self._has_start = self._reads_earlier = False
 
@@ -265,8 +266,10 @@ class ConversationPane(Pane):
         )
         lines = list(conversation_lines(self._parts or {}, self._unfolded, self.view.columns))
         self.view.show(lines or [Line(empty, DIM)])
-        back = "back" if self._callers or self._search else "close"
+        back = "back" if self._callers or self._search or self._from_task else "close"
         say, terminal = ("", "") if row.get("status") == "ended" else ("i say  ", "o terminal  ")
+        if self._from_task:
+            terminal = ""
         offered = {one["do"] for one in row.get("actions", ()) if not one["refused"]} & {"stop", "resume"}
         say += "".join(f"{key} {do}  " for key, do in ROW_ACTS.items() if do in offered)
         answer = "y answer  " * (row.get("status") == "needs_you")
@@ -282,8 +285,11 @@ class ConversationPane(Pane):
             self.view.go_to(at)
         elif key in ("q", "escape") and self._search:
             self.post_message(ShowPane("search", self._search))
+        elif key in ("q", "escape") and self._from_task:
+            self.post_message(ShowPane("task", self._from_task))
         elif key in _ACTS:
-            self.post_message(Act(_ACTS[key], self._named() | {"terminal": self.subject.get("terminal")}))
+            subject = self._from_task or self._named() | {"terminal": self.subject.get("terminal")}
+            self.post_message(Act(_ACTS[key], subject))
         elif key not in ("enter", " "):
             return False
         elif isinstance(at, tuple) and self._parts and (part := self._parts[at])["tool"] is not None:

@@ -21,7 +21,7 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import ROW_ACTS
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
-from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, ShowPane, field_lines
 from node.cli.tui.tree import has_changes, in_words, task_fields, task_name
 
 TAIL_BYTES = 512 << 10
@@ -105,6 +105,10 @@ def _last_written(line: str) -> str:
     return line.rstrip("\r").rpartition("\r")[2][:LINE_CHARS_MAX]
 
 
+def _has_conversation(task: Mapping[str, Any]) -> bool:
+    return bool(task.get("agent") and task.get("started_at") and not task.get("job"))
+
+
 class TaskPane(Pane):
     """A task, named by the subject's ``task``."""
 
@@ -112,6 +116,7 @@ class TaskPane(Pane):
         ("d", "its changes"),
         ("Y u", "apply them to your work tree, undo that"),
         ("i", "say something to its agent"),
+        ("m", "its agent's conversation, with the results of calls"),
         ("Z", "stop it"),
         ("=", "details, or output again"),
         (".", "all actions of the task"),
@@ -179,6 +184,8 @@ class TaskPane(Pane):
         keys = ["d changes  Y apply"] * has_changes(task or {}) + ["i say"] * takes_words
         if task and not task["ended_at"]:
             keys.append("Z stop")
+        if task and _has_conversation(task):
+            keys.append("m conversation")
         self.set_keys("  ".join([*keys, f"= {'output' if self._details else 'details'}  q close  / search  ? keys"]))
         if task is None:
             self.set_title("Task", self.subject["task"][:12])
@@ -207,6 +214,10 @@ class TaskPane(Pane):
             self.view.rewind()
             self.draw()
             self.view.navigate("g" if self._details else "G")
+        elif key == "m" and (task := self._known) and _has_conversation(task):
+            session = {name: task[name] for name in ("node", "name", "agent")}
+            session |= {"session": task["task"], "title": task_name(task), "from_task": task}
+            self.post_message(ShowPane("conversation", session))
         elif key in _ACTS:
             self.post_message(Act(_ACTS[key], self._known or self.subject))
         else:

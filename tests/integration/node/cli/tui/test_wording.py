@@ -16,7 +16,20 @@ from node.cli.tui.panes.task import TaskPane
 from node.cli.tui.sidebar import entry_lines
 from node.cli.tui.tree import GROUPS, View, entries
 from node.tasks.state.task import STATES
-from tests.fakes.fleet_screen import NOW_S, app_of, item, on_asyncio, press, row, shows, state_of, task, until
+from tests.fakes.fleet_screen import (
+    NOW_S,
+    app_of,
+    item,
+    on_asyncio,
+    part,
+    press,
+    row,
+    shows,
+    state_of,
+    task,
+    turns,
+    until,
+)
 
 
 def test_no_status_of_a_session_or_task_is_shown_as_an_identifier():
@@ -55,6 +68,21 @@ async def test_a_large_window_shows_a_long_request_and_title_whole():
     app = app_of(state_of(asking, row(title, terminal=False), inbox=(item(asking, edit, form="diff"),)))
     async with app.run_test(size=(160, 48)):
         await shows(app, title, *edit.split("\n"), "y allows")
+
+
+@on_asyncio
+async def test_a_delegated_agents_task_leads_to_its_conversation_and_back():
+    delegated = task("fix", agent="codex", prompt="Fix the login.")
+    app = app_of(state_of(tasks=(delegated,)))
+    app.client.answers["session.turns"] = turns("Fix the login.", part("The cookie had expired."))
+    async with app.run_test(size=(100, 30)):
+        app.show_task(delegated, app.inputs)
+        await shows(app, "m conversation")
+        await press(app, "m")
+        await shows(app, "The cookie had expired.", "Esc back")
+        assert app.client.asked("session.turns")[-1]["session"] == delegated["task"]
+        await press(app, "escape")
+        await shows(app, "m conversation")
 
 
 @on_asyncio
