@@ -16,9 +16,9 @@ from mesh.base.names import base32
 from mesh.base.ports import Member
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.features import Node
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.operations.server import OperationHandler
 from node.base.peers.machine_names import find_machine
 from node.jobs.branch.branch import JobBranch, discarded_copy

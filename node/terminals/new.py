@@ -20,11 +20,11 @@ from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, Access
 from node.base.messages.agents import LOGIN_REVISION
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.peers.machine_names import find_machine
 from node.sessions.fleet.filter import FleetRow
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of

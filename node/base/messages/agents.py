@@ -6,7 +6,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Size
-from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 
 LOGIN_REVISION = 4
 """First presence revision of machines that know ``--login`` and the options of a terminal's agent."""

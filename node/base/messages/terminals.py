@@ -7,8 +7,8 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.base.messages.agents import LoginName
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.transfer import ResultChunk, ResultTaken
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 
 TERMINALS_REVISION = 3
 """Revision in the presence of machines that have terminals."""

@@ -35,8 +35,6 @@ TREE_QUESTIONS = {
     "setup": ("may_set_up", "Run it?"),
 }
 """By the reason of a refusal: the argument that confirms it, and the question to the user."""
-PROMPT_BYTES_MAX = 40 * 1024
-"""Bytes of an agent's prompt, because it is part of a signed offer; a longer one is a usage error."""
 DATA_BYTES_MAX = 64 * 1024
 """Bytes of one piece of data that a command sends; after a longer one the connection is closed."""
 OUTPUT_BYTES_MAX = 256 * 1024

@@ -8,7 +8,7 @@ from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
 from node.base.agents.catalog import JOB_AGENTS
-from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.client import call
 from node.cli.console import Console, age, columns_of, shown
 from node.cli.text_width import width_of, wrapped

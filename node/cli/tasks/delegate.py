@@ -7,7 +7,7 @@ import sys
 
 from mesh.base.errors import Usage
 from node.base.agents.registry import names_with, one_of
-from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP, check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target

@@ -10,7 +10,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.agents.registry import names_with
-from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder

@@ -19,9 +19,9 @@ from node.base.agents.catalog import JOB_AGENTS, keeps_budget
 from node.base.agents.registry import DEFAULT
 from node.base.features import Node
 from node.base.git.bare import make_bare, quoted, set_work_tree
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import KIND_AGENT, AskCapacity
 from node.base.operations.call import Call
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.peers.machine_names import find_machine
 from node.base.peers.on_demand import is_reachable
 from node.coordination.tools.feature import AGENT_TOOLS

@@ -33,8 +33,8 @@ from node.base.git.unpack import count_tree, index_pack
 from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agents import AgentSpec
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import KIND_AGENT, KIND_RUN, TaskSpec
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.system.remove import remove_folder
 from node.hooks.undo.store import list_copies
 from node.jobs.branch.base import Base, updated_base

@@ -14,8 +14,8 @@ from hive.redaction.redact import TEXT_CHARS_MAX, redact_secrets
 from mesh.base.codec import encode
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import truncate
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.steps import FILES_BYTES_MAX, FILES_MAX, LETTERS_MAX, HomeFile, StepFiles
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.jobs.state.actions import Quote, RunAgent, RunCommand
 from node.jobs.work.output import read_last_words, read_output
 from node.tasks.executor.output_log import STDOUT

@@ -20,8 +20,8 @@ from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
 from node.base.journal.journal import Journal
 from node.base.messages import say as wire
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.operations.call import Call
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.peers.asking import ask_all, check_reachable, open_channel, remote_error, too_old, why_missing
 from node.base.peers.machine_names import find_machine
 from node.base.peers.on_demand import link_s

@@ -24,9 +24,9 @@ from node.base.git.state_commit import continue_state
 from node.base.git.tree_refs import copy_tree_refs
 from node.base.git.unpack import list_tree
 from node.base.messages.extra_files import some_paths
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import STATES, Hop, TaskSpec
 from node.base.operations.caller import CallingAgent
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config

@@ -15,8 +15,8 @@ from node.base.agents.config import EFFORT, MODEL
 from node.base.agents.registry import DEFAULT, one_of, refusal, title_of
 from node.base.config.policy_rules import TaskCaps
 from node.base.messages.agents import BUDGET_CENTS_MAX, RULES_MAX, AgentSpec
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import KIND_AGENT, KIND_TTY, TaskSpec
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 
 RULES_BYTES_MAX = 4 * 1024
 """Total size of the `--allow` rules of one agent task; more are refused."""

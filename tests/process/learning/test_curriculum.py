@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from node.base.operations.protocol import PROMPT_BYTES_MAX
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from tests.process.lessons import (
     LOGGED,
     OPENING,

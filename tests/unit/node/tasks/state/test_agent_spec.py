@@ -8,8 +8,8 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.base.messages.agents import AgentSpec
+from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import TaskSpec
-from node.base.operations.protocol import PROMPT_BYTES_MAX
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, is_valid_spec, last_agent
 
 
