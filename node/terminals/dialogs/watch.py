@@ -157,6 +157,8 @@ class DialogWatch:
             self._close(id_, watched)
             watched.dialog = None
             watched.hooked = True
+            if dialog is not None and (served := item_of(dialog, others)) is not None and served.send:
+                self._take_choices(id_, watched, dialog, served)
             return True
         watched.hooked = False
         before, watched.dialog = watched.dialog, dialog
@@ -167,6 +169,13 @@ class DialogWatch:
             self._list(terminal, watched, key, dialog)
         return True
 
+    def _take_choices(self, id_: str, watched: _Watched, dialog: Dialog, one: OpenItem) -> None:
+        """Let the item of a call take any choice of its dialog, besides a yes and a no."""
+        one.press = partial(self._answer, id_, watched, dialog)
+        if not one.item.request.takes_choice:
+            one.change(takes_choice=True)
+            self.items.wake()
+
     def _keeps_call(self, id_: str, watched: _Watched, dialog: Dialog | None) -> bool:
         """Check that the terminal's item is that of a call, and that the dialog still asks about it."""
         one = watched.item
@@ -176,6 +185,7 @@ class DialogWatch:
         may_be_same = dialog == watched.dialog or len(self.items.of(one.session, DIALOG, THERE)) == 1
         if dialog is not None and may_be_same and not one.closed.is_set() and keys_for(dialog, one):
             watched.dialog = dialog
+            self._take_choices(id_, watched, dialog, one)
             return True
         self._close(id_, watched)
         watched.dialog = None
@@ -186,8 +196,7 @@ class DialogWatch:
         waiting = self.items.left_to_dialog(key)
         if watched.item is None and (one := item_of(dialog, waiting)) is not None and not self.has_older_answerer():
             watched.item = one
-            one.press = partial(self._answer, terminal.id, watched)
-            one.change(takes_choice=True)
+            self._take_choices(terminal.id, watched, dialog, one)
             self.items.connect(one, partial(self._send, terminal.id, watched, one))
             self._note_asking(terminal, dialog, one)
             return
@@ -214,7 +223,7 @@ class DialogWatch:
         item = self.items.make(QUESTION, terminal.session, text, request)
         if not terminal.session:
             item = replace(item, body=replace(item.body, task=unbase32(terminal.id)))
-        one = OpenItem(item, key, press=partial(self._answer, terminal.id, watched))
+        one = OpenItem(item, key, press=partial(self._answer, terminal.id, watched, dialog))
         one.advise(hooked.body.advice if hooked else None)
         if self.items.add(one):
             watched.item = one
@@ -269,7 +278,7 @@ class DialogWatch:
         await tell_denial(self.guard, await self.server.pane(id_), text, is_ready)
 
     async def _answer(
-        self, id_: str, watched: _Watched, one: OpenItem, answer: AnswerBody, answerer: Member
+        self, id_: str, watched: _Watched, dialog: Dialog, one: OpenItem, answer: AnswerBody, answerer: Member
     ) -> Answered | None:
         """Type an answer into its dialog; returns None if that has closed.
 
@@ -277,8 +286,7 @@ class DialogWatch:
             Refused: The machine may not type there, the words name no choice, or the screen has changed.
         """
         async with watched.lock:
-            dialog = watched.dialog
-            if one.closed.is_set() or watched.item is not one or dialog is None:
+            if one.closed.is_set():
                 return None
             terminal, allowed = self.terminals.check(TYPE, id_, answerer.node), answer.decision == ALLOW
             choice = dialog.choice(answer.reason) if allowed else None
