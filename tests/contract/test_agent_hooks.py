@@ -136,6 +136,20 @@ def test_no_agent_reads_the_login_or_changes_the_plugin_unasked(site: Site, monk
         assert row in check_call(site.home.gate_dir, compiled, agent=NAMES[0], session="", **call)["reason"], path
 
 
+@pytest.mark.parametrize(
+    ("entries", "is_off"),
+    [
+        (["-extensions/hivemesh.js", "+extensions/hivemesh.js"], True),
+        (["!hive*"], True),
+        (["!*", "+./extensions/hivemesh.js"], False),
+        (["-extensions/other.js", 1], False),
+    ],
+)
+def test_settings_of_pi_that_switch_the_plugin_off_are_found(tmp_path: Path, entries: list, is_off: bool):
+    (tmp_path / "settings.json").write_text(json.dumps({"extensions": entries}))
+    assert bool(get_agent("pi").plugin.why_off(tmp_path)) == is_off
+
+
 def test_an_unknown_agent_gets_no_reply_in_the_form_of_another(tmp_path: Path):
     site = Site(tmp_path / "user", NAMES[0])
     done = site.run(hook_argv(site.home, "later", "PreToolUse"), site.calls[0])

@@ -20,13 +20,14 @@ from tests.homes import AGENTS, Home, recorded
 from tests.homes.test_homes import OTHER_VALUES, spoiled
 
 # In each of these sessions the agent is told "Tidy the shop", writes "one" to a file, makes calls that fail, starts a
-# sub-agent and says "all done". The output tokens are the stand-in's: a fixed number for each request.
+# sub-agent if it can, and says "all done". The output tokens are the stand-in's: a fixed number for each request.
 TIDY = {
     "claude": ("878b8a5e", 1_300),
     "codex": ("01a2ab31-a6c5", 1_100),
     "gemini": ("bb506454", 140),
     "opencode": ("ses_d2dd64633", 200),
     "copilot": ("3b3463c3", 180),
+    "pi": ("01a2d25a-681a", 500),
 }
 UPGRADED, FORK, INTERRUPTED, IN_TERMINAL = "ses_d2dd6817d", "ses_d2dd636f9", "ses_d2dd63242", "41ef3649"
 ALIVE = Life("alive", children_known=True)
@@ -131,6 +132,15 @@ async def test_opencode_2_is_read_alike_from_its_table_of_parts_and_with_a_bad_v
         "UPDATE session_message SET data=json_remove(data, '$.content')",
     )
     assert home.rows(TIDY["opencode"][0]) == before
+
+
+async def test_pi_has_its_edits_and_own_prices_and_a_fork_counts_only_what_is_new(home):
+    name, fork = TIDY["pi"][0], home.session("01a2d25a-d85b")
+    (edit,) = (call for row in home.rows(name) for call in row.calls if call.tool == "edit")
+    assert diff_of(edit.tool, edit.input).endswith("-one\n+two")
+    reply_micro = 3 * 1_000 + 15 * 100  # The prices in pi's settings.
+    assert [(one.micro, one.unpriced) for one in charged(home, name)] == [(5 * reply_micro, False)]
+    assert (fork.seen.forked, cost_of(fork.totals, PRICES, fork.seen.costs).micro) == (True, reply_micro)
 
 
 async def test_copilot_has_a_title_dialogs_and_no_price_on_a_subscription(home):

@@ -64,6 +64,25 @@ RECIPES = {
             "COPILOT_AUTO_UPDATE": "false",
         },
     ),
+    "pi": Recipe(
+        "pi",
+        (),  # It has no approvals, and needs no option to read a pipe.
+        "/ commands",
+        {"PI_OFFLINE": "1"},
+        {
+            ".pi/agent/settings.json": {"defaultProvider": "stub", "defaultModel": "m"},
+            ".pi/agent/models.json": {
+                "providers": {
+                    "stub": {
+                        "baseUrl": "@URL@/v1",
+                        "api": "openai-completions",
+                        "apiKey": "@KEY@",
+                        "models": [{"id": "m", "cost": {"input": 3, "output": 15, "cacheRead": 1, "cacheWrite": 4}}],
+                    }
+                }
+            },
+        },
+    ),
     "gemini": Recipe(
         "gemini",
         ("--yolo", "--skip-trust"),

@@ -1,7 +1,8 @@
 """Sample homes of agents with their true token totals, and a reader of homes for tests.
 
-``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0, Copilot CLI 1.0.102 and opencode
-1.19.5 against a local stand-in for their models. ``opencode2.sql`` is a database of 1.19.5 that 2.2.5 has taken over.
+``recorded`` was written by Claude Code 2.1.357, Codex 0.177.3, Gemini CLI 0.72.0, Copilot CLI 1.0.102, pi 0.74.2 and
+opencode 1.19.5 against a local stand-in for their models.
+``opencode2.sql`` is a database of 1.19.5 that 2.2.5 has taken over.
 Paths are renamed, and long texts and the inner objects of bookkeeping lines are cut. The other homes are made here.
 """
 

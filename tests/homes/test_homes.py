@@ -114,7 +114,7 @@ async def test_sessions_in_terminals_with_titles_refusals_and_failures(real):
         ("touch y", "approve"),
     }
     assert [(one.subject, one.verdict) for one in answers if one.agent == "opencode"] == [("touch z", "deny")]
-    assert len(store.sessions_since(real.database.reader, 0, 99)) == 11
+    assert len(store.sessions_since(real.database.reader, 0, 99)) == 13
 
 
 async def test_reading_while_the_files_grow_gives_the_same_sessions(real, tmp_path_factory):
@@ -136,7 +136,7 @@ async def test_reading_while_the_files_grow_gives_the_same_sessions(real, tmp_pa
                 whole.helpers,
                 0,
             )
-        assert len(store.sessions_since(growing.database.reader, 0, 99)) == 11
+        assert len(store.sessions_since(growing.database.reader, 0, 99)) == 13
 
 
 async def test_exit_after_an_interruption_is_no_prompt_and_notes_are_no_title(home):
@@ -220,7 +220,7 @@ OTHER_VALUES = [[{}], {"\udc00": 1}, None, -1e400, 10**30, "é" * 5_000]
 
 @pytest.mark.parametrize("value", ["a\ud83d", *OTHER_VALUES], ids=lambda v: ascii(v)[:12])
 def test_a_bad_value_in_any_field_costs_only_that_field(tmp_path, value):
-    tried, counted = set(), {"type", "id", "usage", "tokens", "response_id", "info", "total_token_usage"}
+    tried, counted = set(), {"type", "role", "id", "usage", "tokens", "response_id", "info", "total_token_usage"}
     for agent, form in FORMATS.items():
         for line in (
             line for path in sorted(RECORDED.glob(f"{agent}/*/**/*.jsonl")) for line in path.read_bytes().splitlines()
@@ -425,6 +425,10 @@ def minimal(home, agent, sent="3", at=START_MS):
         "copilot": (
             "session-state/s/events.jsonl",
             {"type": "session.usage_record", "id": "m", "data": {"usage": {"inputTokens": "SENT", "outputTokens": 4}}},
+        ),
+        "pi": (
+            "sessions/p/time_s.jsonl",
+            {"type": "message", "id": "m", "message": {"role": "assistant", "usage": {"input": "SENT", "output": 4}}},
         ),
     }[agent]
     text = "".join(json.dumps(line | {"timestamp": stamp(at)}) + "\n" for line in lines)

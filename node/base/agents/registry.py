@@ -10,7 +10,7 @@ if TYPE_CHECKING:
     from node.base.agents.parts.plugin import PluginPart
     from node.base.agents.record import Agent, PartName
 
-NAMES = ("claude", "codex", "gemini", "opencode", "copilot", "cursor", "qwen")
+NAMES = ("claude", "codex", "gemini", "opencode", "copilot", "pi", "cursor", "qwen")
 """Folders of ``node.base.agents``, in the order in which agents are shown and preferred."""
 DEFAULT = NAMES[0]
 """The agent of a command that names none."""

@@ -49,7 +49,8 @@ def real_lines() -> dict[str, list[str]]:
     two.ended()
     copilot = max(RECORDED.glob("copilot/**/events.jsonl")).read_text().splitlines()[:12]
     gemini = min(RECORDED.glob("gemini/**/session-*.jsonl")).read_text().splitlines()[:9]
-    return {"claude": one.lines, "codex": two.lines, "gemini": gemini, "copilot": copilot}
+    pi = min(RECORDED.glob("pi/**/*.jsonl")).read_text().splitlines()
+    return {"claude": one.lines, "codex": two.lines, "gemini": gemini, "copilot": copilot, "pi": pi}
 
 
 LINES = real_lines()
@@ -193,6 +194,7 @@ SESSIONS = {
     "node.base.agents.copilot.transcript.parse_line_untrusted": transcript("copilot"),
     "node.base.agents.copilot.transcript.parse_sidecar_untrusted": sidecar("copilot", b'name: "a"\nuser_named: true'),
     "node.base.agents.gemini.transcript.parse_line_untrusted": transcript("gemini"),
+    "node.base.agents.pi.transcript.parse_line_untrusted": transcript("pi"),
     "node.base.agents.opencode.transcript.parse_message_untrusted": Target(take_message, (MESSAGE,)),
     "node.base.agents.claude.records.load_record_untrusted": Target(
         load_record_untrusted, tuple(map(str.encode, LINES["claude"]))

@@ -136,3 +136,36 @@ def test_the_dialog_of_opencode_is_answered_and_the_session_woken_from_elsewhere
     assert [(shop / file).exists() for file in ("far", "near", "never")] == [True, True, False]
     laptop.run("say", session["session"], "One more thing.")
     terminal.until("it is woken", lambda: agents.models.heard("One more thing."))
+
+
+@pytest.mark.parametrize("name", ["pi"])
+def test_pi_in_a_terminal_obeys_rules_and_is_answered_and_woken_from_elsewhere(name: str, site: Site):
+    laptop, mini, agents, shop = site
+    (shop / "Bob\u2019s.txt").write_text("content of the file\n")
+    (shop / "draft.txt").write_text("a draft\n")
+    terminal = agents.terminal(name, shop, "--tools", "read,bash,edit,write,grep,find,ls")
+    rules = ('ask command="touch *"', 'deny command="mkdir *"', 'deny path="Bob\u2019s.txt" say="Not of Bob."')
+    site.bind("rule", "add", "--everywhere", *rules)
+    asked = [f"DO touch {file}" for file in ("far", "near", "escaped", "never")]
+    terminal.prompt("DO mkdir denied", "READ @Bob's.txt", "DO rm draft.txt", *asked)
+    site.session("needs_you")
+    answer(laptop, site.item("touch far"), "allow")
+    for file, key in (("near", "Enter"), ("escaped", "Escape")):
+        site.item(f"touch {file}")
+        terminal.wait(f"Allow bash: touch {file}")
+        terminal.keys(key)
+    answer(laptop, site.item("touch never"), "deny")
+    session = site.session("your_turn")
+    until("nothing waits", lambda: not verb(laptop, "inbox"))
+    files = ("denied", "draft.txt", "far", "near", "escaped", "never")
+    assert [file for file in files if (shop / file).exists()] == ["far", "near"]
+    assert agents.models.heard("Not of Bob.")
+    assert not agents.models.heard("content of the file")
+    mini.run("undo", mini.ask("undo", cwd=shop)[0]["id"], "--yes", cwd=shop)
+    assert (shop / "draft.txt").read_text() == "a draft\n"
+    offered = {tool: set(fields) for tool, fields in agents.models.tools().items()}
+    assert offered == {tool: set(one.fields) for tool, one in get_agent(name).hook.tools.items()}
+    terminal.keys("/reload", "Enter")
+    terminal.wait("Reloaded")
+    laptop.run("say", session["session"], "One more thing.")
+    terminal.until("it is woken", lambda: agents.models.heard("One more thing."))

@@ -67,7 +67,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         laptop, mini = network.node("laptop"), network.node("mini")
         laptop.namespace = mini.namespace = namespace
         agents = cleaning.enter_context(open_agent(mini, "gemini"))
-        mini.environ |= agents.set_up("copilot") | agents.set_up("opencode")
+        mini.environ |= agents.set_up("copilot") | agents.set_up("pi") | agents.set_up("opencode")
         network.pair(laptop.up(), mini.up("--runs", "mine"))
         ask(mini, "config.set", key="tasks.sandbox", value="auto")
         ask(mini, "config.set", key="terminals.allow", value="mine")
@@ -167,7 +167,7 @@ def use_opencode_1(node: Node, undo: ExitStack) -> None:
     undo.callback(node.run, "config", "set", "agents.opencode", "opencode")
 
 
-@pytest.mark.parametrize("recipe", ["gemini", "copilot", "opencode1", "opencode"])
+@pytest.mark.parametrize("recipe", ["gemini", "copilot", "opencode1", "opencode", "pi"])
 def test_an_agent_starts_in_a_terminal_and_its_dialogs_are_answered_from_elsewhere(world: World, recipe: str):
     laptop, mini, agent = world.laptop, world.mini, RECIPES[recipe].program
     top = repository(mini, f"with-{recipe}")
