@@ -8,11 +8,9 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-# What several agents share, and what is known of agents without a folder.
-_OTHER_MARKS = ("AI_AGENT", "PI_CODING_AGENT")
-_OTHER_SETTINGS = (
-    ".mcp.json", ".agents/plugins", "~/.pi/agent/extensions", "~/.pi/agent/settings.json", "**/.pi/extensions",
-)  # fmt: skip
+# What several agents share.
+_OTHER_MARKS = ("AI_AGENT",)
+_OTHER_SETTINGS = (".mcp.json", ".agents/plugins")
 
 MARKS = frozenset({*_OTHER_MARKS, *(mark for agent in all_agents() for mark in agent.marks)})
 """Environment variables that agents set for the commands that they start."""
