@@ -287,8 +287,10 @@ class AgentProcesses:
             if found := next((agent for agent, part in self._parts.items() if script in part.scripts), None):
                 return found
             name = os.path.basename(program)  # A program that has Node.js built in.
-        prefixes = ((agent, part.process_prefix) for agent, part in self._parts.items())
-        return next((agent for agent, prefix in prefixes if prefix and name.startswith(prefix)), None)
+        for agent, part in self._parts.items():
+            if (name and name == part.process_name) or (part.process_prefix and name.startswith(part.process_prefix)):
+                return agent
+        return None
 
     def _examine(self, look: ProcessLook, agent: str, pid: int, facts: ProcessFacts, now: Now) -> None:
         arguments, folder = self._table.command(pid)

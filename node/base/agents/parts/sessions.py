@@ -210,6 +210,8 @@ class SessionsPart:
     """Only its working folder shows which session a process has."""
     process_prefix = ""
     """Start of the name of its processes, for ``keeps_open`` and ``by_folder``."""
+    process_name = ""
+    """Their whole name instead, if the names of other programs begin with it."""
     scripts: tuple[str, ...] = ()
     """File names of its script, if the agent itself runs in Node.js."""
     command_variable = ""

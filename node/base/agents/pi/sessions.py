@@ -13,6 +13,8 @@ class _Sessions(SessionsPart):
     depth = 1
     id_chars = 13  # An id begins with the time.
     knows_prices = True
+    by_folder = True
+    process_name = "pi"
 
     def owner_of(self, parts: Sequence[str]) -> Owner | None:
         return Owner(parts[-1].removesuffix(".jsonl").rpartition("_")[2])

@@ -43,7 +43,13 @@ def look(folder, now=None):
 
 @pytest.mark.parametrize(
     ("program", "script", "agent"),
-    [("node", "gemini", "gemini"), ("opencode", "run", "opencode"), ("node", "vite", None)],
+    [
+        ("node", "gemini", "gemini"),
+        ("opencode", "run", "opencode"),
+        ("node", "vite", None),
+        ("pi", "hello", "pi"),
+        ("pip", "install", None),
+    ],
 )
 def test_agents_without_files_of_their_process_are_found_by_their_program(tmp_path, program, script, agent):
     shutil.copy(shutil.which("sh"), tmp_path / program)
