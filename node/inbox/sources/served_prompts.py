@@ -157,7 +157,12 @@ class _Server:
 def _is_same_call(call: HookEvent, prompt: ServedPrompt) -> bool:
     if call.subagent != prompt.subagent:
         return False
-    return call.call_id == prompt.call_id if prompt.call_id and call.call_id else call.tool_input == prompt.tool_input
+    if prompt.call_id and call.call_id:
+        return call.call_id == prompt.call_id
+    # A patch inside a shell command reaches the hook without an id, and in other words than the server's.
+    if call.tool == prompt.tool == PATCH_TOOL and prompt.tool_input is not None:
+        return _covers_patch(call, prompt)
+    return call.tool_input == prompt.tool_input
 
 
 def shows(call: HookEvent, prompt: ServedPrompt) -> bool:
@@ -168,10 +173,15 @@ def shows(call: HookEvent, prompt: ServedPrompt) -> bool:
         return True
     heard, stated = dict(call.tool_input), dict(prompt.tool_input)
     if call.tool == PATCH_TOOL and stated.keys() == {"command"}:  # The server writes a patch anew.
-        (paths, lines), (stated_paths, stated_lines) = _edits(call.cwd, heard), _edits(prompt.cwd, stated)
-        return paths == stated_paths and lines >= stated_lines
+        return _covers_patch(call, prompt)
     is_same_text = call_text_untrusted(call.tool, heard, None) == call_text_untrusted(call.tool, stated, None)
     return is_same_text and call.cwd == prompt.cwd
+
+
+def _covers_patch(call: HookEvent, prompt: ServedPrompt) -> bool:
+    paths, lines = _edits(call.cwd, dict(call.tool_input))
+    stated_paths, stated_lines = _edits(prompt.cwd, dict(prompt.tool_input or {}))
+    return paths == stated_paths and lines >= stated_lines
 
 
 def _edits(cwd: str, given: dict[str, Any]) -> tuple[set[str], set[tuple[int, str]]]:

@@ -17,12 +17,21 @@ TITLE = "Would you like to run the following command?\n\nReason: a step\n\n"
 CHOICES = ("Yes, proceed (y)", "No, and tell Codex what to do differently (esc)")
 
 
-def is_shown(heard: str, method: str, **params: object) -> bool:
+def is_shown(heard: str, method: str, id_: str = "c", **params: object) -> bool:
     request = read_request_untrusted(method, params)
     call = HookEvent(
-        "codex", "PermissionRequest", "s", 0, "/shop", tool=request.tool, tool_input={"command": heard}, call_id="c"
+        "codex", "PermissionRequest", "s", 0, "/shop", tool=request.tool, tool_input={"command": heard}, call_id=id_
     )
     return shows(call, ServedPrompt("s", "", "/shop", "c", request.tool, request.tool_input, None))
+
+
+@pytest.mark.parametrize(
+    ("path", "added", "is_same"), [("/shop/a.md", "hi", True), ("/shop/b.md", "hi", False), ("/shop/a.md", "ho", False)]
+)
+def test_a_patch_without_an_id_is_known_by_its_files_and_lines(path: str, added: str, is_same: bool):
+    heard = "*** Begin Patch\n*** Add File: a.md\n+hi\n*** End Patch"
+    changes = [{"path": path, "kind": {"type": "add"}, "diff": added + "\n"}]
+    assert is_shown(heard, FILE_CHANGE, "", changes=changes) == is_same
 
 
 @pytest.mark.parametrize(
