@@ -259,7 +259,10 @@ def _local_chars(before: str) -> int:
 
 
 _NAME = r"[^/\\\s\"'`:;,|&<>()$*?]{1,64}+"
-_HOME = re.compile(r"(?P<before>[\w.]?)/(?P<root>home|Users)/(?P<name>" + _NAME + ")")
+_SOURCE_FOLDERS = ("src", "pages", "views", "components", "screens", "routes", "features", "templates")
+"""In these, ``home`` and ``Users`` are parts of an application, as in ``src/home/index.js``."""
+_NOT_IN_SOURCES = "".join(rf"(?<!\b{folder}/)" for folder in _SOURCE_FOLDERS)
+_HOME = re.compile(rf"(?P<before>[\w.]?)/{_NOT_IN_SOURCES}(?P<root>home|Users)/(?P<name>{_NAME})")
 _WINDOWS_HOME = re.compile(r"[A-Za-z]:\\{1,4}Users\\{1,4}" + _NAME)
 _ROOT_HOME = re.compile(r"(?<![\w.~/-])/root(?![\w.-])")
 _OTHER_HOME = re.compile(r"(?<![\w~/.])~[a-z_][\w.-]{0,31}+(?=/)")

@@ -12,6 +12,7 @@ from typing import Any
 
 import trio
 
+from hive.redaction.redact import redact_secrets, strip_hidden
 from mesh.base.db import Database
 from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import PROSE_CHARS_MAX, Kind, Row, one_line
@@ -160,6 +161,8 @@ class Conversations:
     async def last_parts(self, agent: str, session: str, subagent: str, count: int) -> list[TurnPart]:
         """Return the last parts of a conversation, oldest first.
 
+        Only secrets are masked: the owner copies commands from it, and ``/home/deploy`` is not ``~``.
+
         Args:
             agent: Name of the agent.
             session: Id of the session.
@@ -177,7 +180,7 @@ class Conversations:
             rows = self.hook_rows.rows(agent, session, subagent) if subagent else source.instead
         started = {one.state.started_in: one.id for one in subagents if one.state.started_in}
         build = partial(
-            last_parts, rows, started, self.redact, count=count, open_state=_OPEN_STATES.get(status, "running")
+            last_parts, rows, started, _without_secrets, count=count, open_state=_OPEN_STATES.get(status, "running")
         )
         return await trio.to_thread.run_sync(build)
 
@@ -192,6 +195,10 @@ class Conversations:
         files = store.files_of(self.database.reader, agent, session, detail.FILES_MAX) if spans_files else []
         paths = [*(path for path, helper, *_ in files if not helper), self._path(agent, session)]
         return [path for path in dict.fromkeys(paths) if path]
+
+
+def _without_secrets(text: str) -> str:
+    return redact_secrets(strip_hidden(text))
 
 
 def _all_rows(agent: str, paths: list[str], read: ReadLines | None = None) -> Iterator[Row]:

@@ -10,6 +10,7 @@ from typing import Any, TypeVar
 
 import trio
 
+from hive.redaction.redact import redact_fields
 from mesh.base.clock import parse_rfc3339_ms, rfc3339
 from mesh.base.codec import Struct
 from mesh.base.errors import NOT_FOUND, Refused, Unreachable, Usage
@@ -186,7 +187,10 @@ class SessionHandlers:
                 f"no sub-agent of this session, or several, have turns and an id that starts with {subagent[:40]!r}",
                 hint=hint,
             )
-        return turns_json(parts)
+        turns = turns_json(parts)
+        if call.agent:  # It would pass another session's personal data on to its provider.
+            return await trio.to_thread.run_sync(redact_fields, turns)
+        return turns
 
     async def changes(self, call: Call) -> object:
         """Return the uncommitted changes in a session's work tree."""

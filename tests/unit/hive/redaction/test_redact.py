@@ -67,6 +67,7 @@ TRACES = [
     ("open /Users/alice/Desktop", "alice", "open ~/Desktop"),
     ("C:\\Users\\alice\\x.txt", "alice", "~\\x.txt"),
     ("ls ~/.claude/projects/-home-alice-src", "alice", "ls ~/.claude/projects/-home-<user>-src"),
+    ("ls /var/home/alice/src/home/x.py", "alice", "ls /var/home/<user>/src/home/x.py"),
     ("ls ~alice/src", "alice", "ls ~/src"),
     ("cat /root/notes", "root", "cat ~/notes"),
     ("mail alice@example.com now", "alice", "mail <email> now"),
@@ -89,6 +90,7 @@ UNTOUCHED = [
     "git show 0123456789abcdef0123456789abcdef01234567",
     "docker login --password-stdin registry.dev",
     "mytool --token *",
+    "diff src/pages/home/index.js components/Users/List.tsx lib/index.js",
 ]
 
 

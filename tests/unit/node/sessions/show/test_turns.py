@@ -5,7 +5,9 @@ from __future__ import annotations
 import json
 from collections.abc import Iterator
 from pathlib import Path
+from types import SimpleNamespace
 from typing import Any
+from unittest.mock import AsyncMock
 
 import pytest
 from hypothesis import given
@@ -21,6 +23,7 @@ from node.base.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_M
 from node.cli.sessions.turns import turn_lines
 from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
+from node.sessions.handlers import SessionHandlers
 from node.sessions.show import hook_rows
 from node.sessions.show.turns import last_parts, turns_json
 from node.sessions.transcripts import store
@@ -203,6 +206,26 @@ async def test_an_equal_reply_is_left_out_only_if_it_is_the_same_message(convers
     written.write(tmp_path / "claude")
     _, turn = await turns_of(conversations, "claude", "woken")
     assert outline(turn) == [("text", "same", None)] * 2
+
+
+@pytest.mark.parametrize(
+    ("agent", "shown"),
+    [(None, "scp /home/deploy/x ops@example.org: 8.8.8.8:"), ("claude", "scp ~/x <email>: <ip-address>:")],
+)
+async def test_the_owner_reads_paths_and_addresses_as_written_but_an_agent_does_not(
+    conversations: Conversations, agent: str | None, shown: str
+):
+    given = {"command": f"scp /home/deploy/x ops@example.org: 8.8.8.8: # {TOKEN}"}
+    conversations.hook_rows.observe(HookEvent("claude", "PreToolUse", "s", 1, tool="Bash", tool_input=given))
+    handlers: Any = SimpleNamespace(
+        _readable=AsyncMock(return_value=SimpleNamespace(agent="claude", session="s", row=None)),
+        _ask=AsyncMock(return_value=await conversations.last_parts("claude", "s", "", PARTS_MAX)),
+    )
+    call: Any = SimpleNamespace(
+        agent=agent, optional_text=lambda *_, **__: None, optional_integer=lambda *_, **__: None
+    )
+    turns: Any = await SessionHandlers.turns(handlers, call)
+    assert outline(turns[0]) == [("call", f"{shown} # <github-token>", None)]
 
 
 async def test_a_question_from_hooks_is_shown_by_its_words(conversations: Conversations):
