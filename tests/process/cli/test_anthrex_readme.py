@@ -485,7 +485,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         window.keys("t")
         window.shows("muted", "credit")
         window.keys("a", "y")
-        window.shows("approved on this machine")
+        window.shows("accepted on this machine")
         assert lessons()["Run"]["state"] != "muted"
         window.keys("/", "nothing-has-this", "Enter")
         window.shows("Nothing matches")

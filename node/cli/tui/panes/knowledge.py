@@ -60,7 +60,7 @@ class KnowledgePane(LessonsPane):
     DEFAULT_CSS = "KnowledgePane > GraphView { height: 2fr; } KnowledgePane > .list { display: none; }"
 
     def __init__(self, client: NodeClient, subject: Row | None = None) -> None:
-        super().__init__(client)
+        super().__init__(client, subject)
         self.graph, self._boxes, self._cursor, self._inspects = GraphView(), list[Node](), "", False
 
     def compose(self) -> ComposeResult:
@@ -90,7 +90,7 @@ class KnowledgePane(LessonsPane):
         """Pan, choose, or show the lesson, which an approval needs."""
         keys = [node.key for node in self._boxes]
         if key == "escape" and not self.words:
-            self.post_message(ShowPane("lessons", {}))
+            self.post_message(ShowPane("lessons", self.origin))
         elif key in _PANS:
             self.graph.press(_PANS[key])
         elif key in ("up", "down", "left", "right") and keys:

@@ -25,7 +25,7 @@ READ_S = 3.0
 QUOTED_AT_ONCE = 50
 """Lessons whose evidence is fetched in one reading."""
 DECISION_KEYS = (
-    ("a", "approve: agents are told it"),
+    ("a", "accept: agents are told it"),
     ("r", "reject"),
     ("d", "forget, on all your machines"),
     ("t", "show known failures, and rejected and archived ones too"),
@@ -45,13 +45,14 @@ class LessonsPane(ListPane):
         *ListPane.DETAIL_KEYS[1:],
         *DECISION_KEYS,
         ("g", "draw them as a graph"),
-        ("Esc", "clear the filter, else back to the profile"),
+        ("Esc", "clear the filter, else go back"),
         ("q", "close"),
     )
-    HINT = "a approve  r reject  d forget  g graph  / filter  t all  q close  Esc profile"
+    HINT = "a accept  r reject  d forget  g graph  / filter  t all  q close  Esc back"
 
     def __init__(self, client: NodeClient, subject: Row | None = None) -> None:
         super().__init__(client)
+        self.origin = {"from_profile": bool(subject and subject.get("from_profile"))}
         self._project = ""
         self._rows: dict[str, Row] | None = None
         self._shows_all = False
@@ -145,8 +146,10 @@ class LessonsPane(ListPane):
         row = self.chosen
         if key == "escape" and self.words:
             self._filter("")
-        elif key in ("escape", "g"):
-            self.post_message(ShowPane("knowledge" if key == "g" else "profile", {}))
+        elif key == "escape" and self.origin["from_profile"]:
+            self.post_message(ShowPane("profile", {}))
+        elif key == "g":
+            self.post_message(ShowPane("knowledge", self.origin))
         elif key == "/":
             self.ask_text("filter:", self._filter, self.words)
         elif key == "t":
@@ -174,7 +177,7 @@ class LessonsPane(ListPane):
             await self.client.call(
                 *(("hive.withdraw", named | {"mute": True}) if key == "r" else ("hive.forget", named)), timeout_s=None
             )
-        self.tell({"a": "approved on this machine", "r": "rejected", "d": "forgotten"}[key])
+        self.tell({"a": "accepted on this machine", "r": "rejected", "d": "forgotten"}[key])
         self.reload()
 
 

@@ -152,7 +152,7 @@ class ProfilePane(ListPane):
         elif key in ("u", "d"):
             self.start(partial(self._call, "use" if key == "u" else "detect", detach=True, digest=found["digest"]))
         elif key == "l":
-            self.post_message(ShowPane("lessons", {}))
+            self.post_message(ShowPane("lessons", {"from_profile": True}))
         elif key == "x":
             self.ask_key(
                 "reject it, and end the jobs that wait for it?  y yes",

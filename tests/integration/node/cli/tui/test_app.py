@@ -151,6 +151,16 @@ async def test_a_click_enters_and_the_list_can_be_hidden_and_sized():
 
 
 @on_asyncio
+async def test_escape_leaves_the_lessons_for_the_list_from_which_they_were_opened():
+    async with screen(state_of(row("lead"))) as app:
+        app.client.answers |= {"hive.lessons": [], "profile.show": {"project": "shop"}}
+        await press(app, "L")
+        await shows(app, "No lessons yet")
+        await press(app, "escape")
+        await shows(app, "q leave")
+
+
+@on_asyncio
 async def test_tree_mode_with_the_inspector():
     lead = row("lead", subagents=[subagent("outer"), subagent("inner", "outer")], git=git("fix", changed=2))
     async with screen(state_of(lead, row("other", parent="session-lead"))) as app:
