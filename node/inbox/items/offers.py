@@ -8,7 +8,9 @@ from itertools import zip_longest
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.agents.calls import edited_paths
 from node.base.messages.inbox import DECISION, EDIT, GATE, PASS, PERMISSION, PROBLEM, PROPOSAL, QUESTION, SCREEN, Pick
+from node.inbox.items.call_text import PATCH_TOOL
 from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
 
 SUMMARY_CHARS_MAX = 200
@@ -105,6 +107,8 @@ def _summary(row: Row, questions: Sequence[Asked]) -> str:
         lines = [line.strip() for line in reversed(lines) if line.rstrip().endswith("?")] or lines
     if row.get("form") == "diff" and lines[0].startswith("--- "):
         return f"edit {lines[0].removeprefix('--- ').rpartition('/')[2]}"
+    if row.get("form") == "diff" and (paths := edited_paths(PATCH_TOOL, {"command": row["command"]})):
+        return "edit " + ", ".join(path.rpartition("/")[2] for path in paths)
     return str(lines[0] or row["what"])
 
 

@@ -86,7 +86,7 @@ class Questions:
         text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         label = "Continue"
         if standing.is_reached and line.measure != "quota":
-            label = f"Allow {line.shown(line.amount)} more and continue"
+            label = f"Allow {line.shown(line.amount)} more"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
             _key(standing),
