@@ -10,19 +10,21 @@ _BLOCKS = {(False, False): "\u2588", (False, True): "\u2580", (True, False): "\u
 """Character for an upper and a lower module, each dark (True) or light; light modules are drawn."""
 
 
-def draw_link(link: str, *, coloured: bool) -> list[str] | None:
+def draw_link(link: str, *, coloured: bool, smallest: bool = False) -> list[str] | None:
     """Draw a link with the strongest error correction that fits.
 
     Args:
         link: At most 1024 characters.
         coloured: Set white on black with escape sequences, whatever the terminal's colours are.
+        smallest: Use the weakest error correction instead, which needs the fewest lines.
 
     Returns:
         The lines, or None if the code would be too wide.
     """
     import segno
 
-    for level in ("q", "m", "l"):
+    levels = ("l",) if smallest else ("q", "m", "l")
+    for level in levels:
         code = segno.make(link, error=level, micro=False, boost_error=False)
         if code.symbol_size(border=QUIET)[0] <= COLUMNS_MAX:
             break

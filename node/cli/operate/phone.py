@@ -125,20 +125,16 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, may_say: 
 def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
     def on_event(event: Mapping[str, Any]) -> None:
         if event["kind"] == "code":
-            _print_code(event, console)
-            console.note("waiting for the phone; Ctrl-C ends the code")
+            _print_code(event, console, waits=True)
         console.show_event(event)
 
     found: Any = call(console.home, "phone", {**asked, "wait": waits}, timeout_s=None, on_event=on_event)
     if console.as_json:
         console.json(found)
     elif not waits:
-        _print_code(found, console)
+        _print_code(found, console, waits=False)
     elif (device := found["device"]) is None:
-        console.warn(
-            "the code was not used; "
-            "check that the phone reaches this address, and get a new one: hivemesh dashboard phone"
-        )
+        console.warn("the code was not used in time; check that the phone reaches this address, and repeat the command")
         return 1
     else:
         _print_paired(device, console, has_push=found["push"])
@@ -151,6 +147,8 @@ def _print_paired(device: Mapping[str, Any], console: Console, *, has_push: bool
     console.note(f"if that was not you, or the phone is lost: hivemesh dashboard phone revoke {device['id']}")
     if not device.get("say"):
         console.note(f"to let it write to agents too: hivemesh dashboard phone set {device['id']} --say yes")
+    if not device.get("manage"):
+        console.note(f"to let it resume and cancel work: hivemesh dashboard phone set {device['id']} --manage yes")
     if device.get("way") == "relay":
         console.note("to be told when something waits, open Inbox on the phone, and then Notifications")
     elif not has_push:
@@ -162,20 +160,26 @@ def _may(device: Mapping[str, Any]) -> str:
     return "; ".join(["it may look, deny, allow once and pause", *given])
 
 
-def _print_code(found: Mapping[str, Any], console: Console) -> None:
+def _print_code(found: Mapping[str, Any], console: Console, *, waits: bool) -> None:
+    """Print the QR code with at most two lines below it, so that a terminal of 24 lines shows all of it."""
     from node.cli.qr_code import draw_link
 
-    for row in draw_link(found["url"], coloured=console.coloured) or ():
-        console.line(row)
-    console.line(found["url"])
-    console.flush()
     where = "" if found["tls"] else f", which must be in the same VPN ({found['interface']})"
     console.note(shown(f"scan this with the phone{where}; it works once, for 2 minutes"))
-    if fingerprint := found.get("fingerprint"):
-        console.warn("at the browser's warning, compare the certificate's SHA-256 fingerprint:")
-        console.warn(f"  {fingerprint[:47]}\n  {fingerprint[48:]}", quotes=True)
     if found.get("say"):
         console.note("whoever scans it can write to your agents as you")
+    fingerprint = found.get("fingerprint")
+    code = draw_link(found["url"], coloured=console.coloured, smallest=True) or []
+    rows = [found["url"], *code] if fingerprint and console.on_terminal else [*code, found["url"]]
+    for row in rows:
+        console.line(row)
+    console.flush()
+    if fingerprint:
+        how_to_end = " (Ctrl-C ends the code)" if waits else ""
+        console.warn(f"scan it; the browser must show this SHA-256 fingerprint{how_to_end}:", quotes=True)
+        console.warn(bytes.fromhex(fingerprint).hex(" ", 2).upper(), quotes=True)
+    elif waits:
+        console.note("waiting for the phone to scan this; Ctrl-C ends the code")
 
 
 def _push(arguments: argparse.Namespace, console: Console) -> int:
