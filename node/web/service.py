@@ -301,7 +301,8 @@ def _no_token() -> _Unauthorized:
 def _no_right(token: Token, right: str) -> Refused:
     if token.kind == "device" and right in CONSENTS:
         hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --{right} yes"
-    elif right in PERSONS_RIGHTS:
+        return Refused("this device is not allowed to do that", reason="rights", hint=hint)
+    if right in PERSONS_RIGHTS:
         hint = "use the page that `hivemesh dashboard` opens, or the command line"
     else:
         hint = "see: hivemesh dashboard token --help"

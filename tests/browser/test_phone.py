@@ -65,6 +65,28 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         page.click(".request:not(.over) button", "Deny")
         assert "not on Friday" in reply(hook)["message"]
 
+        page.go("sessions")
+        page.click("a.session", "Write the changelog")
+        page.click(".detail button", "Stop")
+        warning = browser.call("/alert/text", "GET")
+        assert "cannot resume" in warning
+        page.confirm()
+        page.click(".detail button", "Resume")
+        page.find(".banner", "not allowed")
+        laptop.run(*warning.partition(": hivemesh ")[2].split())
+        browser.call("/refresh")
+        page.click(".detail button", "Resume")
+        page.find(".detail button", "Stop")
+
+        browser.devtools("Browser.grantPermissions", permissions=["notifications"])
+        # A push service that never answers, and a deadline that comes sooner.
+        browser.evaluate("void (PushManager.prototype.subscribe = () => new Promise(() => {}))")
+        browser.evaluate("(real => { setTimeout = (f, ms, x) => real(f, x instanceof Error ? 0 : ms, x) })(setTimeout)")
+        page.go("inbox")
+        page.click("a", "Notifications")
+        page.click("button", "When an agent needs me")
+        page.find(".pane", "push service does not answer")
+
         page.log_in(laptop)
         page.go("machines")
         page.click("button", "Pair a phone")

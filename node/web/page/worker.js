@@ -13,7 +13,7 @@ const ASLEEP = `<!doctype html>
 <h1 style="font-size: 1.3rem">Your machine does not answer</h1>
 <p>The machine that this phone is paired with is asleep or switched off, or the phone cannot reach it.</p>
 <p>Agents on your other machines keep working. This page comes back by itself.</p>
-<p>If the machine is awake, run <code>hivemesh status</code> there.</p>
+<p>If the machine is awake, run <code>hivemesh dashboard phone list</code> there. It says what is wrong, and whether this phone is still paired.</p>
 </main>
 <script>
 const look = () => fetch("/healthz", { signal: AbortSignal.timeout(${ANSWER_MS}) }).catch(() => null)

@@ -10,6 +10,7 @@ import { action, button, heading, loading, problem } from "../widgets.js";
 const WISHES = [["", "Never"], ["needs", "When an agent needs me"], ["finished", "When an agent needs me or has finished"]];
 const NO_PUSH = "This browser cannot get notifications from this page. On an iPhone, first choose Share and Add to Home Screen. " +
   "The page also needs a certificate that the phone trusts, which pairing with --lan does not give.";
+const SUBSCRIBE_MS = 30_000;
 let changes = 0;
 
 async function permit() {
@@ -25,12 +26,19 @@ async function phoneState() {
   return { manager, key, subscription, wish: service && subscription ? wish : "" };
 }
 
+// Chromium keeps trying in silence while it cannot reach its push service.
+function subscribe(manager, key) {
+  const late = Object.assign(new Error("The browser's push service does not answer."), { hint: "Try again on another network." });
+  const deadline = new Promise((_, reject) => setTimeout(reject, SUBSCRIBE_MS, late));
+  return Promise.race([manager.subscribe({ userVisibleOnly: true, applicationServerKey: key }), deadline]);
+}
+
 async function setPhoneWish(wish) {
   const { manager, key, subscription, wish: before } = await phoneState();
   if (!wish) return Promise.all([post(path("push", "off")), subscription?.unsubscribe()]);
   // One that the machine does not know has expired, or is bound to another key.
   if (!before) await subscription?.unsubscribe();
-  const { endpoint, keys } = (await manager.subscribe({ userVisibleOnly: true, applicationServerKey: key })).toJSON();
+  const { endpoint, keys } = (await subscribe(manager, key)).toJSON();
   return post(path("push"), { endpoint, p256dh: keys.p256dh, auth: keys.auth, finished: wish === "finished" });
 }
 
@@ -44,6 +52,7 @@ function wishes(chosen, set) {
   return [
     h("div.tools.options.explained", { role: "group", "aria-label": "Notify me" },
       WISHES.map(([wish, label]) => button(label, () => choose(wish), { "aria-pressed": String(wish === chosen), "aria-disabled": String(setting.blocked) }))),
+    setting.busy && h("p.dim", { role: "status" }, "Waiting for the browser…"),
     problem(setting.error),
   ];
 }

@@ -22,20 +22,28 @@ function control(label, url, question, props) {
   return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });
 }
 
+// Said before a pause, because its owner may be far from any machine that could end it.
+const noResume = () => `This device cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
+
+function questionBefore(one, row) {
+  if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? ${noResume()}`;
+  if (one.needs !== "confirm") return null;
+  return row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
+}
+
 /** The buttons of a session or task. */
 export function stopButtons(row) {
   const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
-  const question = row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
   // A machine that is away cannot report the pause, but its hold is known here.
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
   const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
   return actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
-    control(one.label, path(...subject, one.do), one.needs === "confirm" && may("manage") && question, { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] }));
+    control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] }));
 }
 
 export function stopAllButton() {
-  const tasks = may("manage") ? "are cancelled, also other people's on your machines" : "go on, because this device may not cancel them";
-  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, and no task starts. Delegated agents ${tasks}.`, { class: "danger", "data-key": "E" });
+  const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this device may not cancel them. ${noResume()}`;
+  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, and no task starts. Delegated agents ${tasks}`, { class: "danger", "data-key": "E" });
 }
 
 export const resumeAllButton = () =>
