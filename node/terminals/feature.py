@@ -56,6 +56,7 @@ def _open_terminals(node: Node, nursery: Supervisor) -> Terminals:
     )
     records = TerminalRecords(terminals, replica, node.sealer, redact)
     terminals.remote = records.remote
+    terminals.fleet_access = records.access
     node.get(FLEET).extensions.append(partial(_add_terminals, node, terminals, records))
     live.on_reload(terminals.wake)
     nursery.keep_running("terminals", records.run)

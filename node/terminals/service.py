@@ -35,6 +35,7 @@ class Terminals:
 
     Attributes:
         remote: Lists the terminals of the owner's other machines; set by the part that receives them.
+        fleet_access: Returns the settings of the owner's machines as they concern this one; set by the same part.
         viewers: Counts the viewers of a terminal of this machine; set by the part that admits them.
         dialog: Returns the question of the dialog in such a terminal; set by the part that reads them.
     """
@@ -51,6 +52,7 @@ class Terminals:
         self.find_machine = find_machine
         self.present_key = present_key
         self.remote: Callable[[], Sequence[Terminal]] = tuple
+        self.fleet_access: Callable[[], dict[NodeId, Access]] = dict
         self.viewers: Callable[[str], int] = lambda id_: 0
         self.dialog: Callable[[str], str] = lambda id_: ""
         self._tasks = {task.text_id: task for task in context.store.terminals(WORKED)}

@@ -114,6 +114,7 @@ def use_from_afar(page: Page, agents: Agents, laptop: Host, mini: Host, vps: Hos
     page.go("sessions")
     page.click("a.session")
     page.click(".detail button", "Stop")
+    page.confirm()
     page.find(".detail button", "Resume")
     agents.models.release("stopped")
     claude.wait("paused")
@@ -185,6 +186,29 @@ def test_a_phone_answers_and_stops_an_agent_through_a_relay_that_reads_nothing(t
         key = (laptop.home / "phone/relay.pem").read_text().splitlines()[-3]
         assert b"/.well-known/acme-challenge/" in seen, "what is not encrypted is found"
         assert [text for text in (CANARY, key, "hmt_", "/api/inbox") if text.encode() in seen] == []
+
+
+def test_pairing_names_a_missing_right_and_its_code_fits_24_lines(tmp_path: Path) -> None:
+    with open_internet(tmp_path) as net:
+        home = net.site("home")
+        laptop, mini = net.host("laptop", home).up(), net.host("mini", home).up()
+        assert "--role relay" in mini.fault("dashboard", "phone", "--via", "vps", code=2)["hint"]
+        net.pair(laptop, mini)
+
+        def last_paragraph() -> str:
+            return verb(mini, "phone.way", lan="")["text"][-1]
+
+        until("the right is missed", lambda: "agents on laptop." in last_paragraph())
+        laptop.run(*last_paragraph().partition(": hivemesh ")[2].split())
+        until("the hint has given it", lambda: "laptop" not in last_paragraph())
+
+        with Terminal(mini.words("--yes", "dashboard", "phone", "--lan", "--say"), mini.environ, columns=80) as shown:
+            shown.until("fingerprint (")
+            certificate = ssl.PEM_cert_to_DER_cert((mini.home / "phone/certificate.pem").read_text())
+            shown.until(hashlib.sha256(certificate).digest().hex(" ", 2).upper())
+            lines = shown.text[shown.text.index("\u2588") :].splitlines()
+        assert len(lines) < 24, "the cursor needs a line too"
+        assert max(map(len, lines)) <= 80
 
 
 def test_at_home_only_that_network_is_served_with_the_shown_certificate(tmp_path: Path) -> None:

@@ -247,7 +247,7 @@ class PhoneHandlers:
             if refused.reason == "no_private_network" and (
                 option := (await (await self.load_setup()).offer(call))["option"]
             ):
-                refused.hint += f"; or without a VPN: hivemesh dashboard phone {option}"
+                refused.hint = f"start a VPN such as Tailscale, or pair without one: hivemesh dashboard phone {option}"
             raise
 
     async def pair(self, call: Call) -> object:

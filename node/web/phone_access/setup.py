@@ -19,10 +19,12 @@ from mesh.link.address import endpoint_of
 from mesh.link.dial import parse_address
 from node.base.features import Node
 from node.base.operations.call import Call
-from node.base.peers.machine_names import find_other
+from node.base.peers.machine_names import NoSuchMachine, find_other
+from node.base.peers.rights import naming_command
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
 from node.machines.membership.forwarders import is_public
+from node.terminals.feature import TERMINALS
 from node.web.phone_access.feature import PHONES
 from node.web.phone_access.handlers import Opened, Remote
 from node.web.phone_access.lan import LanListener, read_networks
@@ -85,15 +87,32 @@ class Setup:
         await self.ports.probe(relay)
         return {
             "way": VIA_RELAY,
-            "text": way.describe(relay.name) + self._losses(VIA_RELAY, way, self.tunnel.saved.state),
+            "text": way.describe(relay.name)
+            + self._missing_rights()
+            + self._losses(VIA_RELAY, way, self.tunnel.saved.state),
             "args": {"via": way.relay, "host": way.host},
             "option": f"--via {shlex.quote(relay.name)}",
         }
 
     def _offer_lan(self, interface: str, notes: list[str]) -> dict[str, Any]:
         way = choose_lan(read_networks(), interface, self.lan.saved.state)
-        text = way.describe() + notes + self._losses(ON_LAN, way, self.lan.saved.state)
+        text = way.describe() + notes + self._missing_rights() + self._losses(ON_LAN, way, self.lan.saved.state)
         return {"way": ON_LAN, "text": text, "args": {"lan": way.interface}, "option": "--lan"}
+
+    def _missing_rights(self) -> list[str]:
+        """Name the machines that take no answers from this one, while the person can still walk over to them."""
+        me, access = self.node.replica.me, self.node.get(TERMINALS).fleet_access()
+        names = sorted(
+            one.name
+            for one in self.node.replica.members()
+            if one.is_in and one.node != me.node and one.node in access and me.node not in access[one.node].answer_from
+        )
+        if not names:
+            return []
+        return [
+            f"The phone cannot yet allow prompts or write to agents on {', '.join(names)}. "
+            f"To let it, run there: {naming_command(me)}"
+        ]
 
     def _losses(self, name: str, way: Way, before: Way | None) -> list[str]:
         phones = ", ".join(one.name for one in self.remote.devices(name))
@@ -104,9 +123,11 @@ class Setup:
     def _named_relay(self, call: Call) -> Member | None:
         if (name := call.optional_text("via")) is None:
             return None
-        relay = find_other(name, self.node.replica.me, self.node.replica.members())
+        members, hint = self.node.replica.members(), "add one: hivemesh invite --ssh SERVER --role relay"
+        if all(one.node == self.node.replica.me.node for one in members):
+            raise NoSuchMachine("you have no relay yet", hint=hint)
+        relay = find_other(name, self.node.replica.me, members)
         if not relay.mine or "relay" not in relay.roles:
-            hint = "add one: hivemesh invite --ssh SERVER --role relay"
             raise Refused(f"{relay.name} is no relay of yours", reason="relay_port", hint=hint)
         return relay
 

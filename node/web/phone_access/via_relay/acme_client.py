@@ -119,7 +119,8 @@ class AcmeClient:
             cause: BaseException = error
             while cause.__context__ is not None:
                 cause = cause.__context__
-            raise self._failure(f"cannot be reached: {cause}", "check this machine's connection") from None
+            hint = "if this machine is online, the authority may be down; try again later"
+            raise self._failure(f"cannot be reached: {getattr(cause, 'strerror', None) or cause}", hint) from None
 
     def _note_wait(self, response: Any, **_: object) -> None:
         self.wait_ms = retry_after_ms_untrusted(response.headers.get("Retry-After", ""), read_clock().wall_ms)

@@ -38,7 +38,8 @@ def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
         hint = (
             f"to let its users open ports from {state.port} up, run there: "
             f"`echo net.ipv4.ip_unprivileged_port_start={state.port} | sudo tee /etc/sysctl.d/50-hivemesh.conf "
-            "| sudo sysctl -p -`"
+            "| sudo sysctl -p -`; without sudo, ask its administrator, or pair for use at home: "
+            "hivemesh dashboard phone --lan"
         )
     elif state.refusal == "taken":
         message = f"another program on {relay} uses {port}"
