@@ -6,7 +6,6 @@ import base64
 import re
 import socket
 import time
-from email.utils import mktime_tz, parsedate_tz
 from typing import NamedTuple
 
 import http_ece
@@ -19,6 +18,7 @@ from mesh.base.errors import OurFault, Refused
 from node.base.config.egress_rules import is_public
 from node.inbox.notices.post import POST_S, open_request, status_untrusted
 from node.web.push.subscription import Subscription, decode_key
+from node.web.retry_after import retry_after_ms_untrusted
 
 HEAD_BYTES_MAX = 16_384
 """Bytes of a reply that are read; the body never counts."""
@@ -111,9 +111,5 @@ def reply_untrusted(data: bytes, now_s: float) -> Reply:
     """
     found = re.search(rb"(?im)^retry-after:([^\r\n]{1,64})", data.partition(b"\r\n\r\n")[0])
     value = found[1].decode("ascii", "replace").strip() if found else "0"
-    try:
-        date = parsedate_tz(value)
-        pause_s = mktime_tz(date) - now_s if date else int(value)
-    except (ValueError, OverflowError):
-        pause_s = 0
-    return Reply(status_untrusted(data), max(0, min(pause_s, RETRY_AFTER_S_MAX)))
+    pause_s = retry_after_ms_untrusted(value, round(1000 * now_s)) / 1000
+    return Reply(status_untrusted(data), min(pause_s, RETRY_AFTER_S_MAX))

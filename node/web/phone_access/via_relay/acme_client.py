@@ -25,7 +25,7 @@ from josepy.jwk import JWK, JWKEC
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
 from node import VERSION
-from node.web.phone_access.via_relay.renewal import retry_after_ms_untrusted
+from node.web.retry_after import retry_after_ms_untrusted
 
 REQUEST_S = 20
 """Seconds of silence after which a request fails."""

@@ -3,15 +3,12 @@
 from __future__ import annotations
 
 from dataclasses import dataclass, replace
-from email.utils import mktime_tz, parsedate_tz
 
 MINUTE_MS, HOUR_MS, DAY_MS = 60_000, 3_600_000, 86_400_000
 BACKOFF_MS = (MINUTE_MS, 10 * MINUTE_MS, 100 * MINUTE_MS, DAY_MS)
 """Pauses after the first, second, third and every further failure."""
 ADVICE_MS = 6 * HOUR_MS
 """Time between two requests for the authority's advice on renewal (RFC 9773), unless it names another."""
-RETRY_AFTER_MS_MAX = 7 * DAY_MS
-"""Longest ``Retry-After`` that is believed, which is the longest period of Let's Encrypt's limits."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,13 +43,3 @@ def renewal_ms(from_ms: int, until_ms: int, advised_ms: int | None = None) -> in
     life_ms = until_ms - from_ms
     latest_ms = until_ms - life_ms // (2 if life_ms < 10 * DAY_MS else 3)
     return latest_ms if advised_ms is None else min(advised_ms, latest_ms)
-
-
-def retry_after_ms_untrusted(header: str, now_ms: int) -> int:
-    """Read ``Retry-After``, which has seconds or a date, as the time to wait; 0 if it is invalid."""
-    try:
-        date = parsedate_tz(header)
-        wait_ms = 1000 * mktime_tz(date) - now_ms if date else 1000 * int(header)
-    except (ValueError, OverflowError, IndexError):
-        return 0
-    return min(max(wait_ms, 0), RETRY_AFTER_MS_MAX)

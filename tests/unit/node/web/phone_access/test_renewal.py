@@ -14,8 +14,9 @@ import pytest
 
 from mesh.base.errors import OurFault, Refused
 from node.web.phone_access.via_relay.certificates import Certificates
-from node.web.phone_access.via_relay.renewal import DAY_MS, HOUR_MS, Attempts, renewal_ms, retry_after_ms_untrusted
+from node.web.phone_access.via_relay.renewal import DAY_MS, HOUR_MS, Attempts, renewal_ms
 from node.web.phone_access.ways import RelayWay
+from node.web.retry_after import retry_after_ms_untrusted
 from tests.fakes.phones import Authority
 
 NO_PORTS = SimpleNamespace(open=lambda *_: nullcontext())
