@@ -19,9 +19,10 @@ from node.cli.tasks.task_report import answer_text, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import ROW_ACTS
+from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
-from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, ShowPane, field_lines
+from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane, field_lines
 from node.cli.tui.tree import has_changes, in_words, task_fields, task_name
 
 TAIL_BYTES = 512 << 10
