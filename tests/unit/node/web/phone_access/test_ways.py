@@ -37,7 +37,7 @@ def test_through_a_relay_a_dangerous_call_can_only_be_denied():
         return [do for do in ("allow", "always", "answer", "deny") if not answer_refusal(device(way).rights, item, do)]
 
     assert possible(VIA_RELAY, True) == ["deny"]
-    assert possible(VIA_RELAY, False) == possible(DIRECT, True) == ["allow", "answer", "deny"]
+    assert possible(VIA_RELAY, False) == possible(DIRECT, True) == ["allow", "deny"]
 
 
 def test_the_home_network_is_private_and_no_bridge_or_tunnel():
@@ -90,4 +90,4 @@ async def test_a_connection_that_was_not_asked_for_is_not_read():
 
 def test_the_command_that_allows_port_80_stays_on_one_line():
     hint = explain_refusal("vps", CHALLENGE, PortState(80, "privileged")).hint
-    assert wrapped(hint, 80)[-1].count("`") == 2
+    assert [line.count("`") for line in wrapped(hint, 80) if "`" in line] == [2]
