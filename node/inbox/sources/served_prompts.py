@@ -157,12 +157,10 @@ class _Server:
 def _is_same_call(call: HookEvent, prompt: ServedPrompt) -> bool:
     if call.subagent != prompt.subagent:
         return False
-    if prompt.call_id and call.call_id:
-        return call.call_id == prompt.call_id
-    # A patch inside a shell command reaches the hook without an id, and in other words than the server's.
-    if call.tool == prompt.tool == PATCH_TOOL and prompt.tool_input is not None:
-        return _covers_patch(call, prompt)
-    return call.tool_input == prompt.tool_input
+    # A patch inside a shell command has another id in the hook than in the server, so its files identify it.
+    if call.tool == prompt.tool == PATCH_TOOL and prompt.tool_input is not None and call.call_id != prompt.call_id:
+        return _edits(call.cwd, dict(call.tool_input))[0] == _edits(prompt.cwd, dict(prompt.tool_input))[0]
+    return call.call_id == prompt.call_id if prompt.call_id and call.call_id else call.tool_input == prompt.tool_input
 
 
 def shows(call: HookEvent, prompt: ServedPrompt) -> bool:
@@ -173,15 +171,24 @@ def shows(call: HookEvent, prompt: ServedPrompt) -> bool:
         return True
     heard, stated = dict(call.tool_input), dict(prompt.tool_input)
     if call.tool == PATCH_TOOL and stated.keys() == {"command"}:  # The server writes a patch anew.
-        return _covers_patch(call, prompt)
+        if call.call_id != prompt.call_id:  # It may be another patch of the same files.
+            return _changes(call.cwd, heard) == _changes(prompt.cwd, stated)
+        (paths, lines), (stated_paths, stated_lines) = _edits(call.cwd, heard), _edits(prompt.cwd, stated)
+        return paths == stated_paths and lines >= stated_lines
     is_same_text = call_text_untrusted(call.tool, heard, None) == call_text_untrusted(call.tool, stated, None)
     return is_same_text and call.cwd == prompt.cwd
 
 
-def _covers_patch(call: HookEvent, prompt: ServedPrompt) -> bool:
-    paths, lines = _edits(call.cwd, dict(call.tool_input))
-    stated_paths, stated_lines = _edits(prompt.cwd, dict(prompt.tool_input or {}))
-    return paths == stated_paths and lines >= stated_lines
+def _changes(cwd: str, given: dict[str, Any]) -> list[str]:
+    """Return a patch's headers, with absolute paths, and its removed and added lines, in their order."""
+    changes = []
+    for line in str(given.get("command")).split("\n"):
+        verb, _, path = line.partition(": ")
+        if line.startswith("*** ") and path:
+            changes.append(f"{verb}: {posixpath.normpath(posixpath.join(cwd, path))}")
+        elif line.startswith(("+", "-")):
+            changes.append(line)
+    return changes
 
 
 def _edits(cwd: str, given: dict[str, Any]) -> tuple[set[str], set[tuple[int, str]]]:

@@ -28,10 +28,11 @@ def is_shown(heard: str, method: str, id_: str = "c", **params: object) -> bool:
 @pytest.mark.parametrize(
     ("path", "added", "is_same"), [("/shop/a.md", "hi", True), ("/shop/b.md", "hi", False), ("/shop/a.md", "ho", False)]
 )
-def test_a_patch_without_an_id_is_known_by_its_files_and_lines(path: str, added: str, is_same: bool):
+def test_a_patch_with_another_id_is_known_by_its_files_and_lines(path: str, added: str, is_same: bool):
     heard = "*** Begin Patch\n*** Add File: a.md\n+hi\n*** End Patch"
     changes = [{"path": path, "kind": {"type": "add"}, "diff": added + "\n"}]
-    assert is_shown(heard, FILE_CHANGE, "", changes=changes) == is_same
+    assert is_shown(heard, FILE_CHANGE, "other", changes=changes) == is_same
+    assert not is_shown(heard, FILE_CHANGE, "other", changes=[{**changes[0], "kind": {"type": "delete"}}])
 
 
 @pytest.mark.parametrize(
