@@ -8,6 +8,7 @@ import { action, button, icon, problem } from "../widgets.js";
 const KEYS = { stop: "Z", resume: "C" };
 /** The name of the request whose outcome is shown. */
 let shown = null;
+let wasHeld = false;
 
 addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
@@ -52,6 +53,10 @@ export const resumeAllButton = () =>
 
 /** What the last stop or resume has done, and what it could not do. */
 export function stopOutcome() {
+  // After a resume on another screen, the report of a stop is no longer true.
+  const isHeld = Boolean(state.hold?.holds.length);
+  if (wasHeld && !isHeld && shown?.endsWith("/stop") && !action(shown).busy) shown = null;
+  wasHeld = isHeld;
   const { result, error } = action(shown);
   return (result || error) && h("div.banner.with-button.grey", { role: "status" },
     h("div", problem(error), result?.lines.map((line) => h("p.sentence", line)), result?.warnings.map((line) => h("p.red", h("strong", "Warning"), line))),
