@@ -97,7 +97,7 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
         if (
             "get" in methods
             and "{job}" not in path
-            and path not in ("/api/events", "/metrics", "/api/phones", "/api/watch")
+            and path not in ("/api/events", "/metrics", "/api/phones", "/api/push", "/api/watch")
             and "{terminal}" not in path
             and path not in ("/api/tasks/{task}/diff", "/api/tasks/{task}/conversation")
         ):
@@ -106,6 +106,7 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
             validate_reply(
                 world.script.get(path.format(**ids) + query), schema | {"components": document["components"]}
             )
+    assert "only a paired phone" in world.script.request("GET", "/api/push").json["error"]["message"]
     for name, command in {"Session": "fleet", "Task": "tasks", "InboxItem": "inbox"}.items():
         check_replies(name, *world.laptop.ask(command), *world.mini.ask(command))
     for path, name in {
