@@ -116,9 +116,10 @@ def test_replies_have_the_shapes_of_the_commands_and_of_the_openapi_document(wor
         "inbox": "inbox",
         "hive/lessons": "hive.lessons",
     }.items():
-        assert world.script.get(f"/api/{path}")[0].keys() | {"actions"} == verb(world.laptop, name)[0].keys() | {
-            "actions"
-        }
+        expected = verb(world.laptop, name)[0].keys() | {"actions"}
+        if name == "hive.lessons":
+            expected |= {"sentence", "evidence", "listed_as", "place", "use", "effect"}
+        assert world.script.get(f"/api/{path}")[0].keys() | {"actions"} == expected
     assert [(row["name"], row["self"], row["sessions"] > 0) for row in world.script.get("/api/workers")] == [
         ("laptop", True, True),
         ("mini", False, True),
