@@ -4,6 +4,8 @@ from __future__ import annotations
 
 import os
 import re
+import tomllib
+from contextlib import suppress
 from dataclasses import dataclass
 from typing import Literal
 
@@ -407,6 +409,10 @@ def read_typed(setting: Setting, text: str) -> object:
     if setting.kind == "number":
         number = _read_number(setting.key, plain)
         return plain if number is None else number
+    if (setting.kind == "folders" or setting.kind in LISTS) and re.match(r"\[\s*[\"']", plain):
+        # A list as the settings file has it. The quote tells it from an IPv6 address.
+        with suppress(ValueError, RecursionError):
+            return tomllib.loads(f"list = {plain}")["list"]
     if setting.kind == "folders":
         return [part.strip() for part in re.split(r",(?=\s*[/~])", plain)] if plain else ""
     if setting.kind in LISTS:

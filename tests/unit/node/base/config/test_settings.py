@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 
 from mesh.base.errors import Damaged, Usage
 from node.base.config.addresses import Endpoint
-from node.base.config.setting import check_value
+from node.base.config.setting import check_value, read_typed
 from node.base.config.settings import (
     SETTINGS,
     Settings,
@@ -270,3 +270,8 @@ def test_a_program_is_one_name_or_path_and_a_colour_one_word(key, good, bad):
     for text in bad:
         with pytest.raises(Usage, match="must be"):
             parse_setting(key, text)
+
+
+@pytest.mark.parametrize("text", ["/opt/a,/opt/b", '["/opt/a", "/opt/b"]', "[ '/opt/a','/opt/b' ]"])
+def test_a_list_can_be_typed_as_in_the_file(text: str) -> None:
+    assert read_typed(setting_of("tasks.sandbox_read"), text) == ["/opt/a", "/opt/b"]
