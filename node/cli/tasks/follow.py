@@ -461,7 +461,7 @@ def handling_interrupts(
 
     The first one starts a timer of SECOND_CHANCE_S, after which the command ends and the task continues. A second one
     cancels the task and waits for its end; a third one ends the command at once. A task whose input is not complete is
-    cancelled by the first one.
+    cancelled by the first one. With ``several``, ``known["task"]`` holds the ids of all tasks, separated by blanks.
     """
     pressed: list[float] = []
     given = given or _Input(console, wanted=False)
@@ -469,7 +469,8 @@ def handling_interrupts(
     def leave(number: int, frame: FrameType | None) -> None:
         task = shown(known["task"])
         if several and task:
-            raise Detached("stopped following; the tasks continue", hint="list them: hivemesh task list")
+            commands = "; ".join(f"hivemesh task cancel {one[:12]}" for one in task.split())
+            raise Detached("stopped following; the tasks continue", hint=f"to cancel them: {commands}")
         hint = f"follow it again: hivemesh logs {task} -f" if task else "list the tasks: hivemesh task list"
         raise Detached(
             "stopped following; the task continues" if task or not cancels else "stopped before the task was created",

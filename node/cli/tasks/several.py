@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from contextlib import ExitStack
+from collections.abc import Iterator, Mapping
+from contextlib import ExitStack, contextmanager
 from typing import Any, NoReturn
 
 from node.cli.client import NodeGone, stream
@@ -26,8 +26,8 @@ def run_several(console: Console, args: dict[str, object]) -> int:
                 with handling_interrupts(conversation, console, known, LiveLine(console), cancels=True, several=True):
                     for event, data in conversation.events():
                         view.take(event, data)
-                        if view.parts:
-                            known["task"] = view.parts[0]["task"]["task"]
+                        if event.get("kind") == "parts":
+                            known["task"] = " ".join(view.offsets)
                 break
             except NodeGone as gone:
                 if not view.parts or args["detach"]:
@@ -45,7 +45,7 @@ def watch(console: Console, args: dict[str, object], *, is_several: bool) -> NoR
     """Print one run after another. The node cancels the last one when this command ends."""
     view, is_superseded = PartsView(console, is_plain=not is_several), False
     event: Mapping[str, Any]
-    with stream(console.home, "run.watch", args) as conversation:
+    with _noting_interrupt(console), stream(console.home, "run.watch", args) as conversation:
         for event, data in conversation.events():
             kind = event.get("kind")
             if kind == "parts":
@@ -66,6 +66,17 @@ def watch(console: Console, args: dict[str, object], *, is_several: bool) -> NoR
             else:
                 view.take(event, data)
     raise NodeGone("the node has ended the watch", hint="see hivemesh task list")
+
+
+@contextmanager
+def _noting_interrupt(console: Console) -> Iterator[None]:
+    """Say what Ctrl-C did, since it leaves the task running in other forms of ``run``."""
+    try:
+        yield
+    except KeyboardInterrupt:
+        if not console.as_json:
+            console.note("\n--- stopped watching; an unfinished run will be cancelled")
+        raise
 
 
 def _print_end(console: Console, view: PartsView, event: Mapping[str, Any], *, is_superseded: bool) -> None:

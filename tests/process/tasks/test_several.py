@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import os
+import re
+import signal
 import socket
 import threading
 import urllib.request
@@ -123,6 +125,21 @@ def test_a_server_keeps_its_address_and_workspace_and_ends_with_the_command(flee
         watch.next("changed")
         assert (get("a.txt"), get("starts")) == (b"two\n", b"\n\n")
     until("the server has ended", lambda: [task["state"] for task in tasks_of(mini, top)] == ["cancelled"] * 2)
+
+
+@pytest.mark.parametrize("watches", [False, True])
+def test_ctrl_c_says_what_becomes_of_the_tasks(fleet: list[Node], watches: bool) -> None:
+    laptop, top = fleet[0], repository(fleet[0], "watched" if watches else "followed")
+    options = ["--watch"] if watches else []
+    command = laptop.begin("run", "mini,tower", *options, "--", "sh", "-c", "echo; sleep 100", cwd=top)
+    assert command.stdout is not None
+    assert command.stdout.readline()
+    command.send_signal(signal.SIGINT)
+    ran = laptop.finish(command, code=130 if watches else 125)
+    assert ("stopped watching" in ran.err) == watches
+    for task in re.findall(r"hivemesh task cancel (\w+)", ran.err):
+        laptop.ask("task", "cancel", task)
+    until("both have ended", lambda: [task["state"] for task in tasks_of(laptop, top)] == ["cancelled"] * 2)
 
 
 def test_a_killed_machine_makes_the_run_red_also_after_a_restart_here(fleet: list[Node]) -> None:
