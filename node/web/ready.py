@@ -5,12 +5,12 @@ Both screens count it together with the inbox.
 
 from __future__ import annotations
 
-import shlex
 from dataclasses import dataclass
 from typing import Any
 
 from node.base.features import Node
 from node.base.operations.call import Call
+from node.base.operations.task_command import command_title
 from node.jobs.feature import JOBS
 from node.tasks.feature import TASKS
 
@@ -54,8 +54,7 @@ class ReadyHandlers:
 
 
 def _of_task(task: dict[str, Any]) -> dict[str, object]:
-    argv = task["argv"]
-    title = task["prompt"] or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else shlex.join(argv))
+    title = task["prompt"] or command_title(task["argv"])
     return _row("result", task["task"], task, title, task["ended_at"], task["result"]["files_changed"])
 
 

@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from node.base.operations.protocol import NOTE
+from node.base.operations.task_command import split_shard
 from node.cli.console import age, counted, dollars, size
 from node.cli.table import Column
 from node.cli.tasks.left_output import output_lines
@@ -87,7 +88,8 @@ def what(task: Mapping[str, Any]) -> str:
     if task.get("job"):
         name = f"{str(task['job'])[:12]}/{task.get('step') or ''}".removesuffix("/")
         return f"{name}: {task['argv'][-1] if task['argv'] else task['agent']}"
-    return shlex.join(str(word) for word in task["argv"]) if task["argv"] else str(task["prompt"] or "")
+    label, words = split_shard([str(word) for word in task["argv"] or ()])
+    return label + shlex.join(words) if words else str(task["prompt"] or "")
 
 
 def first_line(text: str) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal
 
+from node.base.operations.task_command import command_title
 from node.cli.sessions.fleet_table import STATUSES, in_order
 from node.cli.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
@@ -142,7 +143,8 @@ def name_of(row: Mapping[str, Any]) -> str:
 def task_name(task: Mapping[str, Any]) -> str:
     """Return the command or prompt of a task, or the title of a job's step."""
     argv = task["argv"]
-    return first_line(task.get("title") or (argv[2] if len(argv) == 3 and argv[:2] == ["sh", "-c"] else what(task)))
+    is_command = argv and (not task.get("job") or argv[:-1] == ["sh", "-c"])
+    return first_line(task.get("title") or (command_title(argv) if is_command else what(task)))
 
 
 def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tuple[str, str]]:

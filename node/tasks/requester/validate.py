@@ -17,6 +17,7 @@ from node.base.messages.tasks import (
     leading_assignments,
 )
 from node.base.messages.transfer import ARTIFACT_BYTES_MAX, ARTIFACTS_MAX
+from node.base.operations.task_command import shard_prefix
 
 
 def checked_command(argv: Sequence[str]) -> tuple[bytes, ...]:
@@ -75,8 +76,7 @@ def with_shard(command: tuple[bytes, ...], index: int, count: int) -> tuple[byte
         raise Usage("with --split, the name of the program cannot contain =", hint="for a command line: sh -c 'TEXT'")
     if command[0] == b"env" and leading_assignments(command[1:]):
         command = command[1:]
-    variables = f"HIVEMESH_SHARD={index}/{count}", f"HIVEMESH_SHARD_INDEX={index}", f"HIVEMESH_SHARD_COUNT={count}"
-    return checked_command(["env", *variables, *map(os.fsdecode, command)])
+    return checked_command([*shard_prefix(index, count), *map(os.fsdecode, command)])
 
 
 def checked_ports(texts: Sequence[str]) -> tuple[int, ...]:

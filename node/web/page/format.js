@@ -49,7 +49,12 @@ export const sessionTitle = (row) => [givenName(row), row.title].filter(Boolean)
 
 export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
 
+// The variables of `run --split` would fill the whole title, so a label such as (1/2) stands for them.
+const SHARD = /^env HIVEMESH_SHARD=(\d+)\/(\d+) HIVEMESH_SHARD_INDEX=\1 HIVEMESH_SHARD_COUNT=\2$/;
+
 export function taskTitle(task) {
-  const argv = task.argv ?? [];
-  return (task.job && task.title) || task.prompt || task.title || (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
+  const words = task.argv ?? [];
+  const shard = words.length > 4 && SHARD.exec(words.slice(0, 4).join(" "));
+  const [label, argv] = shard ? [`(${shard[1]}/${shard[2]}) `, words.slice(4)] : ["", words];
+  return (task.job && task.title) || task.prompt || task.title || label + (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
 }

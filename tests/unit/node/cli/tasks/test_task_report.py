@@ -7,7 +7,9 @@ from typing import Any
 
 import pytest
 
+from node.base.operations.task_command import command_title
 from node.cli.tasks.task_report import HEADS, details, result, row, state
+from node.tasks.requester.validate import with_shard
 from tests.fakes.answers import HOSTILE, TASK
 
 NOW = datetime(2026, 1, 1, 0, 1, 0, tzinfo=UTC)
@@ -15,6 +17,14 @@ NOW = datetime(2026, 1, 1, 0, 1, 0, tzinfo=UTC)
 
 def task(**fields: Any) -> dict[str, Any]:
     return {**TASK, **fields}
+
+
+def test_a_part_of_a_split_run_is_listed_by_its_command():
+    argv = [word.decode() for word in with_shard((b"sh", b"-c", b"make test"), 2, 3)]
+    assert row(task(argv=argv), NOW, "mini")[-1] == "(2/3) sh -c 'make test'"
+    assert command_title(argv) == "(2/3) make test"
+    argv[2] = "LD_PRELOAD=x"
+    assert "LD_PRELOAD=x" in command_title(argv)
 
 
 def test_a_row_says_it_at_a_glance():
