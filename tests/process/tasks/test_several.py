@@ -137,7 +137,7 @@ def test_ctrl_c_says_what_becomes_of_the_tasks(fleet: list[Node], watches: bool)
     command.send_signal(signal.SIGINT)
     ran = laptop.finish(command, code=130 if watches else 125)
     assert ("stopped watching" in ran.err) == watches
-    for task in re.findall(r"hivemesh task cancel (\w+)", ran.err):
+    for task in re.findall(r" task cancel (\w+)", ran.err):
         laptop.ask("task", "cancel", task)
     until("both have ended", lambda: [task["state"] for task in tasks_of(laptop, top)] == ["cancelled"] * 2)
 
