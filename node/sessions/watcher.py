@@ -121,7 +121,7 @@ class Watcher:
         self._real_paths: dict[tuple[str, str | None], str | None] = {}
         self._looked_s = float("-inf")
         self._running = RunningSessions(self._listing)
-        self._hooks_since: Callable[[str], int | None] = lambda _: None
+        self._hooks_since: Callable[[], dict[str, int]] = dict
         self._due = trio.Event()
         self._unread: set[Key] = set()
         self._moved: Collection[Key] = ()
@@ -276,14 +276,14 @@ class Watcher:
         for key, found in findings.items():
             self._listing.recall_findings(key, found)
 
-    def expect_hooks(self, installed_since_ms: Callable[[str], int | None]) -> None:
+    def expect_hooks(self, installed_since_ms: Callable[[], Mapping[str, int]]) -> None:
         """From now on mark sessions with a tool call that :meth:`observe` did not get.
 
         Args:
-            installed_since_ms: Returns since when an agent has hooks, or None; called in a worker thread.
+            installed_since_ms: Returns since when each agent with hooks has them; called in a worker thread.
         """
         now_ms = self._clock().wall_ms
-        self._hooks_since = lambda agent: None if (at_ms := installed_since_ms(agent)) is None else max(at_ms, now_ms)
+        self._hooks_since = lambda: {agent: max(at_ms, now_ms) for agent, at_ms in installed_since_ms().items()}
 
     def observe(self, event: HookEvent) -> None:
         """Apply a hook event; if its session's files must be read first, a pass begins at once."""
@@ -474,7 +474,7 @@ class Watcher:
         def look() -> tuple[ProcessLook, dict[str, int]]:
             if self._shared is not None:
                 self._shared.take(started_ms, heard_ms, self._clock().wall_ms)
-            expected = {agent: at_ms for agent in names_with("hook") if (at_ms := self._hooks_since(agent)) is not None}
+            expected = self._hooks_since()
             retries: dict[str, int] = {}
             for agent, sessions in thinking.items():
                 retries |= sessions_of(agent).retries(self._folders.get(agent, ()), sessions, now.wall_ms)

@@ -80,6 +80,9 @@ def installed_agents(home: Home) -> list[str]:
     return sorted({receipt.agent for receipt in read_receipts(home)})
 
 
-def installed_since_ms(home: Home, agent: str) -> int | None:
-    """Return the time since which an agent should have the plugin; None before ``init`` and after ``init --remove``."""
-    return min((receipt.since_ms for receipt in read_receipts(home) if receipt.agent == agent), default=None)
+def installed_since_ms(home: Home) -> dict[str, int]:
+    """Return the time of the first installation for each agent that should have the plugin."""
+    found: dict[str, int] = {}
+    for receipt in read_receipts(home):
+        found[receipt.agent] = min(receipt.since_ms, found.get(receipt.agent, receipt.since_ms))
+    return found

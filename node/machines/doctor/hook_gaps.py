@@ -7,7 +7,7 @@ from collections.abc import Collection, Iterable, Sequence
 from pathlib import Path
 
 from node.base.agents.formats import sessions_of
-from node.base.agents.registry import get_agent, names_with
+from node.base.agents.registry import get_agent
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
@@ -75,7 +75,7 @@ def hook_gaps(
         heard: Ids of those of which a hook has reported since the node's start.
         outdated: Those that began before their hooks were fixed.
     """
-    installed_ms = {agent: installed_since_ms(home, agent) for agent in names_with("plugin")}
+    installed_ms = installed_since_ms(home)
 
     def is_unguarded(state: SessionState) -> bool:
         if "unguarded" in state.body.health or state in outdated:

@@ -85,7 +85,7 @@ def test_several_folders_are_served_and_found_again_without_the_setting(tmp_path
         one.install(7)
     assert len(list(tmp_path.rglob("hooks.json"))) == 2
     shutil.rmtree(tmp_path / "a/skills")
-    assert (installed_agents(home), installed_since_ms(home, "claude")) == (["claude"], 7)
+    assert (installed_agents(home), installed_since_ms(home)) == (["claude"], {"claude": 7})
     for one in find_plugins(home, {}, {}):
         one.remove()
     assert sorted(path.name for path in tmp_path.rglob("*")) == ["claude", "home"]
