@@ -336,10 +336,19 @@ class Call:
             if not paths or any(map(is_unknown, paths)):
                 self._give_up("it names no file")
         for path in paths or ["."]:
-            self._add(
-                _FILE_TOOLS[name], joined(folder, self.home + path[1:] if path.partition("/")[0] == "~" else path), None
-            )
+            whole = joined(folder, self.home + path[1:] if path.partition("/")[0] == "~" else path)
+            self._add(_FILE_TOOLS[name], whole, None)
+            if name == "Grep":
+                self._read_filter(_text(fields, "glob"), whole)
         return " ".join(paths)
+
+    def _read_filter(self, glob: str, folder: str) -> None:
+        """Add the files that a search's filter picks by name, as ``**/.env*`` does and ``*.py`` does not."""
+        if glob.startswith("!") or os.path.basename(glob)[:1] in ("", "*"):
+            return
+        path = joined(folder, glob.replace("**/", "").lstrip("/"))
+        for one in dict.fromkeys([path, *self._expand(path)]):
+            self._add(READS, one, None)
 
     def _read_script(self, script: str) -> str:
         from node.hooks.gate.tool_script import script_calls_untrusted

@@ -330,3 +330,11 @@ def test_a_megabyte_is_read_or_asks(gate):
     assert [gate.verdict(document), gate.verdict(document + "git push -f")] == ["none", "deny"]
     for piece in ("a;", "$(", "((", "eval ", "a=$a$a;"):
         assert gate.verdict(piece * (1_000_000 // len(piece)) + " git push -f") == "ask"
+
+
+def test_a_search_whose_filter_names_a_denied_file_is_denied(gate):
+    gate.set("deny path=.env")
+    gate.write("KEY=1", ".env")
+    globs = (".env", "**/.env", ".env*", "api/.env", "*.py", "**/*", "!.env", "!**/.env", "setup.py", "")
+    denied = [glob for glob in globs if gate.verdict({"pattern": "KEY", "glob": glob}, "Grep") == "deny"]
+    assert denied == [".env", "**/.env", ".env*", "api/.env"]
