@@ -76,6 +76,7 @@ class ArgumentParser(argparse.ArgumentParser):
         # argparse makes a formatter for each argument, and would import slow modules for its width and its colours.
         plain = {"formatter_class": _formatter, **({"color": False} if sys.version_info >= (3, 14) else {})}
         super().__init__(prog=prog, allow_abbrev=False, **(inherited | plain))
+        self.suggest_on_error = False  # Python 3.15 would repeat the suggestion of the hint.
         self.set_defaults(subparser=self)
         self.advice = ""
         """Follows the hint of a usage error."""

@@ -8,12 +8,13 @@ from mesh.base.errors import MeshError
 from node.base.agents.registry import all_agents, all_of
 from node.base.config.settings import load_settings
 from node.cli.console import Console
+from node.cli.setup.hook_checks import list_missing
 from node.hooks.plugins.install import find_plugins
 from node.hooks.plugins.logins import named_folders
 
 
 def print_coverage(console: Console) -> None:
-    """Say which agents have hooks here, if an installed one has none."""
+    """Say which agents have working hooks here, if an installed one has none."""
     try:
         settings = load_settings(console.home, console.environ)
     except MeshError:
@@ -29,8 +30,10 @@ def print_coverage(console: Console) -> None:
     if not unbound:
         return
     console.flush()
-    if hooked:
-        console.note(f"guarded here: {all_of(list(hooked.values()))}")
+    broken = {one.agent for one in list_missing(console, [plugin for plugin in plugins if plugin.is_installed()])}
+    # A problem without an agent is one of the rules themselves.
+    if None not in broken and (titles := [title for name, title in hooked.items() if name not in broken]):
+        console.note(f"guarded here: {all_of(titles)}")
     if titles := [agent.title for agent in unbound if agent.has("plugin")]:
         console.note(f"installed, but not guarded: {all_of(titles)}; to fix: hivemesh init")
     if titles := [agent.title for agent in unbound if not agent.has("plugin")]:

@@ -7,7 +7,8 @@ import os
 import time
 
 from mesh.base.errors import Usage
-from node.base.agents.registry import all_of, names_with, one_of, title_of
+from node.base.agents.abilities import abilities_of
+from node.base.agents.registry import all_of, get_agent, names_with, one_of, title_of
 from node.base.config.lost_settings import lost_warnings, remember_settings
 from node.base.config.settings import Settings, default_settings, load_settings, set_setting
 from node.base.home.lock import lock_holder, make_home
@@ -32,13 +33,14 @@ from node.hooks.rules_file import write_rules_file
 
 Plan = dict[Plugin, list[Change]]
 
+_GIVES_TOOLS = "give the agents tools, slash commands, your messages, mail and lessons"
 HOOK_EFFECTS = (
     "show each session's status, and bring its prompts to your inbox",
     "ask you before dangerous commands, such as a force push",
     "ask for unattended agents too, which then wait or skip that command",
     "apply your rules and spending limits to tool calls",
     "save uncommitted work that a command would destroy, for undo",
-    "give the agents tools, slash commands, your messages, mail and lessons",
+    _GIVES_TOOLS,
     "keep two agents from editing one file at the same time",
 )
 _MODES = {
@@ -226,8 +228,12 @@ def describe_hooks(console: Console, plugins: list[Plugin]) -> None:
     folders = (one.folder for one in plugins)
     places = (f"~/{one.relative_to(account)}" if one.is_relative_to(account) else str(one) for one in folders)
     _print(console, f"HiveMesh adds a plugin with hooks to {_titles(plugins)}. It will:")
+    has_tools = any(abilities_of(get_agent(one.agent))["tools"] for one in plugins)
     for effect in HOOK_EFFECTS:
-        _print(console, f"  - {effect}")
+        if effect == _GIVES_TOOLS and not has_tools:
+            _print(console, "  - give the agents your messages, mail and lessons")
+        else:
+            _print(console, f"  - {effect}")
     _print(console, f"Its files go to {all_of(list(places))}.")
     _print(console, console.advice("To list them first: hivemesh init -v; to remove them: hivemesh init --remove"))
     console.flush()
@@ -327,7 +333,7 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
         if plan[plugin] and (hosts := _other_hosts(plugin)):
             _print(console, f"{plugin.folder} is shared with {hosts}; each machine keeps its own rules and sessions")
     if changed := [plugin for plugin, changes in plan.items() if changes]:
-        _print(console, f"installed for {_titles(changed)}; restart their sessions to load the hooks and tools")
+        _print(console, f"installed for {_titles(changed)}; restart their sessions to load the plugin")
     elif plan:
         _print(console, f"the plugin is up to date for {_titles(list(plan))}")
     console.flush()

@@ -209,12 +209,13 @@ def last_agent(project: str, used: Iterable[tuple[int, str, str]]) -> tuple[str,
     Returns:
         Name of the agent, and the reason for the choice.
     """
-    known = sorted((at_ms, where == project, agent) for at_ms, where, agent in used if agent in JOB_AGENTS)
+    uses = sorted((at_ms, where == project, agent) for at_ms, where, agent in used)
+    known = [use for use in uses if use[2] in JOB_AGENTS]
     here = [agent for _, same, agent in known if same]
     if here:
         return here[-1], f"last used in {project}"
-    return (
-        (known[-1][2], "last used on this machine")
-        if known
-        else (DEFAULT, "the default, since no agent was used on this machine yet")
-    )
+    if known:
+        return known[-1][2], "last used on this machine"
+    if others := [agent for _, _, agent in uses if agent in TASK_AGENTS]:
+        return DEFAULT, f"the default; {others[-1]} takes a task only if you name it"
+    return DEFAULT, "the default" if uses else "the default, since no agent was used on this machine yet"

@@ -90,6 +90,9 @@ def test_further_agents_are_named_but_get_no_hooks_by_an_update(node: Node, tmp_
         assert "guarded here: Claude Code\ninstalled, but not guarded: Gemini CLI and opencode;" in said
     said = node.run("init", "--yes").err
     assert "Claude Code, Gemini CLI and opencode\ninstalled, but HiveMesh cannot guard: Cursor" in said
+    (settings := node.user / ".gemini/settings.json").write_text('{"hooksConfig": {"enabled": false}}')
+    assert "guarded here: Claude Code and opencode\n" in node.run("rule", "add", "deny tool=Edit").err
+    settings.unlink()
     node.run("init", "--purge", "--yes")
     (tmp_path / "aside").rename(node.user / ".codex")
     assert tree(node.user) == before

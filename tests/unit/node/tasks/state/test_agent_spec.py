@@ -108,3 +108,4 @@ def test_the_default_agent_is_the_one_last_used():
     assert last_agent("new", used[:1]) == ("codex", "last used on this machine")
     assert agent_taking("--allow", *last_agent("new", used[:1])) == ("claude", "codex does not take --allow")
     assert last_agent("new", [])[0] == "claude"
+    assert last_agent("new", [(1, "new", "gemini")])[1] == "the default; gemini takes a task only if you name it"
