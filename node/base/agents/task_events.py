@@ -112,6 +112,12 @@ def describe_use(name: str, given: Any) -> str:
     return short_line(f"{name}: {OWN_TREE.sub('', what)}" if what else name)
 
 
+def call_failed(error: object) -> list[Event]:
+    """Return the event for a tool call's error, such as a denial; without it the call would seem to have run."""
+    text = as_text(error.get("message") if isinstance(error, dict) else error)
+    return [AgentWarning(short_line(f"failed: {text}"))] if text else []
+
+
 def as_text(found: object) -> str:
     """Return a value if it is a text, else an empty one."""
     return found if isinstance(found, str) else ""

@@ -11,6 +11,7 @@ from node.base.agents.task_events import (
     Event,
     ToolUsed,
     as_text,
+    call_failed,
     describe_use,
     session_started,
     short_line,
@@ -30,6 +31,8 @@ class Reader:
             return [AgentText(text)] if (text := as_text(data["content"]).strip()) else []
         if kind == "tool.execution_start":
             return [ToolUsed(describe_use(as_text(data["toolName"]), data.get("arguments")))]
+        if kind == "tool.execution_complete":
+            return call_failed(data.get("error"))
         if kind == "session.error":
             self._error = short_line(as_text(data["message"]))
             return [AgentWarning(self._error)]

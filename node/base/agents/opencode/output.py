@@ -11,6 +11,7 @@ from node.base.agents.task_events import (
     ToolUsed,
     as_micro,
     as_text,
+    call_failed,
     describe_use,
     session_started,
 )
@@ -30,7 +31,8 @@ class Reader:
         if kind == "text":
             return [AgentText(text)] if (text := as_text(part["text"]).strip()) else []
         if kind == "tool_use":
-            return [ToolUsed(describe_use(as_text(part["tool"]), part["state"].get("input")))]
+            state = part["state"]
+            return [ToolUsed(describe_use(as_text(part["tool"]), state.get("input"))), *call_failed(state.get("error"))]
         if kind == "error":
             error = as_text(found["error"].get("message")) or "unknown error"
             return [*session_started(found.get("sessionID")), self._finished(error)]
