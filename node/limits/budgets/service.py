@@ -417,9 +417,10 @@ class Budgets:
 
     def _of_task(self, task: Task) -> list[Standing]:
         subject = subject_of(task)
-        return self.meter.standings(
-            self._task_lines(task), subject, doubt="" if self.meter.own_use(subject).tokens else NO_COUNT
-        )
+        # Such an agent writes its first count only after the call that would wait for it.
+        is_early = sessions_of(subject.agent).counts_after_calls and self.ledger.is_in_first_reply(task.key)
+        doubt = "" if is_early or self.meter.own_use(subject).tokens else NO_COUNT
+        return self.meter.standings(self._task_lines(task), subject, doubt=doubt)
 
     def _write_task(self, task: Task, standings: list[Standing], at_ms: int) -> None:
         held = _holding(standings)

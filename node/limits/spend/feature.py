@@ -59,6 +59,7 @@ def _open(node: Node, nursery: Supervisor) -> SpendHandlers:
     node.get(TASKS).session_extensions.append(of_tasks.with_usage)
     ledger.is_counted_in_sandbox = sandboxes.has_transcript
     tasks = TaskMeter(ledger, node.get(TASKS), node.journal, of_tasks.follow)
+    ledger.is_in_first_reply = tasks.is_in_first_reply
 
     def on_prices() -> None:
         node.get(WATCHER).use_prices(ledger.prices.table)

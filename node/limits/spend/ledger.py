@@ -35,6 +35,7 @@ from node.sessions.transcripts.stored_paths import concealed
 from node.sessions.transcripts.token_usage import SLOT_MS, Account
 from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
+from node.tasks.state.task import Key
 
 TASK = "task"
 """Stands for the agent in the entries of a task."""
@@ -65,6 +66,7 @@ class FleetLedger:
         troubles: Reasons why the count may be behind, by their source.
         meters: Count what is new in tasks and sandboxes.
         is_counted_in_sandbox: Tells whether a sandboxed terminal has a transcript of a session, by agent and id.
+        is_in_first_reply: Tells whether a task's transcript ends with the task's first reply.
         on_prices: Called when the price file has changed.
     """
 
@@ -78,6 +80,7 @@ class FleetLedger:
         self.announced: dict[NodeId, list[SpendBody]] = {}
         self.troubles: dict[str, str] = {}
         self.is_counted_in_sandbox: Callable[[str, str], bool] = lambda agent, session: False
+        self.is_in_first_reply: Callable[[Key], bool] = lambda key: False
         self.meters: list[Callable[[], Awaitable[None]]] = []
         self.on_prices: Callable[[], None] = lambda: None
         self._told: dict[str, FleetUse] = {}

@@ -27,6 +27,7 @@ from node.limits.spend.sandbox_meter import PERIOD_S
 from node.sessions.transcripts.confined import confined
 from node.sessions.transcripts.sandbox_home import read_home, read_on, transcripts_in
 from node.sessions.transcripts.store import ReadPosition
+from node.sessions.transcripts.transcript_state import TranscriptState
 from node.tasks.agent.conversations import CONVERSATION_BYTES_MAX, CONVERSATION_FILE
 from node.tasks.agent.monitor import REPLIES_MAX
 from node.tasks.executor.output_log import STDOUT
@@ -89,6 +90,14 @@ class TaskWatch:
     tally: TaskTally = field(default_factory=TaskTally)
     positions: dict[str, ReadPosition] = field(default_factory=dict)
     lock: trio.Lock = field(default_factory=trio.Lock)
+    turns_before_result: int | None = None
+    is_in_first_reply: bool = False
+
+    def note_progress(self, state: TranscriptState) -> None:
+        """Note whether the conversation has grown by at most one reply since none of the task's calls had ended."""
+        if all(call.ended_ms < (self.task.started_ms or 0) for call in state.finished):
+            self.turns_before_result = state.turns
+        self.is_in_first_reply = self.turns_before_result is not None and state.turns <= self.turns_before_result + 1
 
     def read_transcripts(self, folder: Path) -> list[Event]:
         """Return the task's new replies, from its home and from the copy that outlives it; blocks.
@@ -97,6 +106,10 @@ class TaskWatch:
         that it continues.
         """
         readings, self.positions, _ = read_home(self.agent, folder / "home", "", self.positions)
+        if own := [one for one in self.positions.values() if not one.helper]:
+            self.note_progress(max(own, key=lambda one: one.last_ms).state)
+        else:
+            self.is_in_first_reply = False
         replies = [(usage, one.times) for one in readings for usage in one.usages]
         if self.task.final:
             for copy in transcripts_in(self.agent, confined(folder, CONVERSATION_FILE)):
@@ -121,6 +134,10 @@ class TaskMeter:
         self._followed: set[Key] = set()
         self._watches: dict[Key, TaskWatch] = {}
         self._listening = trio.CancelScope()
+
+    def is_in_first_reply(self, key: Key) -> bool:
+        """Return whether the last look found a task's transcript, and the task had not come past its first reply."""
+        return key in self._watches and self._watches[key].is_in_first_reply
 
     def count_again(self) -> None:
         """Look at the stored tasks again, since a missing price may be known now."""

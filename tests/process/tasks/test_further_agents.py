@@ -91,6 +91,10 @@ def item_with(node: Node, text: str) -> dict:
     )
 
 
+def permissions(node: Node) -> list[dict]:
+    return [one for one in ask(node, "inbox") if one["kind"] == "permission"]
+
+
 def row_of(node: Node, task: str) -> dict:
     return next(one for one in ask(node, "tasks") if one["task"] == task)
 
@@ -109,6 +113,7 @@ def test_a_delegated_agent_obeys_the_protections_and_takes_a_follow_up(world: Wo
     answer(laptop, item_with(laptop, "touch asked"), "deny")
     ended = laptop.run("logs", "--follow", task, timeout_s=SLOW_S)
     assert "first done" in ended.out
+    assert "HiveMesh denied this call" in ended.out + ended.err
     assert "saved for undo" not in ended.err, "the agent's own files are no work"
     assert models.heard("likes pears")
     assert models.heard("likes figs")
@@ -125,11 +130,17 @@ def test_a_delegated_agent_obeys_the_protections_and_takes_a_follow_up(world: Wo
 
     models.seen.clear()
     more = f"Go on.\nDO true\nHOLD {agent}\nDO touch limited"
-    task = laptop.ask("say", task, "--detach", more, cwd=top)["task"]
-    until("it goes on or ends", lambda: agent in models.holding or row_of(laptop, task)["ended_at"], SLOW_S)
-    assert models.heard("Remember plums."), (row_of(laptop, task), laptop.run("logs", task, code=None))
-    mini.run("spend", "limit", "--tokens", "5k", "--per", "day")
+    mini.run("spend", "limit", "--tokens", "900m", "--per", "day")
     try:
+        task = laptop.ask("say", task, "--detach", more, cwd=top)["task"]
+        until(
+            "it goes on, asks or ends",
+            lambda: agent in models.holding or permissions(laptop) or row_of(laptop, task)["ended_at"],
+            SLOW_S,
+        )
+        assert not permissions(laptop), "a limit that is far away lets the first call pass"
+        assert models.heard("Remember plums."), (row_of(laptop, task), laptop.run("logs", task, code=None))
+        mini.run("spend", "limit", "--tokens", "5k", "--per", "day")
         models.release(agent)
         assert "is reached" in item_with(mini, "touch limited")["what"]
         laptop.run("stop", task, "--yes")

@@ -19,6 +19,7 @@ from node.hooks.gate.pauses import LIMITS, PAUSES, pause_outcome, prompt_refusal
 from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import described
 from node.limits.pauses import Pauses, store_brakes
+from node.limits.spend.task_meter import TaskWatch
 from tests.fakes.gate import Gate
 
 
@@ -45,6 +46,13 @@ def test_the_hook_of_a_task_asks_unless_the_count_is_newer_than_its_call(
     lines = [{"text": "known"}, {"text": "new"}]
     assert [one["rule"] for one in count_before_limit.count_by_file(str(tmp_path), 9, lines)] == ["new"]
     assert [one["then"] for one in count_before_limit.count_by_file(str(tmp_path), 10, lines)] == ["ask", "ask"]
+
+
+def test_only_the_first_reply_of_a_task_may_lack_a_count():
+    watch, earlier, own = TaskWatch(Mock(started_ms=100), "opencode", ""), Mock(ended_ms=50), Mock(ended_ms=150)
+    for turns, finished, is_first in ((5, [earlier], True), (6, [earlier, own], True), (7, [earlier, own], False)):
+        watch.note_progress(Mock(turns=turns, finished=finished))
+        assert watch.is_in_first_reply == is_first
 
 
 def test_without_the_node_a_sub_agent_asks_although_its_sessions_transcript_has_not_grown(tmp_path: Path):
