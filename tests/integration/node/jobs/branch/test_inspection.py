@@ -18,7 +18,8 @@ async def test_protected_paths_open_only_to_an_exact_entry_under_any_spelling(tm
     (top / "CLAUDE.md").symlink_to("docs/rules.md")
     (top / ".githooks").symlink_to("tools/hooks")
     job = await JobLine.start(top, tmp_path)
-    paths = {pattern.replace("**/", "deep/er/").replace("**", "x") for pattern in PROTECTED} - {".githooks/x"}
+    paths = {pattern.replace("**/", "deep/er/").replace("**", "x").replace("*", "c") for pattern in PROTECTED}
+    paths -= {".githooks/x"}
     paths |= {
         ".GitHub/Workflows/ci.yml",
         "a/claude.MD",
@@ -28,7 +29,7 @@ async def test_protected_paths_open_only_to_an_exact_entry_under_any_spelling(tm
         "tools/hooks/pre-commit",
         "secret/key",
     }
-    assert len(PROTECTED) == 24
+    assert len(PROTECTED) == 35
     files = dict.fromkeys([*paths, "src/a.py", "docs/other.md"], "x")
     assert set((await job.inspect(files, owns=("**",), protected=("secret",))).protected) == paths
     assert (await job.inspect(files, owns=tuple(files), protected=("secret",))).protected == ()
