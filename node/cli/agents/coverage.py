@@ -7,8 +7,8 @@ import shutil
 from mesh.base.errors import MeshError
 from node.base.agents.registry import all_agents, all_of
 from node.base.config.settings import load_settings
+from node.cli.agents.missing_hooks import list_missing
 from node.cli.console import Console
-from node.cli.setup.hook_checks import list_missing
 from node.hooks.plugins.install import find_plugins
 from node.hooks.plugins.logins import named_folders
 

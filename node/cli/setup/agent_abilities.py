@@ -7,8 +7,9 @@ from typing import Any
 from node.base.agents.abilities import ABILITIES, abilities_of
 from node.base.agents.registry import all_agents
 from node.base.config.settings import load_settings
+from node.cli.agents.missing_hooks import list_missing
 from node.cli.console import Console
-from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.hook_checks import plugins_of
 from node.cli.table import print_table
 from node.tasks.agent.setup import find_executable
 

@@ -6,10 +6,11 @@ import copy
 
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
+from node.cli.agents.missing_hooks import list_missing
 from node.cli.console import Console, shown
 from node.cli.node.service import LINGER, find_service, install_service, warn_without_service
 from node.cli.setup.further_logins import describe_login
-from node.cli.setup.hook_checks import list_missing, plugins_of
+from node.cli.setup.hook_checks import plugins_of
 from node.cli.setup.init import describe_hooks, install_hooks, offer_learning
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins
 

@@ -5,39 +5,24 @@ from __future__ import annotations
 import os
 import pwd
 import time
-from typing import NamedTuple
 
 from node import VERSION
 from node.base.agents.parts.plugin import Problem
 from node.base.agents.registry import get_agent
-from node.base.config.settings import Settings, load_settings
+from node.base.config.settings import Settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
 from node.base.operations.caller import judge, read_chain, read_makers
 from node.base.operations.checks import Check
+from node.cli.agents.missing_hooks import check_rules
 from node.cli.console import Console, age
 from node.cli.setup.further_logins import describe_login
-from node.hooks.gate.compiled import read_compiled
 from node.hooks.last_event import last_heard
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
-from node.hooks.plugins.verify import UPGRADE, check_consent, check_files, probe_hook, probe_tools
+from node.hooks.plugins.verify import check_consent, check_files, probe_hook, probe_tools
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
-
-
-class Missing(NamedTuple):
-    """One item of ``init --check``.
-
-    Attributes:
-        check: ``plugin``, ``trust`` or ``gate``.
-        agent: The agent that it concerns; None for both.
-    """
-
-    check: str
-    agent: str | None
-    found: str
-    mend: str
 
 
 def plugins_of(console: Console, settings: Settings) -> list[Plugin]:
@@ -57,21 +42,6 @@ def refuse_agents(command: str, home: Home, plugins: list[Plugin]) -> None:
     of_account = any(plugin.folder.resolve().is_relative_to(account) for plugin in plugins)
     chain = read_chain(os.getpid())
     judge(command, chain, (), frozenset() if of_account else read_makers(home), readable=bool(chain))
-
-
-def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
-    """List all that keeps the hooks from working."""
-    missing = []
-    for plugin in plugins:
-        if problem := check_files(plugin):
-            missing.append(Missing("plugin", plugin.agent, *problem))
-        elif problem := check_consent(
-            plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]
-        ):
-            missing.append(Missing("trust", plugin.agent, *problem))
-    if any(plugin.is_installed() for plugin in plugins) and (problem := _check_rules(console)):
-        missing.append(Missing("gate", None, *problem))
-    return missing
 
 
 def check_hooks(console: Console, settings: Settings) -> list[Check]:
@@ -96,7 +66,7 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
         if consent or plugin.part.trust:
             rows.append(_row("trust", plugin, "warn", consent, "the hooks are trusted"))
         rows.append(_heard(console, plugin))
-        broken = _check_rules(console) or probe_hook(plugin, console.environ)
+        broken = check_rules(console) or probe_hook(plugin, console.environ)
         if broken or not consent:
             rows.append(_row("gate", plugin, "fail", broken, "the installed hook stopped a made-up force push"))
         if plugin.part.servers_file:
@@ -130,11 +100,3 @@ def _heard(console: Console, plugin: Plugin) -> Check:
     return Check(
         "hooks", "ok", f"{plugin.agent}: last heard {heard['event']}, {age(time.time() - heard['at_ms'] / 1000)} ago"
     )
-
-
-def _check_rules(console: Console) -> Problem | None:
-    if read_compiled(console.home.gate_dir) is None:
-        return Problem(
-            f"the compiled rules in {console.home.gate_dir} are missing or damaged, so every call asks", UPGRADE
-        )
-    return None

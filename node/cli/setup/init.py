@@ -15,12 +15,13 @@ from node.base.home.lock import lock_holder, make_home
 from node.base.operations.caller import refuse_agents_here
 from node.cli.agents.coverage import print_coverage
 from node.cli.agents.everywhere import change_everywhere, print_local, print_reach
+from node.cli.agents.missing_hooks import list_missing
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.node.service import install_service, offer_service, start_node
 from node.cli.setup.folder_role import ask_role, bind_folder
 from node.cli.setup.further_logins import choose_logins, settings_with
-from node.cli.setup.hook_checks import list_missing, plugins_of, refuse_agents
+from node.cli.setup.hook_checks import plugins_of, refuse_agents
 from node.cli.setup.learning_question import ask_learning
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap

@@ -9,6 +9,7 @@ from typing import Literal, Protocol
 import trio
 
 from node.base.messages.spend import FleetUse
+from node.tasks.state.task import Key
 
 Period = Literal["day", "week", "ever"]
 """The calendar day or the week from Monday, in this machine's time zone, or all time."""
@@ -45,9 +46,11 @@ class Ledger(Protocol):
     Attributes:
         limits: Returns the ``limits`` of ``spend --json``; it gets the project of a calling agent, or None for a
             person.
+        is_in_first_reply: Tells whether a task's transcript ends with the task's first reply.
     """
 
     limits: Callable[[str | None], list[dict[str, object]]]
+    is_in_first_reply: Callable[[Key], bool]
 
     def session(self, agent: str, session: str) -> Used:
         """Return the use of a session with its sub-agents, also on machines that it has moved from."""

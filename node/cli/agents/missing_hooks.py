@@ -1,0 +1,50 @@
+"""Finds what keeps the agents' hooks from working, without running them."""
+
+from __future__ import annotations
+
+from typing import NamedTuple
+
+from node.base.agents.parts.plugin import Problem
+from node.base.config.settings import load_settings
+from node.cli.console import Console
+from node.hooks.gate.compiled import read_compiled
+from node.hooks.plugins.install import Plugin
+from node.hooks.plugins.verify import UPGRADE, check_consent, check_files
+
+
+class Missing(NamedTuple):
+    """One item of ``init --check``.
+
+    Attributes:
+        check: ``plugin``, ``trust`` or ``gate``.
+        agent: The agent that it concerns; None for both.
+    """
+
+    check: str
+    agent: str | None
+    found: str
+    mend: str
+
+
+def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
+    """List all that keeps the hooks from working."""
+    missing = []
+    for plugin in plugins:
+        if problem := check_files(plugin):
+            missing.append(Missing("plugin", plugin.agent, *problem))
+        elif problem := check_consent(
+            plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]
+        ):
+            missing.append(Missing("trust", plugin.agent, *problem))
+    if any(plugin.is_installed() for plugin in plugins) and (problem := check_rules(console)):
+        missing.append(Missing("gate", None, *problem))
+    return missing
+
+
+def check_rules(console: Console) -> Problem | None:
+    """Check that the hooks can read the compiled rules."""
+    if read_compiled(console.home.gate_dir) is None:
+        return Problem(
+            f"the compiled rules in {console.home.gate_dir} are missing or damaged, so every call asks", UPGRADE
+        )
+    return None
