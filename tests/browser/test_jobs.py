@@ -54,7 +54,7 @@ def test_a_job_is_approved_steered_and_accepted_on_the_page(browser: Browser, fl
     assert fleet.show(job)["state"] == "accepted"
 
     page.click("a.row", "needs you")
-    page.click("a.step", "needs human")
+    page.click("a.step", "needs you")
     page.find(".verdicts pre", "<b>no luck</b>")
     page.click(".inside button", "Accept as it is")
     page.confirm()
