@@ -68,7 +68,7 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
             narrowed["refused"] = offered["refused"] or refusal
             if not offered["refused"] and not answer_refusal({*rights, "say"}, row, do):
                 narrowed["lacks"] = "say"
-        if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, "answer"):
+        if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, do, "a reason"):
             narrowed["needs"] = None
         actions.append(narrowed)
     return {**row, "actions": actions}
