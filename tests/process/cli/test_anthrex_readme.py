@@ -483,7 +483,7 @@ def test_profile_models_and_lessons_are_imported_and_reviewed(user: User) -> Non
         window.keys("l")
         window.shows("No lessons yet")
         window.keys("t")
-        window.shows("muted", "credit")
+        window.shows("muted", "told 1 time")
         window.keys("a", "y")
         window.shows("accepted on this machine")
         assert lessons()["Run"]["state"] != "muted"

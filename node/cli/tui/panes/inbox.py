@@ -63,7 +63,9 @@ def item_lines(item: Item, now: datetime) -> Iterator[Line]:
     for mark, text in text_lines(item):
         yield Line(text, diff_style(text) if item.get("form") == "diff" else "", mark, hanging(mark), YELLOW)
     yield from (Line(note, hang="  ") for note in item_notes(item, now))
-    if refused := item["actions"][0]["refused"]:
+    # The node offers an agent no actions.
+    refused = item["actions"][0]["refused"] if item["actions"] else item.get("how")
+    if refused:
         yield Line(refused, YELLOW)
 
 
