@@ -215,7 +215,8 @@ def _member_lines(entry: Entry, state: FleetState, columns: int) -> list[Line]:
 def _how(items: Sequence[Row], columns: int, rows: int) -> str:
     item, more = offered(items[0]), f"; {len(items) - 1} more in the inbox" * (len(items) > 1)
     if not item["can_answer"]:
-        return str(item["actions"][0]["refused"] or item["how"])
+        refused = item["actions"][0]["refused"] if item["actions"] else None
+        return str(refused or item["how"])
     if action_of(item, "answer"):
         return f"y answers, N declines{more}"
     yes = "y allows" if fits(item, columns, rows) else "y shows all of it"
