@@ -84,7 +84,7 @@ function advice({ advice: word, because }) {
 }
 
 function whyNot(item) {
-  const { lacks, refused } = item.actions[0];
+  const { lacks, refused } = item.actions[0] ?? {};
   if (lacks === "say") return `To answer from this device, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --say yes`;
   return refused ?? item.how;
 }
