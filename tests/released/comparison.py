@@ -16,6 +16,12 @@ def lost(before: object, now: object, where: str = "", *, changing: Collection[s
             for name in same
             for found in lost(before[name], now.get(name, "nothing"), f"{where}/{name}", changing=changing)
         ]
+    if isinstance(before, list) and isinstance(now, list):
+        # A later version may offer more, but all that was offered stays, in its order.
+        if where.endswith("/choices"):
+            now = [one for one in now if one in before]
+        elif where.endswith("/actions"):
+            now = [one for one in now if one["do"] in {old["do"] for old in before}]
     if isinstance(before, list) and isinstance(now, list) and len(before) == len(now):
         return [
             found
