@@ -20,7 +20,7 @@ class Recipe:
         ready: Pattern on its screen once it takes prompts.
         environ: Its variables.
         files: JSON documents by their paths in the home.
-        prefix: Folder below HIVEMESH_AGENTS in which npm installed it, if another agent has the same program.
+        prefix: Folder below HIVEMESH_AGENTS in which npm installed it; other tests do not have it on PATH.
     """
 
     program: str
@@ -28,7 +28,7 @@ class Recipe:
     ready: str
     environ: Mapping[str, str] = field(default_factory=dict)
     files: Mapping[str, object] = field(default_factory=dict)
-    prefix: str = ""
+    prefix: str = "further"
 
 
 _OPENCODE = Recipe(
