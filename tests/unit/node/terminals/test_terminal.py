@@ -127,6 +127,7 @@ def session(node, id_, status="working", **fields):
         "agent": "claude",
         "status": status,
         "stale": False,
+        "health": [],
         "task": None,
         "project": "shop",
         **fields,
