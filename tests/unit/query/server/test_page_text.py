@@ -25,8 +25,11 @@ def test_searched_words_are_marked_and_the_text_stays(question, text, marked):
 def test_cells_are_text_and_none_is_lost(head):
     shown = quoted(head + "| <i> | [x](y) \\| z | extra |\n\nAfter | it", "a.md", None)
     assert ("<tr><th>a</th><th>b</th></tr>" in shown) == bool(head)
-    # A pipe too many may belong to a command, so that row stays as it was written.
-    assert r'<tr><td colspan="2">| &lt;i&gt; | [x](y) \| z | extra |</td></tr>' in shown
+    if head:
+        # A pipe too many may belong to a command, so that row stays as it was written.
+        assert r'<tr><td colspan="2">| &lt;i&gt; | [x](y) \| z | extra |</td></tr>' in shown
+    else:
+        assert "<tr><td>&lt;i&gt;</td><td>[x](y) | z</td><td>extra</td></tr>" in shown
     assert shown.endswith(">After | it</pre>")
 
 
