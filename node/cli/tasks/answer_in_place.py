@@ -131,8 +131,11 @@ def readable(item: Mapping[str, Any]) -> dict[str, object]:
         fields = None
     if fields and isinstance(fields, tuple):
         return {**item, "form": "text", "command": "\n".join(_field_lines(fields))}
-    form = "text" if item["in_words"] else "command"
-    return {**item, "form": form, "command": text.replace("\\u{a}", "\n").replace("\\u{9}", "\t")}
+    text = text.replace("\\u{a}", "\n").replace("\\u{9}", "\t")
+    if item["in_words"]:
+        return {**item, "form": "text", "command": text}
+    # The event of every prompt has the kind "question", in place of the item's own.
+    return {**item, "kind": "permission", "form": "command", "command": text}
 
 
 def _field_lines(fields: tuple[tuple[object, object], ...]) -> list[str]:

@@ -5,6 +5,7 @@ import json
 import pytest
 
 from node.cli.tasks.answer_in_place import read_answer, readable
+from node.cli.tasks.item_text import quoted_text
 
 
 @pytest.mark.parametrize(
@@ -18,6 +19,12 @@ from node.cli.tasks.answer_in_place import read_answer, readable
 )
 def test_a_prompt_is_laid_out_in_lines_and_loses_nothing(sent, lines):
     assert readable({"command": sent, "in_words": False})["command"] == "\n".join(lines)
+
+
+@pytest.mark.parametrize(("in_words", "line"), [(False, "$ make"), (True, "| make")])
+def test_only_a_command_is_marked_as_one(in_words, line):
+    event = {"kind": "question", "command": "make", "in_words": in_words, "complete": True}
+    assert quoted_text(readable(event), 80) == [line]
 
 
 @pytest.mark.parametrize("typed", ["", "ls", "yarn test", "a moment", "yes but not now", "npm test"])
