@@ -115,7 +115,7 @@ class Stacks:
         """Deliver all that is merged now; a job that was not started for pull requests gets one."""
         async with self._steering:
             with self._jobs.using(id_) as run:
-                if not run.job.landings or run.job.line == run.job.base:
+                if not _has_changes(run.job):
                     raise Refused(
                         f"job {id_[:12]} has no merged changes to deliver",
                         reason="state",
@@ -151,11 +151,7 @@ class Stacks:
             found = [(pull, len(job.landings))] if (pull := await forge.find(site.branch)) else []
         if not (found := [one for one in found if one[0].state == "open"]):
             whose = f"job {id_[:12]}" if stack else f"the branch {site.branch}"
-            raise Refused(
-                f"{whose} has no open pull request",
-                reason="no_pull_request",
-                hint=f"to open one for the job's work: hivemesh job pr open {id_[:12]}",
-            )
+            raise Refused(f"{whose} has no open pull request", reason="no_pull_request", hint=_how_to_open(job))
         statuses = []
         for pull, landings in found:
             await forge.post(pull.number, texts.summary_of(job))
@@ -260,13 +256,19 @@ async def _set_status(
     return status
 
 
+def _has_changes(job: Job) -> bool:
+    return bool(job.landings) and job.line != job.base
+
+
+def _how_to_open(job: Job) -> str:
+    if _has_changes(job):
+        return f"to open one for the job's work: hivemesh job pr open {job.id[:12]}"
+    return f"the job has no merged changes to deliver; see hivemesh job show {job.id[:12]}"
+
+
 def _stack_of(run: JobRun) -> Stack:
     if run.origin.stack is None:
-        raise Refused(
-            f"job {run.id[:12]} has no pull requests",
-            reason="local",
-            hint=f"to open one when it is ready: hivemesh job pr open {run.id[:12]}",
-        )
+        raise Refused(f"job {run.id[:12]} has no pull requests", reason="local", hint=_how_to_open(run.job))
     return run.origin.stack
 
 
