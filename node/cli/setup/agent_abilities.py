@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
+import trio
+
 from node.base.agents.abilities import ABILITIES, abilities_of
 from node.base.agents.registry import all_agents
 from node.base.config.settings import load_settings
@@ -11,7 +13,7 @@ from node.cli.agents.missing_hooks import list_missing
 from node.cli.console import Console
 from node.cli.setup.hook_checks import plugins_of
 from node.cli.table import print_table
-from node.tasks.agent.setup import find_executable
+from node.tasks.agent.setup import find_executable, find_program, is_too_old
 
 
 def show_agents(console: Console) -> int:
@@ -30,6 +32,8 @@ def show_agents(console: Console) -> int:
         state = None if not has_hooks else "missing" if not is_installed else "broken" if problem else "ready"
         mend = "hivemesh init" if state == "missing" else problem.mend if problem and state == "broken" else ""
         program = find_executable(settings.programs[name], console.environ)
+        if can["delegate"] and program:
+            can["delegate"] = not trio.run(is_too_old, name, find_program(program, console.environ), console.environ)
         rows.append(
             {
                 "agent": name,

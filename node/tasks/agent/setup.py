@@ -359,7 +359,7 @@ async def _why_unfit(context: TaskContext, task: Task, agent: str) -> tuple[str,
         return "no_agent", f"{known.title} takes no steps of jobs on {me}"
     if part.needs_sandbox and context.sandbox == "none":
         return "sandbox", f"tasks of {known.title} need a sandbox, and {me} has none; there: hivemesh doctor"
-    if part.oldest_major and 0 <= await _major_version(context, agent) < part.oldest_major:
+    if part.oldest_major and await is_too_old(agent, program_of(context, agent), context.environment):
         return (
             "no_agent",
             f"tasks need version {part.oldest_major} of {known.title}, and {me} has an older one, which would run the "
@@ -368,17 +368,17 @@ async def _why_unfit(context: TaskContext, task: Task, agent: str) -> tuple[str,
     return None
 
 
-async def _major_version(context: TaskContext, agent: str) -> int:
-    """Ask an agent's program for the first number of its version; -1 if it does not tell."""
+async def is_too_old(agent: str, program: AgentProgram | None, environ: Mapping[str, str]) -> bool:
+    """Check whether an agent's program is too old for tasks; one that does not tell its version is not."""
     from node.base.agents.program_run import ProgramRun
 
-    if (program := program_of(context, agent)) is not None:
+    if program is not None and (oldest := task_part(agent).oldest_major):
         with trio.move_on_after(RENEW_S), suppress(OSError, Unreachable), tempfile.TemporaryDirectory() as empty:
-            run = ProgramRun(program.words, Path(empty), dict(context.environment))
+            run = ProgramRun(program.words, Path(empty), dict(environ))
             await run.run("--version")
             if found := re.search(rb"([0-9]{1,4})\.[0-9]", run.output):
-                return int(found[1])
-    return -1
+                return int(found[1]) < oldest
+    return False
 
 
 def agents_of(context: TaskContext) -> tuple[str, ...]:

@@ -123,7 +123,8 @@ def test_doctor_lists_what_each_agent_supports(fleet: Fleet):
     rows = {row["agent"]: row["can"] for row in fleet.nodes[0].ask("coord", "adapters")}
     assert [name for name, can in rows["claude"].items() if not can] == []
     assert [name for name, can in rows["codex"].items() if not can] == ["dialog"]
-    assert [name for name, can in rows["gemini"].items() if can] == ["sessions"]
+    lacking = [name for name, can in rows["gemini"].items() if not can]
+    assert lacking == ["jobs", "move", "quota", "dialog", "answer", "tools", "wake"]
 
 
 def test_the_drill_passes_and_leaves_nothing(fleet: Fleet, tmp_path: Path):

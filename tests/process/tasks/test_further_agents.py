@@ -156,6 +156,9 @@ def test_what_an_agent_cannot_do_is_refused(world: World):
         assert ran.code != 0
         return ran.err
 
+    def delegable() -> list[str]:
+        return [row["agent"] for row in world.mini.ask("doctor", "--agents") if row["can"]["delegate"]]
+
     delegate = ("delegate", "mini", "DO true", "--agent")
     assert "--model stub/MODEL" in refusal(*delegate, "opencode", "--model", "other/m")
     assert "add --there" in refusal("terminal", "new", "mini", "--agent", "copilot")
@@ -164,7 +167,9 @@ def test_what_an_agent_cannot_do_is_refused(world: World):
         git(world.laptop, world.top, "add", ".gemini/.env")
         undo.callback(git, world.laptop, world.top, "rm", "-qf", ".gemini/.env")
         assert "would load .gemini/.env" in refusal(*delegate, "gemini")
+        assert "opencode" in delegable()
         use_opencode_1(world.mini, undo)
+        assert "opencode" not in delegable()
         assert "need version 2 of opencode" in refusal(*delegate, "opencode")
         ask(world.mini, "config.set", key="tasks.sandbox", value="off")
         undo.callback(ask, world.mini, "config.set", key="tasks.sandbox", value="auto")
