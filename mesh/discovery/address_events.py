@@ -24,7 +24,7 @@ _LINUX = sys.platform == "linux"
 
 @contextmanager
 def open_address_events() -> Iterator[Callable[[], Awaitable[None]]]:
-    """Yield a function that waits for the next notice; for ever where the system gives none."""
+    """Yield a function that waits for the next notice; ``trio.sleep_forever`` where the system gives none."""
     with ExitStack() as stack:
         wait: Callable[[], Awaitable[None]] = trio.sleep_forever
         with suppress(OSError):

@@ -14,9 +14,12 @@ from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addre
 from mesh.link.address import Address
 from mesh.link.ticks import next_tick
 from node.base.config.addresses import Endpoint
+from node.base.system.processes import LINUX
 
 LOOK_S = 5.0
 """Seconds between two checks of this machine's network addresses, unless the kernel reports a change earlier."""
+NOTIFIED_FACTOR = 6
+"""The checks are this many times rarer where Linux reports every change, since an idle node does little else."""
 STATED_MAX = 4
 """Addresses that this machine announces; further ones, ranked lower, are left out."""
 STATED_BYTES_MAX = 80
@@ -120,13 +123,18 @@ class Reachability:
         """
         announced = set(self._own)
         with open_address_events() as wait_event:
+            is_notified = LINUX and wait_event is not trio.sleep_forever
+            period_s = LOOK_S  # A change before this point was not reported.
             while True:
-                with trio.move_on_at(next_tick(LOOK_S)):
+                with trio.move_on_at(next_tick(period_s)):
                     await wait_event()
                 try:
                     local = await trio.to_thread.run_sync(self._look)
                 except OSError:  # As when no file can be opened for a moment; the known addresses stay.
+                    period_s = LOOK_S
                     continue
+                if is_notified:
+                    period_s = NOTIFIED_FACTOR * LOOK_S
                 gone = {one.host for one in self.local} - {one.host for one in local}
                 before, self._own, self.local = self._own, choose_announced(local), local
                 # An interface loses its carrier first, and its address later.
