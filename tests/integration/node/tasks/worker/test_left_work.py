@@ -150,7 +150,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "result")
         assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "result"
 
-        async def refuse(*_: object) -> None:
+        async def refuse(*_: object, **_options: object) -> None:
             raise OurFault("the repository is read-only")
 
         monkeypatch.setattr("node.tasks.requester.import_result.copy_missing", refuse)
