@@ -18,7 +18,7 @@ from tests.process.limits.test_protections import TABLE
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
 
-pytestmark = needs("tmux", *(recipe.program for recipe in RECIPES.values()))
+pytestmark = needs("tmux")
 RUN_S = 180
 LESSON = "Releases of this shop are made on Tuesdays."
 

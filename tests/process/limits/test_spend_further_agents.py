@@ -8,11 +8,8 @@ from tests.fakes.recipes import RECIPES
 from tests.process.nodes import open_network, repository, until
 from tests.process.prompts import verb
 
-READ = [
-    pytest.param(name, marks=needs(one.program, "tmux"))
-    for name, one in RECIPES.items()
-    if one.program in names_with("sessions")
-]
+pytestmark = needs("tmux")
+READ = [name for name, one in RECIPES.items() if one.program in names_with("sessions")]
 
 
 @pytest.mark.parametrize("name", READ)
