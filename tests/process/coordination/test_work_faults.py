@@ -139,7 +139,8 @@ def test_apply_by_tool_has_the_rules_and_claims_of_its_own_session_in_a_server(t
 )
 def test_of_a_job_only_the_writer_of_an_agents_step_has_tools(read_only: bool, caller: str, has: bool):
     context = SimpleNamespace(settings=SimpleNamespace(tools=True), is_mine=lambda _: True)
-    spec = SimpleNamespace(agent=SimpleNamespace(caller=caller), step=SimpleNamespace(read_only=read_only))
+    agent = SimpleNamespace(agent="claude", caller=caller)
+    spec = SimpleNamespace(agent=agent, step=SimpleNamespace(read_only=read_only))
     assert has_tools(context, SimpleNamespace(spec=spec, key=SimpleNamespace(requester=b""))) is has
 
 
