@@ -257,10 +257,12 @@ def test_the_node_starts_with_all_optional_files_damaged_at_once(damaged: Damage
     damaged.check(damaged.optional(), damage)
 
 
+@pytest.mark.parametrize("quarter", range(4))
 @pytest.mark.parametrize("shift", [0, *soak_only(*range(1, len(USUAL_DAMAGE)))])
-def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, shift: int) -> None:
+def test_the_node_starts_or_says_how_with_each_file_damaged(damaged: DamagedHome, shift: int, quarter: int) -> None:
     """The files get the kinds of damage in turn, so all shifts together make the whole matrix."""
-    for name, damage in zip(damaged.one_of_each(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False):
+    cases = zip(damaged.one_of_each(), islice(cycle(USUAL_DAMAGE), shift, None), strict=False)
+    for name, damage in islice(cases, quarter, None, 4):
         damaged.check([name], damage)
 
 
