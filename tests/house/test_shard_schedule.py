@@ -74,6 +74,6 @@ def test_no_rerun_excuses_a_problem():
     assert play({"shard-1": Result(failed=["a"], problems=["a worker crashed"])})[0].is_red
 
 
-def test_no_rerun_begins_after_75_minutes():
+def test_no_rerun_begins_after_82_minutes():
     report, _ = play({"shard-1": Result(failed=["a", "b", "c"])}, minute=59)
     assert (report.flaky, report.failed, report.is_red) == (["a", "b"], ["c"], True)

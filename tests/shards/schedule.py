@@ -13,9 +13,11 @@ WORKERS = 4
 BUSY_MAX = 2
 """The next shard begins when no more workers than these are busy, so that a long file leaves no core idle."""
 RERUNS_MAX = 3
-LAST_SHARD_S, SHARD_LIMIT_S = 60 * 60, 25 * 60
-LAST_RERUN_S, RERUN_LIMIT_S = 75 * 60, 10 * 60
-"""The latest start, and the time after which a process counts as hung. Each pair adds up to 85 minutes."""
+LAST_SHARD_S, LAST_RERUN_S = 60 * 60, 82 * 60
+"""The latest starts."""
+SHARD_LIMIT_S, RERUN_LIMIT_S = 40 * 60, 10 * 60
+"""The time after which a process counts as hung. On two slow cores, the longest shards need over 20 minutes."""
+END_S = 85 * 60
 
 
 def rotation(commit: str) -> list[int]:
@@ -75,6 +77,9 @@ class Schedule:
         self.save(report)
         return report
 
+    def _limit_s(self, usual_s: float) -> float:
+        return min(usual_s, END_S - self.elapsed_s())
+
     def _run_shards(self, report: Report) -> None:
         running: dict[int, Run] = {}
         while True:
@@ -82,7 +87,7 @@ class Schedule:
             if report.not_begun and busy <= BUSY_MAX and self.elapsed_s() <= LAST_SHARD_S:
                 number = report.not_begun.pop(0)
                 arguments = [f"-n{WORKERS}", "--dist=loadfile", "--full", "--rest", f"--shard={number}/{SHARDS}"]
-                running[number] = self.start(f"shard-{number}", arguments, SHARD_LIMIT_S)
+                running[number] = self.start(f"shard-{number}", arguments, self._limit_s(SHARD_LIMIT_S))
             if not running:
                 return
             self.pause()
@@ -99,7 +104,7 @@ class Schedule:
             if self.elapsed_s() > LAST_RERUN_S:
                 report.problems.append("no time was left to run failed tests again")
                 return
-            run = self.start(f"rerun-{number}", ["--full", test], RERUN_LIMIT_S)
+            run = self.start(f"rerun-{number}", ["--full", test], self._limit_s(RERUN_LIMIT_S))
             while not (result := run.poll()):
                 self.pause()
             if result.passed and not result.failed and not result.problems:
