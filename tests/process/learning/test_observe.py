@@ -63,6 +63,8 @@ def test_each_answer_to_a_real_agent_counts_once(nodes: Network, agent: str) -> 
                     key,
                 )
             elif key:
+                terminal.wait_dialog()
+                time.sleep(WAITED_MS_MIN / 1000)  # A quicker answer is not taken for a person's.
                 terminal.answer(key)
             begun_s = time.monotonic()
             if key != "Escape":
