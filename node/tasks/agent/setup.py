@@ -362,23 +362,25 @@ async def _why_unfit(context: TaskContext, task: Task, agent: str) -> tuple[str,
     if part.oldest_major and await is_too_old(agent, program_of(context, agent), context.environment):
         return (
             "no_agent",
-            f"tasks need version {part.oldest_major} of {known.title}, and {me} has an older one, which would run the "
-            f"tree's plugins; there: {known.install}",
+            f"tasks need version {part.oldest_major} of {known.title}, since older ones run the tree's plugins. "
+            f"The one on {me} is older or did not answer --version; there: {known.install}",
         )
     return None
 
 
 async def is_too_old(agent: str, program: AgentProgram | None, environ: Mapping[str, str]) -> bool:
-    """Check whether an agent's program is too old for tasks; one that does not tell its version is not."""
+    """Check whether an agent's program is too old for tasks; one that does not tell its version counts as such."""
     from node.base.agents.program_run import ProgramRun
 
-    if program is not None and (oldest := task_part(agent).oldest_major):
-        with trio.move_on_after(RENEW_S), suppress(OSError, Unreachable), tempfile.TemporaryDirectory() as empty:
-            run = ProgramRun(program.words, Path(empty), dict(environ))
-            await run.run("--version")
-            if found := re.search(rb"([0-9]{1,4})\.[0-9]", run.output):
-                return int(found[1]) < oldest
-    return False
+    oldest = task_part(agent).oldest_major
+    if program is None or not oldest:
+        return False
+    with trio.move_on_after(RENEW_S), suppress(OSError, Unreachable), tempfile.TemporaryDirectory() as empty:
+        run = ProgramRun(program.words, Path(empty), dict(environ))
+        await run.run("--version")
+        if found := re.search(rb"([0-9]{1,4})\.[0-9]", run.output):
+            return int(found[1]) < oldest
+    return True
 
 
 def agents_of(context: TaskContext) -> tuple[str, ...]:

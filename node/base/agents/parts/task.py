@@ -140,7 +140,7 @@ class TaskPart(ABC):
     routes: tuple[str, ...] = ()
     """Regular expressions for further paths that the credential proxy lets it post to; each reply must state usage."""
     oldest_major: int = 0
-    """If not 0, a program whose ``--version`` begins with a lower number is refused."""
+    """If not 0, a program whose ``--version`` begins with a lower number, or has none, is refused."""
     unsafe_files: tuple[str, ...] = ()
     """Files of a project that it cannot be kept from loading, and by which it would run the tree's code."""
     conversation: str
