@@ -6,7 +6,6 @@ import os
 import shlex
 from functools import partial
 
-from node import VERSION
 from node.base.agents.parts.plugin import Starts
 from node.base.agents.registry import plugin_of
 from node.base.home.paths import Home
@@ -23,22 +22,22 @@ def saved_input(home: Home) -> str:
     return f"{home.gate_dir}/heard-quota"
 
 
-def starts_of(home: Home, agent: str, dispatch: str = "") -> Starts:
+def starts_of(home: Home, agent: str, version: str, dispatch: str = "") -> Starts:
     """Say how a plugin starts HiveMesh; with the path of the ``dispatch`` script, on all machines that share it."""
     if dispatch:
         start = ["/bin/sh", dispatch]
         server, program = server_entry([*start, "tools"]), shlex.join([*start, "command"])
-        return Starts(lambda event: [*start, "hook", event, agent], dispatch, server, program, VERSION)
+        return Starts(lambda event: [*start, "hook", event, agent], dispatch, server, program, version)
     server, program = server_entry(server_argv(home)), command.own_command(home)
-    return Starts(partial(command.hook_argv, home, agent), command.SCRIPT, server, program, VERSION)
+    return Starts(partial(command.hook_argv, home, agent), command.SCRIPT, server, program, version)
 
 
-def plugin_files(home: Home, agent: str, dispatch: str = "") -> dict[str, bytes]:
+def plugin_files(home: Home, agent: str, version: str, dispatch: str = "") -> dict[str, bytes]:
     """Build the files of an agent's plugin."""
     part = plugin_of(agent)
     root = part.roots[0]
     files = {f"{root}/{OWNER_FILE}": home.data_dir}
     if dispatch:
         files = {f"{root}/{DISPATCH_FILE}": DISPATCH, f"{root}/{OWNER_FILE}": "several machines"}
-    files |= part.files(starts_of(home, agent, dispatch))
+    files |= part.files(starts_of(home, agent, version, dispatch))
     return {name: os.fsencode(text) for name, text in files.items()}

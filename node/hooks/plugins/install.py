@@ -7,6 +7,7 @@ written first and deleted last, so a run that was interrupted can be repeated or
 from __future__ import annotations
 
 import os
+import re
 import shutil
 from collections.abc import Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
@@ -15,7 +16,7 @@ from pathlib import Path
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node import VERSION
-from node.base.agents.parts.plugin import FILE_BYTES_MAX, read_file
+from node.base.agents.parts.plugin import FILE_BYTES_MAX, at, parse_json, read_file
 from node.base.agents.registry import NAMES, get_agent, plugin_of, title_of
 from node.base.home.paths import Home
 from node.base.system.disk import make_folders, replace_file
@@ -74,9 +75,23 @@ class Plugin:
         self.machine_name = next(named, "") or new_name(home)
         self._own_file = self._machine_file(self.machine_name)
 
+    def version(self) -> str:
+        """Return the version that the plugin states: that of the HiveMesh that first wrote it.
+
+        It never changes, because Codex's trust covers the whole plugin. The manifest goes before the receipt, since
+        another machine that shares the folder may have written it.
+        """
+        if self.part.manifest_file:
+            manifest = parse_json(read_plain(self.folder / self.part.manifest_file, FILE_BYTES_MAX) or b"")
+            stated = at(manifest, "version")
+            # It becomes part of a path.
+            if isinstance(stated, str) and re.fullmatch(r"[0-9]{1,9}(\.[0-9]{1,9}){2}", stated):
+                return stated
+        return self.receipt.version or VERSION
+
     def installed_path(self, name: str) -> Path:
         """Return the path of the part's ``hooks_file`` or ``servers_file`` in the installed version."""
-        return self.folder / name.format(version=self.receipt.version or VERSION)
+        return self.folder / name.format(version=self.version())
 
     def was_used(self) -> bool:
         """Tell whether the agent has ever had a session with this folder."""
@@ -102,8 +117,8 @@ class Plugin:
         if not os.path.exists(self.dispatch_file):
             targets = {one.target for one in self.other_machines().values()}
             if not targets or targets == {this_machine(self.home, self.folder, 0).target}:
-                return plugin_files(self.home, self.agent)
-        return plugin_files(self.home, self.agent, str(self.dispatch_file))
+                return plugin_files(self.home, self.agent, self.version())
+        return plugin_files(self.home, self.agent, self.version(), str(self.dispatch_file))
 
     def _owner(self) -> str:
         return os.fsdecode(read_plain(self.root / OWNER_FILE, 4096) or b"")
@@ -189,7 +204,7 @@ class Plugin:
         """List the changes after which the plugin works on its other machines only."""
         changes = self._plan({self._own_file: None})
         if not os.path.exists(self.dispatch_file):
-            changes += self._plan(plugin_files(self.home, self.agent, str(self.dispatch_file)))
+            changes += self._plan(plugin_files(self.home, self.agent, self.version(), str(self.dispatch_file)))
         mine = os.fsencode(saved_input(self.home))
         changes += [one for one in self.plan_status_line(wanted=False) if mine in (one.old or b"")]
         return [change for change in changes if change.old != change.new]
@@ -237,7 +252,7 @@ class Plugin:
         self.receipt = replace(
             before,
             since_ms=before.since_ms or now_ms,
-            version=VERSION,
+            version=self.version(),
             files=files,
             created=created,
             config_digest=digest,
@@ -255,7 +270,7 @@ class Plugin:
 
     def renew_outdated(self) -> None:
         """Replace the files that an older version wrote differently; hooks and their trust stay."""
-        starts = starts_of(self.home, self.agent)._replace(version=self.receipt.version or VERSION)
+        starts = starts_of(self.home, self.agent, self.version())
         for name, (earlier, present) in self.part.outdated_files(starts).items():
             if read_file(path := self.folder / name) == os.fsencode(earlier):
                 _write(path, os.fsencode(present))

@@ -7,7 +7,6 @@ import subprocess
 from collections.abc import Mapping
 
 from mesh.base.errors import MeshError
-from node import VERSION
 from node.base.agents.parts.plugin import FILE_BYTES_MAX, Problem, parse_json, read_file
 from node.base.agents.registry import get_agent, hook_of
 from node.base.system.files import read_plain
@@ -33,8 +32,6 @@ def check_files(plugin: Plugin) -> Problem | None:
         return Problem(f"the plugin is not installed in {plugin.folder}", "hivemesh init")
     if not changes:
         return None
-    if plugin.receipt.version not in ("", VERSION):
-        return Problem(f"the plugin in {plugin.folder} has version {plugin.receipt.version}, not {VERSION}", UPGRADE)
     state = (
         "is missing"
         if changes[0].old is None

@@ -40,6 +40,7 @@ _OLD_NAMES = {"brain": "gate", "brain-stats": "stats", "auto-insights": "insight
 class _Plugin(PluginPart):
     roots = (_ROOT,)
     hooks_file = f"{_ROOT}/hooks/hooks.json"
+    manifest_file = f"{_ROOT}/.claude-plugin/plugin.json"
     servers_file = f"{_ROOT}/.mcp.json"
     is_expected = True
     used_sign = "projects"
@@ -50,7 +51,7 @@ class _Plugin(PluginPart):
             self.hooks_file: json_text(self.hooks(starts)),
             self.servers_file: json_text({"mcpServers": {"hivemesh": starts.server}}),
             **{f"{_ROOT}/{name}": text for name, text in _command_files(starts.program).items()},
-            f"{_ROOT}/.claude-plugin/plugin.json": json_text(manifest(starts.version)),
+            self.manifest_file: json_text(manifest(starts.version)),
         }
 
     def hooks(self, starts: Starts) -> dict[str, Any]:

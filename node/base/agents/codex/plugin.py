@@ -37,6 +37,7 @@ _OUTSIDE = "It needs a local socket, so ask to run it outside the sandbox."
 class _Plugin(PluginPart):
     roots = ("hivemesh", "plugins/cache/hivemesh")
     hooks_file = f"{_LOADED}/hooks/hooks.json"
+    manifest_file = f"{_SOURCE}/.codex-plugin/plugin.json"
     servers_file = f"{_LOADED}/.mcp.json"
     is_expected = True
     used_sign = "sessions"

@@ -24,6 +24,7 @@ _ROOT = "extensions/hivemesh"
 class _Plugin(PluginPart):
     roots = (_ROOT,)
     hooks_file = f"{_ROOT}/hooks/hooks.json"
+    manifest_file = f"{_ROOT}/gemini-extension.json"
     used_sign = "tmp"
 
     def files(self, starts: Starts) -> dict[str, str]:
@@ -36,10 +37,7 @@ class _Plugin(PluginPart):
     def _files(self, commands: Mapping[str, str], timeout_s: int, version: str) -> dict[str, str]:
         handler = {"type": "command", "name": "hivemesh", "timeout": 1000 * timeout_s}
         hooks = {OWN_EVENTS[event]: [{"hooks": [{**handler, "command": line}]}] for event, line in commands.items()}
-        return {
-            self.hooks_file: json_text({"hooks": hooks}),
-            f"{_ROOT}/gemini-extension.json": json_text(manifest(version)),
-        }
+        return {self.hooks_file: json_text({"hooks": hooks}), self.manifest_file: json_text(manifest(version))}
 
     def installed_command(self, data: bytes) -> str:
         return first_command(data, OWN_EVENTS["PreToolUse"])

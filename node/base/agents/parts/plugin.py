@@ -42,7 +42,7 @@ class Starts(NamedTuple):
         script: The file that these arguments run.
         server: ``command``, ``args`` and ``env`` of the MCP server with HiveMesh's tools.
         program: Shell words that start ``hivemesh``.
-        version: HiveMesh's version.
+        version: The version that the plugin states.
     """
 
     hook_argv: Callable[[str], list[str]]
@@ -86,7 +86,9 @@ class PluginPart(ABC):
     roots: tuple[str, ...]
     """The only folders and files that are written. The first is a folder, where HiveMesh also keeps its own notes."""
     hooks_file: str
-    """The file with the shell lines of the hooks; ``{version}`` stands for HiveMesh's version."""
+    """The file with the shell lines of the hooks; ``{version}`` stands for the plugin's version."""
+    manifest_file = ""
+    """The JSON file that states this version; empty if there is none."""
     servers_file = ""
     """The JSON file with ``mcpServers`` that gives the agent HiveMesh's tools; empty if it gets none."""
     is_expected = False

@@ -205,7 +205,7 @@ def test_the_server_ends_with_its_parent_although_its_input_stays_open(home):
 
 @pytest.mark.parametrize(("agent", "folder"), [("claude", "skills/hivemesh"), ("codex", "hivemesh/plugin")])
 def test_the_installed_server_imports_nothing_of_the_project_and_nothing_large(home, tmp_path, agent, folder):
-    config = plugin_files(home, agent)[f"{folder}/.mcp.json"]
+    config = plugin_files(home, agent, "0.5.0")[f"{folder}/.mcp.json"]
     server = json.loads(config)["mcpServers"]["hivemesh"]
     assert os.path.isabs(server["command"])
     for name in ("node", "json", "select", "_socket", "__future__", "sitecustomize", "os"):

@@ -12,6 +12,7 @@ import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.base.agents.codex.registration import digest_of, has_trust, with_plugin, without_plugin
+from node.base.agents.registry import names_with
 from node.base.home.paths import find_home
 from node.hooks import command
 from node.hooks.plugins import content, install
@@ -107,15 +108,30 @@ def test_files_of_the_user_and_of_another_home_are_never_replaced_or_deleted(tmp
     assert list(own.parent.iterdir()) == [own]
 
 
-def test_an_upgrade_deletes_the_copy_of_the_older_version(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+@pytest.mark.parametrize("agent", names_with("plugin"))
+def test_a_new_version_number_changes_no_plugin(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, agent: str):
+    def files() -> dict[Path, bytes]:
+        return {path: path.read_bytes() for path in (tmp_path / agent).rglob("*") if path.is_file()}
+
     with monkeypatch.context() as older:
         older.setattr(install, "VERSION", "0.0.1")
-        older.setattr(content, "VERSION", "0.0.1")
+        plugin(tmp_path, agent).install(1)
+    before = files()
+    assert check_files(plugin(tmp_path, agent)) is None
+    plugin(tmp_path, agent).install(2)
+    assert files() == before
+
+
+def test_a_plugin_keeps_its_version_without_the_receipt_or_the_manifest(tmp_path: Path, monkeypatch):
+    with monkeypatch.context() as older:
+        older.setattr(install, "VERSION", "0.0.1")
         plugin(tmp_path).install(1)
-    assert "version 0.0.1" in str(check_files(plugin(tmp_path)))
-    plugin(tmp_path).install(2)
-    assert check_files(plugin(tmp_path)) is None
-    assert not list(tmp_path.rglob("0.0.1"))
+    manifest = tmp_path / "codex" / plugin(tmp_path).part.manifest_file
+    for lost in (manifest, tmp_path / "home/plugins.json"):
+        lost.unlink()
+        plugin(tmp_path).install(2)
+        assert json.loads(manifest.read_text())["version"] == "0.0.1"
+        assert [path.name for path in (tmp_path / "codex/plugins/cache/hivemesh/hivemesh").iterdir()] == ["0.0.1"]
 
 
 def test_an_installation_that_failed_halfway_can_be_removed(tmp_path: Path):
@@ -136,7 +152,7 @@ def test_hooks_name_no_bare_command_and_block_nothing_once_hivemesh_is_gone(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
     monkeypatch.setattr(command, "SCRIPT", str(tmp_path / "gone.py"))
-    files = content.plugin_files(find_home(str(tmp_path), {}), "claude")
+    files = content.plugin_files(find_home(str(tmp_path), {}), "claude", "0.5.0")
     assert b"!`/" in files["skills/hivemesh/commands/inbox.md"]
     for [group] in json.loads(files["skills/hivemesh/hooks/hooks.json"])["hooks"].values():
         for hook in group["hooks"]:
