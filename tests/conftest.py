@@ -47,10 +47,19 @@ ALLOWED_SKIPS = (
 """Reasons for which ``--full`` may skip a test in CI, since ``.ci/run`` cannot install what they miss."""
 
 AGENTS = {
-    "older": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0"),
-    "newest": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
+    "older": {"": ("@anthropic-ai/claude-code@2.1.332", "@openai/codex@0.171.0")},
+    "newest": {
+        "": ("@anthropic-ai/claude-code@latest", "@openai/codex@latest"),
+        "further": (
+            "@google/gemini-cli@latest",
+            "@opencode/cli@latest",
+            "@github/copilot@latest",
+            "@earendil-works/pi-coding-agent@latest",
+        ),
+        "opencode1": ("opencode-ai@1",),
+    },
 }
-"""Versions for ``--agents``; ``.ci/run`` installs those of a normal run."""
+"""Versions for ``--agents``, by their folder below HIVEMESH_AGENTS; ``.ci/run`` installs those of a normal run."""
 
 EXAMPLES_MIN = 30
 """Without ``--soak`` a property test gets a third of its examples, but not fewer than this."""
@@ -116,7 +125,7 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption(
         "--agents",
         choices=tuple(AGENTS),
-        help="install other versions of Claude Code and Codex with npm, and test with them",
+        help="install other versions of the agents with npm, and test with them",
     )
 
 
@@ -141,12 +150,21 @@ def pytest_configure(config: pytest.Config) -> None:
         config.args = _chosen_paths(config.option)
     preloaded.is_on = sys.platform == "linux"
     if (which := config.getoption("--agents")) and not hasattr(config, "workerinput"):
-        folder = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache", f"hivemesh-agents-{which}")
-        subprocess.run(
-            ["npm", "install", "--prefix", folder, "--no-audit", "--no-fund", "--loglevel", "error", *AGENTS[which]],
-            check=True,
-        )
-        os.environ["HIVEMESH_AGENTS"] = str(folder)
+        os.environ["HIVEMESH_AGENTS"] = str(_install_agents(which))
+
+
+def _install_agents(which: str) -> Path:
+    """Install the versions of ``--agents``; returns their folder."""
+    cache = Path(os.environ.get("XDG_CACHE_HOME") or Path.home() / ".cache")
+    folder = cache / f"hivemesh-agents-{which}"
+    for prefix, packages in AGENTS[which].items():
+        options = ("--prefix", folder / prefix, "--no-audit", "--no-fund", "--loglevel", "error")
+        subprocess.run(["npm", "install", *options, *packages], check=True)
+    new_node = Path(os.environ.get("HIVEMESH_AGENTS") or cache / "hivemesh-agents", "node")
+    if new_node.exists() and not (folder / "node").exists():
+        (folder / "node").unlink(missing_ok=True)
+        (folder / "node").symlink_to(new_node)
+    return folder
 
 
 def pytest_collection() -> None:

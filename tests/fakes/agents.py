@@ -248,13 +248,15 @@ class Agents:
         def filled(text: str) -> str:
             return text.replace("@URL@", f"http://{self.models.address}").replace("@KEY@", _KEY)
 
-        folder = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"), recipe.prefix, "node_modules/.bin")
+        installed = Path(os.environ.get("HIVEMESH_AGENTS", "/nonexistent"))
+        folder = installed / recipe.prefix / "node_modules/.bin"
         if not (folder / recipe.program).exists():
             pytest.skip(f"not installed: {name}; .ci/run installs the agents from npm")
         for path, document in recipe.files.items():
             (self.user / path).parent.mkdir(parents=True, exist_ok=True)
             (self.user / path).write_text(filled(json.dumps(document)))
-        variables = {key: filled(value) for key, value in recipe.environ.items()} | {"PATH": f"{folder}:{PLACES}"}
+        places = f"{folder}:{installed}/node/bin:{PLACES}" if recipe.needs_new_node else f"{folder}:{PLACES}"
+        variables = {key: filled(value) for key, value in recipe.environ.items()} | {"PATH": places}
         self.environ |= variables
         return variables
 

@@ -21,6 +21,7 @@ class Recipe:
         environ: Its variables.
         files: JSON documents by their paths in the home.
         prefix: Folder below HIVEMESH_AGENTS in which npm installed it; other tests do not have it on PATH.
+        needs_new_node: It runs in the Node.js that ``.ci/run`` puts below HIVEMESH_AGENTS, if that is there.
     """
 
     program: str
@@ -29,6 +30,7 @@ class Recipe:
     environ: Mapping[str, str] = field(default_factory=dict)
     files: Mapping[str, object] = field(default_factory=dict)
     prefix: str = "further"
+    needs_new_node: bool = False
 
 
 _OPENCODE = Recipe(
@@ -82,6 +84,7 @@ RECIPES = {
                 }
             },
         },
+        needs_new_node=True,
     ),
     "gemini": Recipe(
         "gemini",
