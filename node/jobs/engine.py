@@ -113,7 +113,8 @@ def handle(job: Job, event: Event, now: float) -> list[Action]:
         check_order(job, event)
         (lead.on_order if _is_for_lead(job, event.verb, event.step) else orders.carry_out)(turn, event)
     elif isinstance(event, Conditions):
-        job.held, job.left_usd, job.machines = event.held, event.left_usd, event.machines
+        job.held = event.held
+        job.machines = event.machines
         if event.base and job.profile is None and not job.lead.is_begun:
             job.base = job.line = event.base
         if event.profile is not None:
@@ -312,7 +313,7 @@ def _state_at_rest(job: Job) -> tuple[JobState, str]:
     if paused := [name for name, one in job.steps.items() if one.is_paused and one.state not in STEP_ENDED]:
         return "held", f"paused: {listed(paused)}; `job say JOB/STEP` or `job resume` lets it go on"
     if any(one.reason == schedule.NO_MONEY for one in steps):
-        return ("running", "") if is_working(job) else ("held", "a limit leaves too little money for its next step")
+        return ("running", "") if is_working(job) else ("held", "its budget leaves too little money for its next step")
     if job.is_planning or any(
         one.stage == "lead" or not one.is_approved for one in steps if one.state not in STEP_ENDED
     ):

@@ -116,7 +116,7 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
         profiles.profiles,
         anchor,
         node.is_restored,
-        node.get(BUDGETS).left_usd,
+        node.get(BUDGETS).reached_limit,
         partial(announce, node, nursery),
         lambda: node.live.current.jobs_keep_d,
         cancel_task,
@@ -128,6 +128,7 @@ async def open_jobs(node: Node, nursery: Supervisor) -> OpenJobs:
     fleet.local_handlers = handlers.local_handlers() | pull_requests.handlers() | result_handlers(node, fleet)
     fleet.local_handlers["job.accept"] = partial(accept_job, node, fleet)
     jobs.hold_by.append(idle.hold)
+    node.get(BUDGETS).job_projects = jobs.projects_with_agents
     nursery.keep_running("the history of jobs", history.history.run)
     nursery.keep_running("idle work", idle.run)
     await nursery.start(jobs.run)

@@ -175,13 +175,7 @@ def meddle(world, dice, is_planned):
     """Do one thing that a person or the fleet may do at any time; an order obeys what the JSON says of it."""
     roll = dice.random()
     if roll < 0.15:
-        world.send(
-            Conditions(
-                held=dice.choice(("", "", "held")),
-                left_usd=dice.choice((None, None, 0.0, 0.7, 50.0)),
-                machines=dice.randint(1, 4),
-            )
-        )
+        world.send(Conditions(held=dice.choice(("", "", "held")), machines=dice.randint(1, 4)))
     elif roll < 0.2:
         with suppress(Refused, Usage):
             world.order("change", plan=random_plan(dice, is_planned, is_wild=True))

@@ -20,7 +20,7 @@ from node.jobs.service.store import Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED, Settings
 from node.jobs.state.stack import Cause, Fix, Layer
-from node.jobs.steps.budget import USEFUL_USD
+from node.jobs.steps.budget import USEFUL_USD, reserved_usd
 
 AUTHORS_MAX = 20
 """Accounts whose rights are asked for in one look; the comments of others wait for the next."""
@@ -120,7 +120,7 @@ def _left_usd(look: Look) -> float | None:
     return (
         None
         if job.budget_usd is None
-        else job.budget_usd - (job.cost_usd or 0) - look.run.reserved_usd - look.stack.fixes_usd
+        else job.budget_usd - (job.cost_usd or 0) - reserved_usd(job) - look.stack.fixes_usd
     )
 
 

@@ -101,7 +101,7 @@ def state_of(job: Job) -> tuple[Literal["planning", "running", "waiting", "held"
     if running is not None:
         return None if running.kind == "lead" else ("planning", _DOING[running.kind])
     if lead.errands and not lead.gates and not job.pending:
-        return "held", job.held or "a limit leaves too little money for its next agent"
+        return "held", job.held or "its budget leaves too little money for its next agent"
     return None
 
 
@@ -257,5 +257,3 @@ def _start(turn: Turn, lead_turn: LeadTurn) -> None:
             f"the job's budget of ${job.budget_usd:.2f} is used up; an amount as the answer sets a new one",
         )
         turn.changes += 1
-    elif lead_turn.kind == "lead" and not lead_turn.words and not job.lead.said and not budget.reserved_usd(job):
-        results.give_up(turn, lead_turn, "a limit leaves it no money")

@@ -38,7 +38,7 @@ from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin,
 from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Ended, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
-from node.jobs.steps.budget import reserved_usd
+from node.jobs.steps.budget import needs_agents
 from node.jobs.work.agent_config import left_out_notes
 from node.jobs.work.ports import JobSite
 from node.jobs.work.work import Work
@@ -52,10 +52,6 @@ SWEEP_S = 3_600.0
 """Interval at which old jobs are deleted."""
 CLOSE_S = 5.0
 """Time for which an order that ends a job waits until its tasks and refs are gone."""
-UNCOUNTED_S = 5.0
-"""Time after the end of a task for which its cost is taken off the limits, since its machine may not have reported it
-yet.
-"""
 GIVEN_D_MIN = 90
 """Days for which the base of a job that runs elsewhere is kept at least."""
 DAY_MS = 86_400_000
@@ -71,7 +67,7 @@ class JobPorts:
     Attributes:
         anchor: The file of :mod:`node.jobs.service.copied_home`.
         is_restored: Returns whether the home was restored from a backup and has not resumed.
-        left_usd: Returns the money that the limits leave to a project, or None.
+        reached_limit: Returns the line of a reached limit that a project's agents share, or nothing.
         announce: Sends a notice with the name of its event.
         keep_d: Returns the setting ``jobs.keep_d``.
         cancel_task: Cancels a task by its id.
@@ -86,7 +82,7 @@ class JobPorts:
     profiles: Profiles
     anchor: Path
     is_restored: Callable[[], bool]
-    left_usd: Callable[[str], float | None]
+    reached_limit: Callable[[str], str]
     announce: Callable[[str, str], None]
     keep_d: Callable[[], int]
     cancel_task: Callable[[str], Awaitable[None]]
@@ -111,7 +107,6 @@ class Jobs:
         self._anchor = read_anchor(ports.anchor, ports.context.me)
         self._runs: dict[str, JobRun] = {}
         self._held: dict[str, str] = {}
-        self._uncounted: list[tuple[float, float]] = []
         self._changed = Wakeup()
         self._starting = trio.Lock()
         ports.work.on_change = self._notify
@@ -368,11 +363,7 @@ class Jobs:
         run = JobRun(Stored(origin, msgspec.json.encode(job)), ports.store, self, is_new=True)
         run.machines = max(1, len(await ports.work.machines(top)))
         with trio.CancelScope(shield=True):
-            self._runs[id_] = run  # So that other jobs count its money during the commit.
-            try:
-                await run.apply(None, profile=profile)
-            finally:
-                del self._runs[id_]
+            await run.apply(None, profile=profile)
             self._add(run)
         return self._json(run, details=True)
 
@@ -386,24 +377,22 @@ class Jobs:
         """Return the present conditions of a job; a brake that cannot be read holds."""
         ports, project = self.ports, run.job.project
         try:
-            hold, left_usd = ports.context.store.hold_on(project), ports.left_usd(project)
+            hold = ports.context.store.hold_on(project)
+            limit = ports.reached_limit(project) if needs_agents(run.job) else ""
         except MeshError:
-            return Conditions(
-                held="its holds or limits cannot be read; see hivemesh doctor",
-                left_usd=run.job.left_usd,
-                machines=run.machines,
-            )
+            return Conditions(held="its holds or limits cannot be read; see hivemesh doctor", machines=run.machines)
         reasons = (
             "it waits for approval in the inbox" if run.origin.approval else "",
             wait_for_hold(hold, mine=True).detail if hold else "",
+            f"the limit `{limit}` is reached; to allow more: hivemesh inbox" if limit else "",
             ports.work.alone(),
             *(ask(run.id, run.origin.tag) for ask in self.hold_by),
         )
-        if left_usd is not None:
-            others_usd = sum(other.reserved_usd for other in self._runs.values() if other is not run)
-            others_usd += sum(cost_usd for until_s, cost_usd in self._uncounted if trio.current_time() < until_s)
-            left_usd = max(0, math.floor(round(100 * (left_usd - others_usd), 4))) / 100
-        return Conditions(held=next(filter(None, reasons), ""), left_usd=left_usd, machines=run.machines)
+        return Conditions(held=next(filter(None, reasons), ""), machines=run.machines)
+
+    def projects_with_agents(self) -> set[str]:
+        """List the projects in which a job still has work for an agent."""
+        return {run.job.project for run in self._runs.values() if needs_agents(run.job)}
 
     def summary(self, job: Job, origin: Origin) -> Json:
         """Return a job's row in lists."""
@@ -416,15 +405,6 @@ class Jobs:
             self.ports.journal.record(name, **fields)
             if not self.followers[run.id] and (text := notice_of(name, run.job)):
                 self.ports.announce(name, text)
-        if before is not None and run.job.left_usd is not None:
-            if isinstance(event, Ended) and event.cost_usd:
-                now_s = trio.current_time()
-                self._uncounted = [
-                    *(one for one in self._uncounted if now_s < one[0]),
-                    (now_s + UNCOUNTED_S, event.cost_usd),
-                ]
-            if (run.reserved_usd, run.job.cost_usd) != (reserved_usd(before), before.cost_usd):
-                self.wake()
         self._notify()
 
     def stopped(self, run: JobRun) -> None:
@@ -689,7 +669,7 @@ class Jobs:
             )
             self.ports.journal.record("job.cancelled", job=id_, reason=ended["reason"])
         if run := self._runs.get(id_):
-            run.is_closed, run.reserved_usd = True, 0
+            run.is_closed = True
             run.wake()
         self._notify()
         return self._completed(store.summary(id_))

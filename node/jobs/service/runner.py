@@ -26,7 +26,6 @@ from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, copy
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
-from node.jobs.steps.budget import reserved_usd
 
 LOOK_S = 5.0
 """Longest time between two looks at a job's conditions and its clock."""
@@ -82,7 +81,6 @@ class JobRun:
     Attributes:
         job: The committed state, which nobody else may change.
         outbox: The committed actions without a result, oldest first.
-        reserved_usd: Money set aside for it, also by a commit under way.
         stop: Reason why nothing of it is carried out, or empty.
         trouble: Reason why its last commit failed, or empty.
         items: Ids of its inbox items, by their actions.
@@ -95,7 +93,6 @@ class JobRun:
         self.origin = stored.origin
         self.outbox = {action.id: action for action in stored.outbox}
         self.is_closed = stored.is_closed
-        self.reserved_usd = reserved_usd(self.job)
         self.machines = self.job.machines
         self.stop = self.trouble = ""
         self.items: dict[str, str] = {}
@@ -124,11 +121,7 @@ class JobRun:
             if not isinstance(event, Order | Tick | Conditions | None) and event.id not in self.outbox:
                 raise Refused("too late: the job has gone on without this", reason="too_late")
             found = self._around.conditions(self)
-            is_news = (
-                self._is_new
-                or profile is not None
-                or (found.held, found.left_usd, found.machines) != (job.held, job.left_usd, job.machines)
-            )
+            is_news = self._is_new or profile is not None or (found.held, found.machines) != (job.held, job.machines)
             found = msgspec.structs.replace(found, profile=profile, base=base.commit if base else "")
             actions = engine.handle(job, found, now) if is_news else []
             return actions if event is None else [*actions, *engine.handle(job, event, now)]
@@ -167,22 +160,17 @@ class JobRun:
                 base = updated_base(origin.base, draft)
             if base is not origin.base:
                 origin = msgspec.structs.replace(origin, base=base)
-            # Before the write, during which another job may ask for the same money.
-            self.reserved_usd = max(self.reserved_usd, reserved_usd(draft))
-            try:
-                await self._write(
-                    draft,
-                    origin,
-                    body,
-                    added=added,
-                    removed=removed,
-                    task=event.task if isinstance(event, Started) else "",
-                    delta=self._delta_to(draft) if origin is self.origin else None,
-                )
-                self.origin = origin
-                before, self.job, self._body = None if self._is_new else self.job, draft, body
-            finally:
-                self.reserved_usd = reserved_usd(self.job)
+            await self._write(
+                draft,
+                origin,
+                body,
+                added=added,
+                removed=removed,
+                task=event.task if isinstance(event, Started) else "",
+                delta=self._delta_to(draft) if origin is self.origin else None,
+            )
+            self.origin = origin
+            before, self.job, self._body = None if self._is_new else self.job, draft, body
             self.outbox = {id_: action for id_, action in outbox.items() if id_ not in removed}
             self.is_closed, self._is_new, self.trouble = False, False, ""
             self.wake()
@@ -270,6 +258,8 @@ class JobRun:
 
     async def _work(self, nursery: trio.Nursery) -> None:
         look_s = -math.inf
+        if self.job.state == "held":  # An older version may have held it for a cause that this one does not know.
+            await self.insist(partial(self.apply, Tick()))
         while not self.stop and not self.is_closed:
             self._woken.clear()
             self._follow_outbox(nursery)
@@ -282,7 +272,7 @@ class JobRun:
                 await self.insist(partial(self.apply, Tick()))
                 continue
             found = self._around.conditions(self)
-            if (found.held, found.left_usd, found.machines) != (self.job.held, self.job.left_usd, self.job.machines):
+            if (found.held, found.machines) != (self.job.held, self.job.machines):
                 await self.insist(partial(self.apply, None))
             wait_s = LOOK_S if due is None else min(LOOK_S, max(TICK_S, due - self._around.now()))
             if not await self._woken.wait(wait_s):

@@ -206,14 +206,12 @@ class Conditions(Struct, frozen=True, kw_only=True):
 
     Attributes:
         held: The reason why no new step may start, or empty.
-        left_usd: Money that the limits leave to this job, or None.
         machines: Machines that can take its tasks.
         profile: The repository's profile, once it is in use, and again when a person has changed it.
         base: With the first profile, the commit from which the job starts if it is not the one that it was made with.
     """
 
     held: str = ""
-    left_usd: float | None = None
     machines: int = 1
     profile: Profile | None = None
     base: str = ""

@@ -364,7 +364,7 @@ class Job(Struct, omit_defaults=True):
         halt: The reason why it starts nothing until a person resumes it.
         is_paused: A person has said that no turn of an agent or command is to begin.
         is_finishing: Steps that have not begun, or that stop, are dropped.
-        held: With ``left_usd`` and ``machines``, the last ``Conditions``.
+        held: With ``machines``, the last ``Conditions``.
         queue: Steps that wait to become candidates.
         train: The candidates of the merge queue, in order.
         line: The last commit of the job's branch.
@@ -403,7 +403,6 @@ class Job(Struct, omit_defaults=True):
     is_paused: bool = False
     is_finishing: bool = False
     held: str = ""
-    left_usd: float | None = None
     machines: int = 1
     parallel: int | None = None
     budget_usd: float | None = None

@@ -1,7 +1,8 @@
 """A job's money: set aside for a step before it starts, handed to its tasks, and given back.
 
 At all times the cost so far and everything set aside together stay within the job's budget. A step holds the money for
-its writer and for its checkers, so that work which has been paid for can also be checked.
+its writer and for its checkers, so that work which has been paid for can also be checked. Nothing is set
+aside against a limit that the job shares with other work, since that work may spend the same money.
 """
 
 from __future__ import annotations
@@ -10,7 +11,7 @@ import math
 from typing import Final
 
 from node.jobs.state.events import Ended, Judged
-from node.jobs.state.job import Job, Pending, Step
+from node.jobs.state.job import ENDED, STEP_ENDED, Job, Pending, Step
 
 CENT: Final = 0.01
 USEFUL_USD: Final = 0.5
@@ -25,9 +26,9 @@ def reserved_usd(job: Job) -> float:
 
 
 def free_usd(job: Job) -> float | None:
-    """Return the money that may still be set aside, or None without a limit."""
-    limits = [one for one in (own_left_usd(job), job.left_usd) if one is not None]
-    return min(limits) - reserved_usd(job) if limits else None
+    """Return the money that may still be set aside, or None without a budget."""
+    left = own_left_usd(job)
+    return None if left is None else left - reserved_usd(job)
 
 
 def own_left_usd(job: Job) -> float | None:
@@ -46,6 +47,14 @@ def is_spent(step: Step) -> bool:
     """Tell whether a step's own budget is too far gone for another turn."""
     left = writer_left_usd(step)
     return left is not None and step.spent_usd > 0 and left < CENT
+
+
+def needs_agents(job: Job) -> bool:
+    """Tell whether a job still has work that costs money."""
+    if job.state in ENDED:
+        return False
+    open_steps = (step for step in job.steps.values() if step.state not in STEP_ENDED)
+    return job.is_planned or any(not step.plan.run or any(_checkers(job, step)) for step in open_steps)
 
 
 def need_usd(job: Job, step: Step) -> float:
@@ -130,8 +139,6 @@ def book(job: Job, pending: Pending, ended: Ended | Judged) -> None:
         account.tokens += ended.tokens
         if ended.cost_usd is not None:
             account.cost_usd = round((account.cost_usd or 0) + cost, 6)
-    if job.left_usd is not None:
-        job.left_usd -= cost
     if isinstance(ended, Ended) and ended.outcome == "lost" and ended.cost_usd is None and pending.task:
         cost = pending.reserved_usd
         job.lost_usd = round(job.lost_usd + cost * (job.budget_usd is not None), 6)

@@ -126,7 +126,7 @@ def _clash(job: Job, one: Step, other: Step) -> bool:
 
 def _sharers(job: Job, step: Step, places: int) -> int:
     """Count the steps that may need money while a step runs, itself included."""
-    if job.budget_usd is None and job.left_usd is None:
+    if job.budget_usd is None:
         return 1
     others = {name: one for name, one in job.steps.items() if one.state in ("waiting", "ready") and one is not step}
     later = {step.plan.name}
@@ -136,10 +136,10 @@ def _sharers(job: Job, step: Step, places: int) -> int:
 
 
 def _ask_for_money(turn: Turn, starved: list[tuple[Step, float]]) -> None:
-    """Ask a person once nothing runs that could give money back; a limit of the day only makes the job wait."""
+    """Ask a person once nothing runs that could give money back."""
     job = turn.job
     left = budget.own_left_usd(job)
-    if left is None or (job.left_usd is not None and job.left_usd < left):
+    if left is None:
         return
     if any(one.obstacle and one.obstacle.lacks_usd and one.state not in STEP_ENDED for one in job.steps.values()):
         return

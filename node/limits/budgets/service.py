@@ -74,6 +74,7 @@ class Budgets:
     Attributes:
         look_at_queue: Has the waiting tasks judged again.
         is_counted_in_sandbox: Tells whether a sandboxed terminal has a transcript of a session, by agent and id.
+        job_projects: Lists the projects of unfinished jobs, which a limit may hold while none of their tasks exists.
         trouble: Reason why a hook's file is not current, or empty.
     """
 
@@ -88,6 +89,7 @@ class Budgets:
     clock: Callable[[], Now]
     look_at_queue: Callable[[], None]
     is_counted_in_sandbox: Callable[[str, str], bool]
+    job_projects: Callable[[], set[str]] = set
     trouble: str = ""
     _own: list[Line] = field(default_factory=list)
     _compiled: list[dict[str, Any]] = field(default_factory=list)
@@ -188,20 +190,18 @@ class Budgets:
                 return self.questions.cause(one)
         return b""
 
-    def left_usd(self, project: str) -> float | None:
-        """Return the money that the limits of the day, the week and a project leave to all its agents; None without
-        such a line.
-        """
-        lines = [line for line in self._own if line.measure == "usd" and line.per in ("day", "week", "project")]
-        if lines:
-            self.meter.begin()
-        return min(
-            (
-                max(0, one.bound - (one.used or 0)) / 1e6
-                for one in self.meter.standings(lines, Subject("", "", project, True))
-            ),
-            default=None,
-        )
+    def reached_limit(self, project: str) -> str:
+        """Return the line of a reached limit that all agents of a project share, or an empty text."""
+        self.meter.begin()
+        reached = self._reached_in(project)
+        if reached and reached[0].key not in self._held:
+            self.wake()
+        return reached[0].line.text if reached else ""
+
+    def _reached_in(self, project: str) -> list[Standing]:
+        lines = [line for line in self._own if line.measure != "quota" and line.per in ("day", "week", "project")]
+        standings = self.meter.standings(lines, Subject("", "", project, task=True))
+        return [standing for standing in standings if standing.is_reached]
 
     def session_left_usd(self, agent: str, session: str) -> float | None:
         """Return the money that a session's own limits leave to it; None without such a line."""
@@ -362,6 +362,8 @@ class Budgets:
             for task in (self.sandboxes.waiting() if self._own else ())
             for one in self.meter.standings(self._own, subject_of(task))
         ]
+        for project in self.job_projects():
+            found += [(Subject("", "", project), standing) for standing in self._reached_in(project)]
         found += [(Subject("", "", None), one) for one in general if one.is_near]
         held = [(subject, one) for subject, one in found if one.is_reached or one.doubt]
         before, self._held = self._held, {one.key: one for _, one in held}

@@ -149,23 +149,35 @@ def test_a_damaged_or_newer_row_stops_only_its_job_and_old_jobs_go_with_their_re
         assert ask(laptop, "job.cancel", job=damaged)["state"] == "cancelled"
 
 
-def test_two_jobs_do_not_set_the_same_money_aside(tmp_path: Path) -> None:
-    with open_job_fleet(tmp_path, settings='rules = ["limit usd=1 per=day then=stop"]') as fleet:
-        first, second = (
-            start(
-                fleet.home, fleet.shop, {"name": name, "prompt": f"HOLD {name}", "agent": "claude", "budget_usd": 0.6}
-            )
-            for name in ("first", "second")
-        )
-        until("the first works", lambda: "first" in fleet.holding)
-        waiting = fleet.show(second)
-        assert (
-            waiting["steps"][0]["task"],
-            waiting["reserved_usd"],
-            "limit" in str(waiting["reason"]) + str(waiting["steps"][0]["reason"]),
-        ) == (None, 0, True)
-        fleet.release("first"), fleet.release("second")
-        assert [fleet.wait(job, "ready")["cost_usd"] for job in (first, second)] == [0.01, 0.01]
+def test_a_shared_limit_that_is_not_reached_holds_no_job(tmp_path: Path) -> None:
+    with open_job_fleet(tmp_path, settings='rules = ["limit usd=20 per=day then=pause"]') as fleet:
+        checked = {
+            "name": "a",
+            "prompt": "HOLD a",
+            "agent": "claude",
+            "verify": [{"kind": "agent", "text": "Is it right?"}],
+        }
+        job = start(fleet.home, fleet.shop, checked)
+        until("the job works", lambda: "a" in fleet.holding)
+        assert fleet.show(job)["reserved_usd"] == 0
+        fleet.wait(start(fleet.home, fleet.shop, {"name": "other", "prompt": "COST 0.05", "agent": "claude"}))
+        until("the other agent is counted", lambda: fleet.home.ask("spend")["total_usd"] >= 0.05)
+        fleet.release("a")
+        assert fleet.wait(job)["state"] == "ready"
+
+
+@pytest.mark.parametrize("per", ["day", "project"])
+def test_a_reached_limit_holds_a_job_until_its_item_is_allowed(tmp_path: Path, per: str) -> None:
+    with open_job_fleet(tmp_path, settings=f'rules = ["limit usd=1 per={per} then=pause"]') as fleet:
+        fleet.wait(start(fleet.home, fleet.shop, {"name": "other", "prompt": "COST 1.5", "agent": "claude"}))
+        until("the limit is reached", lambda: fleet.home.ask("spend")["total_usd"] >= 1.5)
+        job = start(fleet.home, fleet.shop, {"name": "a", "prompt": "SAY done", "agent": "claude"})
+        assert f"`limit usd=1 per={per} then=pause` is reached" in fleet.wait(job, "held")["reason"]
+        assert "is reached" in fleet.home.fault("job", "resume", job, code=5)["message"]
+        fleet.wait(start(fleet.home, fleet.shop, step("free", "true")), "ready")
+        [item] = until("the limit asks", lambda: ask(fleet.home, "inbox"))
+        fleet.home.ask("allow", item["id"])
+        fleet.wait(job, "ready")
 
 
 def test_a_gate_is_opened_by_allow_or_approve_from_the_machines_that_may_answer(tmp_path: Path) -> None:

@@ -263,14 +263,6 @@ def test_a_step_with_the_jobs_whole_budget_is_retried_with_what_the_job_has_left
     assert [one.budget_usd for one in world.of("write")] == [20, 19]
 
 
-def test_a_limit_of_the_day_holds_a_job_until_it_leaves_money():
-    world = world_of(step("a"), step("b", budget_usd=1, after=("a",)))
-    world.send(Conditions(left_usd=0.5))
-    assert (world.run().job.state, world.asks) == ("held", [])
-    world.send(Conditions(left_usd=10))
-    assert world.run().job.state == "ready"
-
-
 def test_a_hold_starts_no_step_and_lets_begun_ones_finish_with_their_retries():
     world = world_of(step("a", PYTEST), step("b", after=("a",)))
     world.agents["a"], world.commands["pytest"] = always_new, lambda call: call.tree["a.txt"] == "xx"
