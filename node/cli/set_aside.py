@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import shlex
+
 from node.cli.console import Console, shown
 
 TYPE_CHECKING = False
@@ -35,6 +37,10 @@ def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[
             console.note(f"  D {shown(path)}", quotes=True)
     if kept := found.get("now_ignored"):
         console.note(f"not deleted, because git now ignores them: {', '.join(map(shown, kept))}", quotes=True)
+    if renames := found.get("case_renames"):
+        console.note("git does not notice a change of letter case on this disk. To record it, in the top folder:")
+        for rename in renames:
+            console.note(f"  {shown(shlex.join(['git', 'mv', '--', rename['from'], rename['to']]))}", quotes=True)
     print_set_aside(console, found)
 
 

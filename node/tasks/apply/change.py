@@ -24,7 +24,7 @@ from node.hooks.undo.store import Copy
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
-from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
+from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case
 from node.tasks.state.set_aside import ALL_WORK, copy_json, keep_only_copies
 
 TRIES = 4
@@ -62,12 +62,14 @@ class Written:
         now_ignored: See :class:`MergePlan`.
         copy: The uncommitted files as they were before it deleted or replaced them.
         stopped_at: A file that was changed meanwhile and ended the change, or empty.
+        case_renames: Old and new path of each rename that git does not notice, because the disk ignores case.
     """
 
     deleted: Sequence[str] = ()
     now_ignored: Sequence[str] = ()
     copy: Copy | None = None
     stopped_at: bytes = b""
+    case_renames: Sequence[tuple[str, str]] = ()
 
     def json(self, spell: Callable[[str], str] = str) -> dict[str, object]:
         """Convert it to the fields that scripts rely on, with each path as ``spell`` returns it."""
@@ -75,6 +77,7 @@ class Written:
             "deleted": list(map(spell, self.deleted)),
             "now_ignored": list(map(spell, self.now_ignored)),
             "set_aside": copy_json(self.copy),
+            "case_renames": [{"from": spell(old), "to": spell(new)} for old, new in self.case_renames],
         }
 
 
@@ -98,6 +101,8 @@ async def plan_change(
         # A file written since then may have been read half-written. File times lag behind by up to one kernel tick.
         began_ns = time.time_ns() - int(STILL_S * 1e9)
         now = await merge.snapshot_tree()
+        if resumed:
+            now = await _with_applied_spelling(merge, repository, base, now)
         after, conflicts = (theirs, ()) if now == base else await merge.merge(base, now, theirs)
         changes = () if conflicts else await merge.changes(now, after)
         with WorkTree(repository.top) as tree:
@@ -132,6 +137,26 @@ async def plan_change(
         tuple(sorted(one.path for one in staying)),
     )
     return TreeChange(repository, merge, plan, seen)
+
+
+async def _with_applied_spelling(merge: TreeMerge, repository: Repository, base: str, now: str) -> str:
+    """Give a snapshot the renames of letter case that were applied: git there lists the names of its index."""
+    restored = []
+    for deleted, added in _case_renames(repository, await merge.changes(base, now)):
+        restored += [FileChange(added.path, None, added.after), FileChange(deleted.path, added.after, None)]
+    return await merge.without(now, restored) if restored else now
+
+
+def _case_renames(repository: Repository, changes: Collection[FileChange]) -> list[tuple[FileChange, FileChange]]:
+    """Pair each deleted file with the added one that is the same file on this disk."""
+    deleted = {fold_case(change.path): change for change in changes if change.after is None}
+    pairs = []
+    with WorkTree(repository.top) as tree:
+        for added in changes:
+            old = deleted.get(fold_case(added.path))
+            if old is not None and added.before is None and tree.is_same_file(old.path, added.path):
+                pairs.append((old, added))
+    return pairs
 
 
 async def _now_ignored(merge: TreeMerge, now: str, after: str, changes: Collection[FileChange]) -> set[FileChange]:
@@ -181,14 +206,15 @@ async def write_change(job: TreeChange, folder: Path, undo_dir: Path, command: s
             (Path(stage) / name).mkdir()
             if paths:
                 await job.merge.export_files(version, paths, Path(stage) / name)
-        return Written(
-            deleted, ignored, copy, await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
-        )
+        stopped_at = await trio.to_thread.run_sync(_change, job, Path(stage), Originals(folder / FOLDER))
+    pairs = [] if job.undo else _case_renames(job.repository, job.plan.changes)
+    renames = [(os.fsdecode(old.path), os.fsdecode(new.path)) for old, new in pairs]
+    return Written(deleted, ignored, copy, stopped_at, renames)
 
 
 def _obstacles(tree: WorkTree, changes: Collection[FileChange]) -> tuple[bytes, ...]:
     """Find files in the way of new files that git does not list: ignored files, repositories and links."""
-    going = {change.path for change in changes if change.after is None}
+    going = SameFiles(tree, [change.path for change in changes if change.after is None])
     found = (tree.obstacle(change.path, going) for change in changes if change.before is None)
     return tuple(dict.fromkeys(path for path in found if path))
 

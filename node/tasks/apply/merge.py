@@ -167,9 +167,10 @@ class TreeMerge:
     async def without(self, tree: str, changes: Collection[FileChange]) -> str:
         """Return a tree in which some files are as they were before their changes."""
         env = {"GIT_DIR": str(self._back), "GIT_INDEX_FILE": str(self._back / "wanted")}
-        feed = b"".join(
-            b"%s %s\t%s\0" % (one.before[0], one.before[1].encode(), one.path) for one in changes if one.before
-        )
+        feed = b""
+        for change in changes:
+            mode, object_id = change.before or (b"0", "0" * len(tree))  # Mode 0 removes an entry.
+            feed += b"%s %s\t%s\0" % (mode, object_id.encode(), change.path)
         await self._run("read-tree", tree, **env)
         await self._git.run(
             ["update-index", "-z", "--index-info"], cwd=self._back, env=env, config=TAKE_CONFIG, feed=feed

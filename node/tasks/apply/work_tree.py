@@ -11,7 +11,8 @@ import os
 import secrets
 import shutil
 import stat
-from collections.abc import Collection, Iterator
+import unicodedata
+from collections.abc import Collection, Container, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import BinaryIO, NamedTuple
@@ -20,6 +21,11 @@ from mesh.base.disk import sync_to_disk
 from node.base.system.open_at import open_file
 
 _FOLDER = os.O_RDONLY | os.O_DIRECTORY | os.O_NOFOLLOW | os.O_CLOEXEC
+
+
+def fold_case(path: bytes) -> str:
+    """Return the form in which a disk that ignores case and Unicode composition compares a path."""
+    return unicodedata.normalize("NFC", os.fsdecode(path)).casefold()
 
 
 class FileStamp(NamedTuple):
@@ -68,7 +74,7 @@ class WorkTree:
             return None
         return FileStamp(found.st_ino, found.st_size, found.st_ctime_ns, found.st_mode)
 
-    def obstacle(self, path: bytes, deleted: Collection[bytes]) -> bytes:
+    def obstacle(self, path: bytes, deleted: Container[bytes]) -> bytes:
         """Return the path of a file that is in the way of a new one; empty if there is none.
 
         Args:
@@ -84,6 +90,11 @@ class WorkTree:
             if not stat.S_ISDIR(found.mode):
                 return here
         return next((below for below in self._files(path) if below not in deleted), b"")
+
+    def is_same_file(self, path: bytes, other: bytes) -> bool:
+        """Check whether two paths name one file, as two spellings do on a disk that ignores case."""
+        stamp = self.stamp(path)
+        return stamp is not None and stamp == self.stamp(other)
 
     def _files(self, path: bytes) -> Iterator[bytes]:
         """List the files and links below a directory."""
@@ -205,3 +216,19 @@ class WorkTree:
             yield at, name
         finally:
             os.close(at)
+
+
+class SameFiles:
+    """Some files of a work tree, each under every spelling that its disk takes for it."""
+
+    def __init__(self, tree: WorkTree, paths: Collection[bytes]) -> None:
+        self._tree = tree
+        self._paths = set(paths)
+        self._by_folded = {fold_case(path): path for path in paths}
+
+    def __contains__(self, path: object) -> bool:
+        assert isinstance(path, bytes)
+        if path in self._paths:
+            return True
+        other = self._by_folded.get(fold_case(path))
+        return other is not None and self._tree.is_same_file(path, other)

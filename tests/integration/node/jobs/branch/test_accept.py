@@ -377,6 +377,7 @@ async def test_uncommitted_files_that_a_job_deletes_or_replaces_are_named_and_ca
     assert written == {
         "deleted": ["notes"],
         "now_ignored": [],
+        "case_renames": [],
         "set_aside": {"id": undo(tmp_path / "undo").id, "files": ["a", "notes"]},
     }
     assert [(top / name).read_text() for name in ("notes", "a", "b")] == ["mine\n", MINE, "new\n"]

@@ -14,7 +14,7 @@ import pytest
 from mesh.base.errors import OurFault, Refused, Usage
 from node.tasks.apply.apply import ApplyJob
 from node.tasks.apply.plan import check_plan
-from node.tasks.apply.work_tree import WorkTree
+from node.tasks.apply.work_tree import FileStamp, WorkTree
 from node.tasks.gc import sweep_old
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.task import Task
@@ -431,3 +431,35 @@ async def test_a_file_that_the_task_makes_git_ignore_stays_also_through_the_undo
         assert job.plan.now_ignored == (b"a.txt", b"notes.db")
         await apply(p, over, undo=True)
         assert tree(p.shop) == before
+
+
+async def test_a_rename_of_case_is_applied_on_a_disk_that_ignores_case(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    stamp = WorkTree.stamp
+
+    def stamp_of_any_spelling(work_tree: WorkTree, path: bytes) -> FileStamp | None:
+        spellings = [name for name in os.listdir(os.fsencode(p.shop)) if name.lower() == path.lower()]
+        return stamp(work_tree, spellings[0] if spellings else path)
+
+    async with pair(tmp_path) as p:
+        over = await p.run("git mv a.txt A.txt")
+        with monkeypatch.context() as patch:
+            patch.setattr(WorkTree, "stamp", stamp_of_any_spelling)
+            job = await p.asks.results.plan(over, None, undo=False)
+            assert job.plan.conflicts == ()
+            written = await p.asks.results.carry_out(job)
+            assert (await p.asks.results.plan(over, None, undo=True)).plan.conflicts == ()
+        assert sorted(tree(p.shop)) == [".gitignore", "A.txt", "b.txt"]
+        assert written.json()["case_renames"] == [{"from": "a.txt", "to": "A.txt"}]
+        # Git on such a disk finds the file under the name in its index, and sees no change.
+        git(p.shop, "config", "core.ignorecase", "true")
+        os.link(p.shop / "A.txt", p.shop / "a.txt")
+        undoing = (await p.asks.results.plan(over, None, undo=True)).plan
+        assert [(change.letter, change.path) for change in undoing.changes] == [("D", b"A.txt"), ("A", b"a.txt")]
+
+
+async def test_an_ignored_file_whose_name_differs_only_in_case_stays_in_the_way(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        over = await p.run("git mv a.txt A.txt")
+        write(p.shop, {"A.txt": "mine\n", ".git/info/exclude": "A.txt\n"})
+        with pytest.raises(Refused, match=r"conflicts with your work tree in A\.txt"):
+            await apply(p, over)
