@@ -101,6 +101,12 @@ class Git:
         git.private_repositories = {top: git_dir}
         return git
 
+    def for_checkout(self) -> Git:
+        """Return a git whose files get the usual permissions; a folder above them must keep them private."""
+        git = copy.copy(self)
+        git._umask = 0o022
+        return git
+
     async def check_version(self) -> None:
         """Refuse a missing git, or one that is too old.
 

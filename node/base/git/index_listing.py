@@ -11,6 +11,7 @@ class IndexListing:
 
     Attributes:
         files: Paths of all files and links, each once.
+        links: Paths of the symbolic links among them.
         submodules: The commit of each submodule.
         conflicts: Paths with a merge conflict.
         marked: Git's tag of each file that it does not compare with the disk: ``S`` for skip-worktree, lower case for
@@ -22,6 +23,7 @@ class IndexListing:
         self._lines = listed.split(b"\0")[:-1]
         self._tab = tab = self._lines[0].index(b"\t") if self._lines else 0
         self.files = self._paths = [line[tab + 1 :] for line in self._lines]
+        self.links: list[bytes] = []
         self.submodules: dict[bytes, str] = {}
         self.conflicts: set[bytes] = set()
         self.marked: dict[bytes, bytes] = {}
@@ -29,6 +31,8 @@ class IndexListing:
             (tag, mode, object_id, stage), path = line[:tab].split(b" "), line[tab + 1 :]
             if stage != b"0":
                 self.conflicts.add(path)
+            if mode == b"120000":
+                self.links.append(path)
             if mode == b"160000":
                 self.submodules[path] = object_id.decode()
             elif tag == b"S" or tag.islower():

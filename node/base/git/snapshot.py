@@ -16,7 +16,7 @@ import shutil
 import tempfile
 import time
 from collections.abc import Callable, Collection, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
@@ -25,7 +25,9 @@ import trio
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
+from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.git.empty_folders import find_empty_folders
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
 from node.base.git.index_listing import IndexListing
@@ -47,6 +49,8 @@ SUBMODULES_MAX = 200
 """Number of submodules in one repository; with more the task is refused (`limit`)."""
 SUBMODULE_DEPTH_MAX = 8
 """Number of levels of nested submodules; with more the task is refused (`limit`)."""
+_PATHSPECS_MAX = 100
+"""Folders that one git command gets as arguments; for more, it searches the whole work tree."""
 # The copy of the index lives for a moment, so git 2.40 and later need not hash it at each write.
 _STAGE_CONFIG = {"core.ignoreStat": "false", "index.skipHash": "true"}
 _UNREADABLE = re.compile(rb"(?m)^warning: could not open directory '(.+)/': ")
@@ -73,6 +77,8 @@ class Snapshot:
         setup: Git's id of the setup script, as bytes; empty if there is none.
         boundary: Commits whose parents are not sent.
         git_state: Id of its state commit; empty if the changes arrive committed.
+        empty_folders: Folders of the work tree that a checkout of the commit lacks.
+        broken_links: Links that work in the work tree and not in a checkout.
     """
 
     repository: Repository
@@ -82,6 +88,8 @@ class Snapshot:
     setup: bytes = b""
     boundary: tuple[bytes, ...] = ()
     git_state: str = ""
+    empty_folders: tuple[bytes, ...] = ()
+    broken_links: tuple[BrokenLink, ...] = ()
 
 
 async def take_snapshot(
@@ -96,6 +104,7 @@ async def take_snapshot(
     keep_dirty: bool = False,
     find_known: Callable[[], str] | None = None,
     find_received: FindReceived | None = None,
+    with_layout: bool = False,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -111,6 +120,7 @@ async def take_snapshot(
         keep_dirty: Also record the branch, HEAD and index; a ``ref`` has none.
         find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
         find_received: Names the files that need no yes, because the receiver has their content.
+        with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
 
     Returns:
         The snapshot.
@@ -156,7 +166,12 @@ async def take_snapshot(
             setup = await setup_in(git, sent, taken) if stage.has(SETUP_PATH) else b""
             if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
                 notes = [*notes, f"{SETUP_PATH} does not run: it is a link to a file that is not sent"]
-            return Snapshot(repository, taken, untracked, (*notes, *of_files), setup, boundary, git_state)
+            snapshot = Snapshot(repository, taken, untracked, (*notes, *of_files), setup, boundary, git_state)
+            if not with_layout or commit:
+                return snapshot
+            empty_folders = await stage.list_empty_folders()
+            broken_links = await stage.list_broken_links(empty_folders)
+            return replace(snapshot, empty_folders=tuple(empty_folders), broken_links=tuple(broken_links))
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
@@ -275,6 +290,7 @@ class _Stage:
         self._nested: list[bytes] = []
         self._warnings: list[bytes] = []
         self._others: list[bytes] = []
+        self._untracked_folders: list[bytes] = []
         self._untracked: list[bytes] = []
         self._local: list[bytes] = []
         self._unfetched: list[bytes] = []
@@ -328,7 +344,20 @@ class _Stage:
         return self._listed
 
     async def _list_others(self) -> list[bytes]:
-        return (await self._run("ls-files", "-z", "-o", "--exclude-standard")).split(b"\0")[:-1]
+        """List untracked files and nested repositories, and note the untracked folders.
+
+        Only with ``--directory`` does git list empty folders, but then not the files in untracked ones.
+        """
+        listing = ("ls-files", "-z", "-o", "--exclude-standard")
+        outermost = (await self._run(*listing, "--directory")).split(b"\0")[:-1]
+        self._untracked_folders = [path[:-1] for path in outermost if path.endswith(b"/")]
+        if not self._untracked_folders:
+            return outermost
+        pathspecs = []
+        if len(self._untracked_folders) <= _PATHSPECS_MAX:
+            pathspecs = [f":(literal){os.fsdecode(folder)}" for folder in self._untracked_folders]
+        inside = (await self._run(*listing, "--", *pathspecs)).split(b"\0")[:-1]
+        return sorted({*inside, *(path for path in outermost if not path.endswith(b"/"))})
 
     async def _list_changes(self) -> dict[bytes, bytes]:
         """List the files that differ from the index, each with git's letter for the kind of change."""
@@ -467,6 +496,23 @@ class _Stage:
             UntrackedFile(os.fsdecode(path), _size(self._repository.top, path))
             for path in self._all(lambda stage: stage._local)
         )
+
+    async def list_empty_folders(self) -> list[bytes]:
+        """List the folders of this repository and its submodules that have no file to send."""
+        outermost = [*self._untracked_folders, *self._absent]
+        folders = await find_empty_folders(self._git, self._repository.top, outermost, self._untracked)
+        for path, stage in self._below.items():
+            folders += [path + b"/" + folder for folder in await stage.list_empty_folders()]
+        return folders
+
+    async def list_broken_links(self, empty_folders: list[bytes]) -> list[BrokenLink]:
+        """List the links that work here and lead to nothing that is sent."""
+        # The index was listed before the changes were staged, and one of them may have made a link of a file.
+        candidates = self._all(lambda stage: [*stage._listed.links, *stage._changed, *stage._untracked])
+        if not candidates:
+            return []
+        sent = self._all(lambda stage: [*stage._paths, *stage._untracked])
+        return await trio.to_thread.run_sync(find_broken_links, self._repository.top, candidates, sent + empty_folders)
 
     async def add(self) -> None:
         """Add untracked files, LFS content and submodules to the copy of the index."""

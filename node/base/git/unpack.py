@@ -67,6 +67,10 @@ _HARMLESS = (
 )
 """Errors in old commits of real repositories that do no harm, because the tree is only checked out."""
 
+FOLDER_MODE = 0o755
+FILE_MODE = 0o644
+"""Permissions in a task's tree, as in an ordinary checkout. The task's folder keeps other users out."""
+
 TAKE_CONFIG = {
     "core.bigFileThreshold": "16m",
     "core.deltaBaseCacheLimit": "64m",
@@ -346,7 +350,8 @@ async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] |
         # were stated.
         set_work_tree(repo, None, sha256=len(commit) == 64)
         (repo / "HEAD").write_text(f"{commit}\n")
-        run = partial(git.run, cwd=tree, env=env, config=TAKE_CONFIG)
+        tree.chmod(FOLDER_MODE)
+        run = partial(git.for_checkout().run, cwd=tree, env=env, config=TAKE_CONFIG)
         if only is None:
             await run(["read-tree", "-u", "--reset", commit])
         elif only:
@@ -356,6 +361,7 @@ async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] |
         raise Refused(f"the tree cannot be checked out: {last_line(failed.text)}", reason="checkout") from failed
     # By this file the command finds the repository.
     (tree / ".git").write_bytes(b"gitdir: " + os.fsencode(repo) + b"\n")
+    (tree / ".git").chmod(FILE_MODE)
 
 
 def is_case_sensitive(folder: Path) -> bool:

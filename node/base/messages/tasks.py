@@ -16,6 +16,7 @@ from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agent_config import ConfigOffer
 from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
+from node.base.messages.empty_folders import EMPTY_FOLDERS_BYTES_MAX
 from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.inbox import ItemAdvice, Picks, QuestionSpans, SessionRequest
 from node.base.messages.output import LeftOutput
@@ -168,6 +169,7 @@ class TaskSpec:
         extra_files: The files of ``--with``, or None.
         agent_config: Announces instructions and settings for its agent; None if there are none.
         identity: Marks of the repository, for a worker of the same owner; see :mod:`node.hooks.gate.projects.identity`.
+        empty_folders: Paths of the tree's empty folders, each followed by a NUL byte.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -196,6 +198,7 @@ class TaskSpec:
     extra_files: ExtraFiles | None = field(default=None, metadata=LATER)
     agent_config: ConfigOffer | None = field(default=None, metadata=LATER)
     identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
+    empty_folders: Annotated[bytes, Size(0, EMPTY_FOLDERS_BYTES_MAX)] = field(default=b"", metadata=LATER)
 
     @property
     def cache_name(self) -> str:

@@ -36,13 +36,14 @@ def opened_user_folder(folder: str | Path) -> Iterator[int]:
 
 
 @contextmanager
-def inner_place(at: int, path: bytes, *, make: bool = False) -> Iterator[tuple[int, bytes]]:
+def inner_place(at: int, path: bytes, *, make: bool = False, mode: int | None = None) -> Iterator[tuple[int, bytes]]:
     """Open the parent directory of a path for a ``with`` block.
 
     Args:
         at: Descriptor of the directory to which the path is relative.
         path: Names separated by slashes, without ``.`` and ``..``.
         make: Create missing directories.
+        mode: Permissions of the created ones, whatever the umask.
 
     Yields:
         The descriptor of the parent directory, and the last name of the path.
@@ -55,11 +56,15 @@ def inner_place(at: int, path: bytes, *, make: bool = False) -> Iterator[tuple[i
         raise OSError(f"{path[:80]!r} is not a plain path")
     with ExitStack() as stack:
         for part in folders:
+            is_new = False
             if make:
                 with suppress(FileExistsError):
                     os.mkdir(part, 0o755, dir_fd=at)
+                    is_new = True
             at = open_inner(at, os.fsdecode(part))
             stack.callback(os.close, at)
+            if is_new and mode is not None:
+                os.fchmod(at, mode)
         yield at, name
 
 

@@ -65,6 +65,7 @@ from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
 from node.tasks.requester.tracker import TaskTracker
+from node.tasks.requester.tree_layout import with_tree_layout
 from node.tasks.requester.validate import (
     check_variables,
     checked_command,
@@ -303,6 +304,9 @@ class TaskSubmitter:
             raise Refused(too_old.detail, reason=too_old.reason)
         if self.lessons is not None and context.needs_briefing(request.node):
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
+        if snapshot is not None:
+            spec, layout_notes = with_tree_layout(context, request.node, spec, snapshot)
+            draft.notes += tuple(layout_notes)
         task, workspace_notes = with_workspace(
             context,
             self._new_task(draft.key, request, spec, snapshot),
@@ -350,7 +354,8 @@ class TaskSubmitter:
             setup=setup,
             extra_files=extra_files,
         )
-        return present, snapshot
+        present, layout_notes = with_tree_layout(self._context, request.node, present, snapshot)
+        return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
     def check_can_submit(self, node: NodeId, cluster: str = "") -> None:
         """Check that another task may be submitted to a machine, or to one of its clusters.
@@ -547,6 +552,7 @@ class TaskSubmitter:
             find_known=None if is_copied or len(requests) > 1 else find_known,
             find_received=find_received,
             keep_dirty=run_request.keep_dirty,
+            with_layout=True,
         )
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:

@@ -24,7 +24,8 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed, last_line
-from node.base.git.unpack import TAKE_CONFIG, list_tree
+from node.base.git.unpack import FILE_MODE, FOLDER_MODE, TAKE_CONFIG, list_tree
+from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import (
     BESIDE,
     EMPTY_MARK,
@@ -240,16 +241,29 @@ def _place(folder: Path, entries: Entries) -> None:
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
             for parent, paths in groupby(entries, os.path.dirname):
-                with _named(parent), inner_place(top, os.fsencode(f"{parent}/any"), make=True) as (at, _):
+                inside = os.fsencode(f"{parent}/any")
+                with _named(parent), inner_place(top, inside, make=True, mode=FOLDER_MODE) as (at, _):
                     for path in paths:
                         entry, name, state = entries[path], os.path.basename(path), ""
                         if name != EMPTY_MARK:
                             os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
+                            _set_mode(at, path, entry)
                             state = _state(os.lstat(name, dir_fd=at))
                         placed[path] = entry, state
     finally:
         (folder / EXTRA / "new").write_text(json.dumps(placed))
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
+
+
+def _set_mode(at: int, path: str, entry: str) -> None:
+    """Give a file the mode of a checkout. Secrets stay private, since ssh and others refuse a key that is not."""
+    git_mode = int(entry.split()[0], 8)
+    if not stat.S_ISREG(git_mode):
+        return
+    mode = FILE_MODE | git_mode & 0o111
+    if looks_secret(shown_path(path.removeprefix(f"{EXTRA}/"))):
+        mode &= stat.S_IRWXU
+    os.chmod(os.path.basename(path), mode, dir_fd=at)
 
 
 @contextmanager

@@ -29,8 +29,8 @@ from node.base.git.state_commit import parse_state_untrusted, read_state_commit,
 from node.base.messages.git_state import CheckoutState
 from node.base.messages.tasks import TaskSpec
 from node.base.messages.transfer import PackEnd
-from node.base.system.files import inner_place, opened_folder
 from node.tasks.launcher.mounts import Bind
+from node.tasks.worker.tree_folders import make_tree_folder
 from node.tasks.worker.tree_refs import create_tree_refs
 
 _STORED = "git-state"
@@ -101,16 +101,10 @@ def _by_checkout(
     return found
 
 
-def _make_folder(tree: Path, path: bytes) -> None:
-    """Make sure of a folder in a tree; raises OSError if a link or a file is in the way."""
-    with opened_folder(tree) as top, inner_place(top, path + b"/any", make=True):
-        pass
-
-
 def _create_submodule(folder: Path, checkout: CheckoutState, snapshot: str) -> Path:
     """Create the ``.git`` of a submodule, which reads the received objects."""
     repo, sha256 = folder / "repo", len(snapshot) == 64
-    _make_folder(folder / "tree", checkout.path)
+    make_tree_folder(folder / "tree", checkout.path)
     git_dir = folder / "tree" / os.fsdecode(checkout.path) / ".git"
     try:
         objects = read_alternates(repo / "objects")  # The mirror, whose path lasts when the task's folder is renamed.
@@ -152,7 +146,7 @@ def _hide_absent_submodules(
         if path not in checkouts and any(one.mode == SUBMODULE_MODE for one in stages):
             changes[inner] = [stages[0]._replace(tag=HIDDEN, stage=0)]
             with suppress(OSError):
-                _make_folder(tree, path)
+                make_tree_folder(tree, path)
 
 
 def submodule_binds(folder: Path, spec: TaskSpec, shown_at: str) -> Iterator[Bind]:

@@ -18,7 +18,8 @@ from mesh.base.errors import Damaged, OurFault, PeerFault, Refused
 from mesh.base.names import NodeId, TaskId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
 from mesh.base.printable import truncate
-from node.base.git.tree_check import is_commit_id
+from node.base.git.tree_check import check_path, is_commit_id
+from node.base.messages.empty_folders import unpack_folders
 from node.base.messages.steps import WantStepFiles
 from node.base.messages.tasks import (
     ARGV_BYTES_MAX,
@@ -136,6 +137,8 @@ def read_offer_untrusted(offer: Offer, mesh: bytes, peer: NodeId, public_key: by
         raise Malformed("the offer's further files do not fit its tree")
     if not is_valid_auto_setup(body.spec):
         raise Malformed("the offer's installs do not fit its tree")
+    for empty_folder in unpack_folders(body.spec.empty_folders):
+        check_path(empty_folder)
     folder = body.spec.folder
     if folder and (
         not (body.spec.tree or body.spec.terminal)

@@ -40,6 +40,7 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, explain
 from node.base.git.tree_check import is_git_name
+from node.base.git.unpack import FOLDER_MODE
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import SETUP_PATH, has_setup
 from node.base.system.cache import set_aside
@@ -75,6 +76,7 @@ from node.tasks.worker.setup_sources import (
     renew,
 )
 from node.tasks.worker.siblings import has_siblings
+from node.tasks.worker.tree_folders import make_empty_folders
 from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
 
 LOCK_BYTES_MAX = 64 << 20
@@ -301,6 +303,9 @@ async def _list_sources(context: TaskContext, task: Task) -> bytes:
 async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
     """Put the files of ``--with`` and ``tasks.carry`` into a task's tree, and work out its environment."""
     extra_patterns = await place_extra_files(context, task)
+    if task.spec.empty_folders:
+        # Only now, since a folder of ``--with`` is ignored as a whole only if the tree lacks it.
+        await trio.to_thread.run_sync(make_empty_folders, context.folder_of(task.key) / "tree", task.spec)
     carried: list[str] = []
     withheld = ""
     if _gets_carried_files(context, task):
@@ -497,7 +502,7 @@ def _copy_whole(source: Path, tree: int, name: str, bytes_max: int) -> None:
         raise OSError("it is larger than tasks.disk_bytes_max")
     if resolve(tree, os.path.dirname(name)) != os.path.dirname(name):
         raise OSError("its folder is a link in the tree")
-    with source.open("rb") as original, inner_place(tree, name.encode(), make=True) as (at, last):
+    with source.open("rb") as original, inner_place(tree, name.encode(), make=True, mode=FOLDER_MODE) as (at, last):
         mode = 0o600 | found.st_mode & stat.S_IXUSR
         with os.fdopen(os.open(last, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode, dir_fd=at), "wb") as copy:
             shutil.copyfileobj(original, copy)
@@ -612,7 +617,7 @@ def _move_into_place(kept: int, tree: int, home: int, keep: Collection[str]) -> 
             if any(map(is_git_name, path.split(b"/"))) or (path.startswith(b"~/") and os.fsdecode(path) not in keep):
                 raise OSError(f"{path[:80]!r} must not be cached")
             root, inner = (home, path[2:]) if path.startswith(b"~/") else (tree, path.removeprefix(b"./"))
-            with inner_place(root, inner, make=True) as (at, name):
+            with inner_place(root, inner, make=True, mode=FOLDER_MODE) as (at, name):
                 os.rename(str(number), name, src_dir_fd=files, dst_dir_fd=at)
     except OSError as error:
         _log.info("cached setup files cannot be restored, so the setup script runs again: %s", error)

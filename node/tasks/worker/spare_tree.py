@@ -16,7 +16,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.git.command import GitFailed
-from node.base.git.unpack import TAKE_CONFIG
+from node.base.git.unpack import FOLDER_MODE, TAKE_CONFIG
 from node.base.messages.tasks import has_setup, packed_commit
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
@@ -46,7 +46,9 @@ async def take_spare_tree(context: TaskContext, task: Task) -> None:
     taken = folder / SPARE
     try:
         (mirror.folder / SPARE).rename(taken)
-        if await _same_attributes(context, folder, str(task.spec.tree)):
+        # Up to version 0.4.0, the files of a spare were private.
+        has_usual_modes = (taken / "tree").stat().st_mode & 0o777 == FOLDER_MODE
+        if has_usual_modes and await _same_attributes(context, folder, str(task.spec.tree)):
             # Without its files, the index alone does no harm: git writes every file that is missing.
             (taken / "index").rename(folder / "repo" / "index")
             (taken / "tree").rename(folder / "tree")
@@ -102,8 +104,9 @@ async def prepare_spare_tree(context: TaskContext, task: Task) -> None:
             bytes_max = min(TREE_BYTES_MAX, context.free_bytes(mirror.folder) - 2 * DISK_FREE_BYTES_MIN)
             if await _tree_bytes(context, mirror.folder, commit) > bytes_max:
                 return
-            (fresh / "tree").mkdir(mode=0o700)
-            async with context.isolated_git.open(
+            (fresh / "tree").mkdir()
+            (fresh / "tree").chmod(FOLDER_MODE)
+            async with context.isolated_git.for_checkout().open(
                 ["read-tree", "-u", "--reset", commit], cwd=fresh / "tree", env=env, config=TAKE_CONFIG, wrap=("nice",)
             ):
                 pass

@@ -291,10 +291,9 @@ class TerminalHost:
             folder = context.folder_of(task.key)
             await check_out(context.isolated_git, folder, task.spec.tree)
             sandboxed = task.caps.sandbox or context.sandbox != "none"
+            setup = await restore_setup(context, task)  # It also creates the empty folders, where a shell may start.
             cwd = os.fsencode(start_folder(folder / "tree", task.spec.folder))
-            return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), await restore_setup(
-                context, task
-            )
+            return TerminalState(project=task.spec.project, cwd=cwd, sandboxed=sandboxed), setup
         place, state = await self.places.find(task.spec), TerminalState(session="" if spec.fork else spec.resume)
         if spec.worktree:
             tree = await self.worktrees.add(

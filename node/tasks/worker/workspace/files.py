@@ -10,6 +10,7 @@ from pathlib import Path
 
 from node.base.git.index import is_untouched
 from node.base.git.tree_check import is_git_name
+from node.base.git.unpack import FOLDER_MODE
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_name
@@ -49,8 +50,8 @@ def delete_altered(
         for folder in sorted(cleaned):
             prefix = folder and f"{folder}/"
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{prefix}any")) as (at, _):
-                if os.fstat(at).st_mode & stat.S_IRWXU != stat.S_IRWXU:
-                    os.fchmod(at, stat.S_IRWXU)
+                if os.fstat(at).st_mode & 0o777 != FOLDER_MODE:
+                    os.fchmod(at, FOLDER_MODE)
                 for name in os.listdir(at):
                     path, found = prefix + name, os.lstat(name, dir_fd=at)
                     if (entry := missing.get(path)) and is_untouched(entry, found):

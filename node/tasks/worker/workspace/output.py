@@ -13,6 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.bare import IDENTITY
+from node.base.git.unpack import FOLDER_MODE
 from node.base.messages.output import LeftPath
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_inner
@@ -137,7 +138,10 @@ def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
     target.mkdir(mode=0o700, parents=True, exist_ok=True)
     with opened_folder(source) as here, opened_folder(target) as there:
         for path in map(os.fsencode, paths):
-            with inner_place(here, path) as (at, name), inner_place(there, path, make=True) as (to, _):
+            with (
+                inner_place(here, path) as (at, name),
+                inner_place(there, path, make=True, mode=FOLDER_MODE) as (to, _),
+            ):
                 if not os.fstat(at).st_mode & stat.S_IWUSR:
                     os.fchmod(at, stat.S_IRWXU)
                 if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):

@@ -24,7 +24,7 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.index import mode_of, read_index
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import LISTED_BYTES_MAX
-from node.base.git.unpack import check_out
+from node.base.git.unpack import FOLDER_MODE, check_out
 from node.base.system.processes import LINUX
 from node.tasks.state.left_output import folders_of, parents
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
@@ -163,6 +163,8 @@ class KeptTree:
         """
         shutil.copy2(self.repository / "index", self.folder / "repo" / "index")
         changes = await self._changes()
+        if self.path.stat().st_mode & 0o777 != FOLDER_MODE:
+            altered = await run_sync(self._delete_private_files)
         added, deleted = ([path for path, kind in changes.items() if kind == one] for one in "AD")
         has_new_rules = _has_name([*changes, *altered], ".gitignore")
         may_delete = added or deleted or has_new_rules
@@ -182,6 +184,13 @@ class KeptTree:
             await self._delete_unignored(others, sent, output)
             (self.path / ".git").write_bytes(link)
         return deleted
+
+    def _delete_private_files(self) -> list[str]:
+        """Delete and list the sent files of a tree that version 0.4.0 or an older one wrote with private modes."""
+        sent = self.sent_files()
+        delete_paths(self.path, sent)
+        missing, _ = files.delete_altered(self.path, sent)  # It also resets the modes of the folders.
+        return missing
 
     async def delete_matches(self, patterns: Sequence[str], not_output: Iterable[str] = ()) -> None:
         """Delete the unsent files that match patterns from the top of the tree; output moves to DROPPED instead."""

@@ -433,3 +433,15 @@ def test_an_offer_is_read_only_from_its_requester(tmp_path: Path):
     ):
         with pytest.raises(PeerFault):
             read_offer_untrusted(offer, MESH, NodeId(peer), key.public, NodeId(me))
+
+
+@pytest.mark.parametrize("path", [b"../out", b"/etc/new", b"a/.GIT/hooks", b""])
+def test_an_offer_with_an_empty_folder_that_no_tree_may_have_is_refused(tmp_path: Path, path: bytes):
+    fleet = Fleet(tmp_path)
+    laptop = fleet.machine("laptop")
+    mini = fleet.machine("mini")
+    spec = TaskSpec(1, (b"x",), "", None, "ab" * 20, 60, empty_folders=b"fine\0" + path + b"\0")
+    body = encode(OfferBody(b"t" * 16, 1, laptop.node, mini.node, spec, 1, 2))
+    offer = Offer(body, laptop.key.sign(Context.OFFER, MESH, body))
+    with pytest.raises(PeerFault, match="forbidden name"):
+        read_offer_untrusted(offer, MESH, laptop.node, laptop.key.public, mini.node)
