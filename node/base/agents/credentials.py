@@ -8,13 +8,16 @@ from __future__ import annotations
 
 import json
 import os
+from codecs import BOM_UTF8
 from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Any
 
+from mesh.base.printable import one_line
+
 LOGIN_BYTES_MAX = 8 << 20
-"""Bytes of an agent's login or settings file; Claude Code keeps much else in one of them. A larger file is ignored, as
-if nobody were logged in.
+"""Bytes of an agent's login or settings file; Claude Code keeps much else in one of them. A larger login is ignored, as
+if nobody were logged in, and larger settings refuse the task.
 """
 LOGIN_LEFT_MS = 5 * 60 * 1000
 """Remaining validity, in milliseconds, below which a login is renewed before an agent starts."""
@@ -32,6 +35,7 @@ class Login:
         file: Content of its login file, or empty.
         env: Environment variables with an API key and the server's address.
         why_not: Reason why there are no credentials, or empty. An agent without ``enter`` adds the remedy.
+        remedy: The way to mend settings that ``why_not`` names; empty if logging in would help.
         model: Model for a task that names none, since a gateway may not have the agent's default; or empty.
         settings: Further facts about the provider, without secrets, in a form that the agent's folder chooses.
     """
@@ -41,6 +45,24 @@ class Login:
     why_not: str = ""
     model: str = ""
     settings: Mapping[str, Any] = field(default_factory=dict)
+    remedy: str = ""
+
+
+class UnusableSettings(Exception):
+    """An agent's settings choose a provider that a task cannot use, or cannot be read.
+
+    No other login may be tried, since it would send the code to a provider that the person has not chosen. The task's
+    requester sees both texts, so they hold no address, path or secret.
+    """
+
+    def __init__(self, why_not: str, remedy: str) -> None:
+        super().__init__(why_not)
+        self.login = Login(why_not=one_line(why_not, 200), remedy=one_line(remedy, 200))
+
+
+def invalid_settings(path: str, cause: str) -> UnusableSettings:
+    """Describe a file of settings that cannot be read."""
+    return UnusableSettings(f"its {os.path.basename(path)} {cause}, so its provider is unknown", "mend that file there")
 
 
 @dataclass(frozen=True, slots=True)
@@ -69,6 +91,54 @@ def read_login_file(*path: str) -> bytes:
     except OSError:
         return b""
     return data if len(data) <= LOGIN_BYTES_MAX else b""
+
+
+def read_settings_file(*parts: str) -> bytes:
+    """Read a file that may choose the agent's provider; returns nothing if it is missing.
+
+    Raises:
+        UnusableSettings: It exists, and cannot be read.
+    """
+    path = os.path.join(*parts)
+    try:
+        with open(path, "rb") as file:
+            data = file.read(LOGIN_BYTES_MAX + 1)
+    except (FileNotFoundError, NotADirectoryError):
+        return b""
+    except OSError as error:
+        raise invalid_settings(path, f"cannot be read ({error.strerror})") from None
+    if len(data) > LOGIN_BYTES_MAX:
+        raise invalid_settings(path, f"is larger than {LOGIN_BYTES_MAX >> 20} MiB")
+    return data
+
+
+def read_json_settings(path: str, parse: Callable[[bytes], Any]) -> dict[str, Any]:
+    """Read such a file with a JSON object, by a function that returns None for invalid text."""
+    data = read_settings_file(path)
+    if not data.removeprefix(BOM_UTF8).strip():
+        return {}
+    settings = parse(data)
+    if not isinstance(settings, dict):
+        raise invalid_settings(path, "is not a valid JSON object in UTF-8")
+    return settings
+
+
+def merged_settings(earlier: Mapping[str, Any], later: Mapping[str, Any]) -> dict[str, Any]:
+    """Merge two files of settings at every depth, as the agents do; the later one wins."""
+    merged = {**earlier, **later}
+    for name, value in later.items():
+        if isinstance(value, dict) and isinstance(earlier.get(name), dict):
+            merged[name] = merged_settings(earlier[name], value)
+    return merged
+
+
+def check_no_other_server(variable: str, environ: Mapping[str, str], usual: str, key: str) -> None:
+    """Raise UnusableSettings if a variable names another server than the usual one; call this if it has no key."""
+    if environ.get(variable, "").rstrip("/") not in ("", usual):
+        raise UnusableSettings(
+            f"{variable} names another server, and tasks send no stored login there",
+            f"set {key} beside it, or unset it",
+        )
 
 
 def key_of(keys: Sequence[tuple[str, str]], address: str, own: Mapping[str, str]) -> dict[str, str]:

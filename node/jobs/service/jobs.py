@@ -36,7 +36,7 @@ from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
 from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
 from node.jobs.state.actions import Action, Ask, Record
-from node.jobs.state.events import Conditions, Ended, Event, Order
+from node.jobs.state.events import Conditions, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
 from node.jobs.steps.budget import needs_agents
 from node.jobs.work.agent_config import left_out_notes

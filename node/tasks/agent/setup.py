@@ -18,7 +18,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Unreachable
 from node.base.agents.catalog import GATE, JOB_AGENTS, PLACES, TASK_AGENTS, task_part
-from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource
+from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Launch
 from node.base.agents.registry import find_agent, get_agent, title_of
 from node.base.config.sandbox_paths import is_below
@@ -151,7 +151,10 @@ def _lack_of_named(context: TaskContext, agent: str, login: str) -> tuple[str, s
         return unknown.reason, unknown.message
     if lack is None or lack[0] == "no_agent" or not task_part(agent).enter:
         return lack
-    known, part, why_not = get_agent(agent), task_part(agent), login_here(context, agent, login).why_not
+    credentials = login_here(context, agent, login)
+    if credentials.remedy:
+        return lack
+    known, part, why_not = get_agent(agent), task_part(agent), credentials.why_not
     folder = login_variables(context, agent, login)[known.folder_variable]
     enter = f"{known.folder_variable}={shlex.quote(folder)} {part.enter}" if folder else part.enter
     remedy = {
@@ -249,7 +252,10 @@ def login_of(agent: str, own: Mapping[str, str], now_ms: int, token_file: str = 
         token_file: File with the stored token of Claude Code; it need not exist.
     """
     home = own.get("HOME", "/")
-    return task_part(agent).login(LoginSource(own, home, usual_folder(agent, own, home), now_ms, token_file))
+    try:
+        return task_part(agent).login(LoginSource(own, home, usual_folder(agent, own, home), now_ms, token_file))
+    except UnusableSettings as unusable:
+        return unusable.login
 
 
 def why_unavailable(
@@ -276,7 +282,10 @@ def why_unavailable(
         return "no_agent", f"{known.title} is not installed on {machine}; there: {known.install}"
     if (part := known.task) is None:
         return "no_agent", f"{known.title} cannot run as a task on {machine}; update hivemesh there"
-    why_not = login_of(agent, own, now_ms, token_file).why_not
+    login = login_of(agent, own, now_ms, token_file)
+    why_not = login.why_not
+    if login.remedy:
+        return "no_login", f"{known.title} on {machine}: {why_not}; {login.remedy}"
     if why_not and not part.enter:
         return "no_login", f"{known.title} on {machine}: {why_not}"
     if why_not == KEYCHAIN:

@@ -10,6 +10,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from node.base.agents.claude.install import COPIES, INDEX, PLAIN_SETTINGS, is_definition
+from node.base.agents.claude.login import MANAGED_FOLDERS
 from node.base.agents.claude.markdown import (
     IGNORED_KEYS,
     has_inline_commands,
@@ -24,7 +25,6 @@ from node.base.messages.agent_config import AgentConfig, ConfigFile
 
 IMPORT_DEPTH_MAX = 5
 """Length of a chain of imports that Claude Code follows."""
-_MANAGED = ("/etc/claude-code", "/Library/Application Support/ClaudeCode")
 _MEMORIES = ("CLAUDE.md", ".claude/CLAUDE.md", "CLAUDE.local.md")
 _FALLBACKS = ("AGENTS.md", ".claude/AGENTS.md")
 """Files that Claude Code reads only in a project without any of its own."""
@@ -62,7 +62,7 @@ def _layers(found: Collector) -> list[_Layer]:
         layers.append(_Layer(found.settings(f"{level}/.claude/settings.json"), level, is_project=True))
     for level in filter(None, (origin.main_top, *origin.levels)):
         layers.append(_Layer(found.settings(f"{level}/.claude/settings.local.json"), origin.start, is_project=True))
-    return layers + [_Layer(found.settings(f"{one}/managed-settings.json"), origin.start) for one in _MANAGED]
+    return layers + [_Layer(found.settings(f"{one}/managed-settings.json"), origin.start) for one in MANAGED_FOLDERS]
 
 
 def _rules(found: Collector, layers: list[_Layer], kind: str) -> list[str]:
@@ -194,7 +194,7 @@ class _Instructions:
     def add_all(self) -> None:
         found, origin = self.found, self.found.origin
         personal = f"{origin.folder}/CLAUDE.md"
-        for folder in (*_MANAGED, origin.folder):
+        for folder in (*MANAGED_FOLDERS, origin.folder):
             self._add(f"{folder}/CLAUDE.md", is_personal=True)
         self._add_rules(f"{origin.folder}/rules", origin.start, is_personal=True)
         folders = [one.rstrip("/") for one in folders_down_to(origin.start)] if origin.top else []

@@ -10,7 +10,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
 
-_CLOUDS = ("BEDROCK", "VERTEX", "FOUNDRY", "MANTLE", "ANTHROPIC_AWS", "GATEWAY")
+CLOUDS = ("BEDROCK", "VERTEX", "FOUNDRY", "MANTLE", "ANTHROPIC_AWS", "ANTHROPIC_GOOGLE_CLOUD", "GATEWAY")
 _CLOUD_ACCOUNTS = ("AWS_PROFILE", "AWS_REGION", "AWS_ACCESS_KEY_ID", "AWS_BEARER_TOKEN_BEDROCK", "CLOUD_ML_REGION")
 _ENDINGS = ("_URL", "_KEY", "_TOKEN", "_HEADERS", "_ID", "_RESOURCE", "_SOCKET", "_PROFILE")
 
@@ -20,7 +20,7 @@ def provider_facts(environ: Mapping[str, str], cwd: str) -> object:
     chosen, home = environ.get("CLAUDE_CONFIG_DIR"), environ.get("HOME", "")
     folder, state = chosen or f"{home}/.claude", read_json(f"{chosen or home}/.claude.json")
     names = [name for name in environ if name.startswith("ANTHROPIC_") and name.endswith(_ENDINGS)]
-    if clouds := [name for cloud in _CLOUDS if environ.get(name := f"CLAUDE_CODE_USE_{cloud}")]:
+    if clouds := [name for cloud in CLOUDS if environ.get(name := f"CLAUDE_CODE_USE_{cloud}")]:
         names += [*clouds, *_CLOUD_ACCOUNTS]
     used = {name: environ[name] for name in (*names, "CLAUDE_CODE_OAUTH_TOKEN") if environ.get(name)}
     # In a terminal it asks once whether to use a key, and keeps the answer by the key's end.

@@ -7,9 +7,9 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
 from node.base.agents.catalog import HOOK, QUESTIONS
-from node.base.agents.claude.login import ADDRESS, KEYS, LOGIN_FILE, claude_settings, find_login
+from node.base.agents.claude.login import ADDRESS, API_SERVER, KEYS, LOGIN_FILE, claude_settings, find_login
 from node.base.agents.claude.output import read_line
-from node.base.agents.credentials import Login, LoginSource, read_login_file
+from node.base.agents.credentials import Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Command, JobPart, Launch
 from node.base.agents.task_events import Event
 
@@ -41,7 +41,7 @@ _PROMPT_SERVER = {
 class _Task(JobPart):
     keys = KEYS
     address = ADDRESS
-    server = "https://api.anthropic.com"
+    server = API_SERVER
     login_file = LOGIN_FILE
     enter = "claude"
     leave = "claude auth logout"
@@ -101,7 +101,10 @@ class _Task(JobPart):
         return bool(login.file or login.env)
 
     def variables_in_settings(self, folder: Path) -> Mapping[str, str]:
-        return claude_settings(read_login_file(str(folder), "settings.json"))[0]
+        try:
+            return claude_settings(str(folder))[0]
+        except UnusableSettings:  # Claude Code ignores such a file too.
+            return {}
 
 
 def _arguments(launch: Launch) -> list[str]:

@@ -6,6 +6,7 @@ import json
 import os
 import re
 import tempfile
+import time
 import tomllib
 from collections.abc import Mapping, Sequence
 from pathlib import Path
@@ -15,9 +16,9 @@ import tomlkit
 import trio
 
 from mesh.base.errors import Unreachable
-from node.base.agents.codex.login import ADDRESS, LOGIN_FILE
+from node.base.agents.codex.login import ADDRESS, LOGIN_FILE, task_login
 from node.base.agents.codex.server import ask_new_server
-from node.base.agents.credentials import Login
+from node.base.agents.credentials import Login, read_login_file
 from node.base.agents.program_run import NO_TOOLS, ProgramRun
 
 _OPTIONS = ("exec", "--json", "--ephemeral", "--skip-git-repo-check", "--sandbox", "read-only", "-")
@@ -47,6 +48,10 @@ async def without_tools(program: ProgramRun, login: Login, folder: Path) -> tupl
     # Without an exec server it has no access to commands and files, whichever tools a later version adds.
     program.env |= {"HOME": str(home), "CODEX_HOME": str(home), "CODEX_EXEC_SERVER_URL": "none"}
     try:
+        if login.remedy:  # This run keeps the user's provider, so it can use a login that tasks cannot.
+            stored = await trio.to_thread.run_sync(read_login_file, str(folder), LOGIN_FILE)
+            login_file, why_not = task_login(stored, time.time_ns() // 1_000_000)
+            login = Login(login_file, why_not=why_not)
         if (provider := await _provider(folder, login)) is None:
             return None
         config = provider | _SETTINGS

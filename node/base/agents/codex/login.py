@@ -14,34 +14,56 @@ from node.base.agents.credentials import (
     RUN_OUT,
     Login,
     LoginSource,
+    UnusableSettings,
+    check_no_other_server,
+    invalid_settings,
     key_of,
     login_file_for_task,
+    merged_settings,
     optional_integer,
     read_login_file,
+    read_settings_file,
     required_text,
 )
+from node.base.agents.parts.plugin import at
 
 LOGIN_FILE = "auth.json"
 KEYS = (("CODEX_API_KEY", "CODEX_API_KEY"), ("OPENAI_API_KEY", "CODEX_API_KEY"))
 ADDRESS = "OPENAI_BASE_URL"
+SERVER = "https://api.openai.com/v1"
+SYSTEM_FOLDER = "/etc/codex"
+_CHATGPT = "https://chatgpt.com/"
 
 
 def find_login(source: LoginSource) -> Login:
-    """Choose among the user's credentials: a key for an own server, then the login, even an expired one, then a key."""
+    """Choose among the user's credentials: a key for an own server, the provider of the settings, the login, even an
+    expired one, and last a key.
+
+    Raises:
+        UnusableSettings: The settings choose a provider that a task cannot use, or cannot be read.
+    """
     key = key_of(KEYS, ADDRESS, source.environ)
-    stored, config = read_login_file(source.folder, LOGIN_FILE), read_login_file(source.folder, "config.toml")
-    provider = codex_provider(config, stored, source.environ)
+    stored = read_login_file(source.folder, LOGIN_FILE)
+    try:
+        config = _read_config(source.folder)
+        provider = _chosen_provider(config, stored, source.environ)
+    except UnusableSettings:
+        if ADDRESS not in key:
+            raise
+        return Login(env=key)
     # An address in the environment comes first, but never gets the key of the provider.
     if provider and (ADDRESS not in key or provider.env["CODEX_API_KEY"] in key.values()):
         return provider
     if ADDRESS in key:
         return Login(env=key)
+    check_no_other_server(ADDRESS, source.environ, SERVER, "OPENAI_API_KEY")
     login_file, why_not = task_login(stored, source.now_ms)
     if login_file or why_not == RUN_OUT:
         return Login(login_file, why_not=why_not)
     if key:
         return Login(env=key)
-    return Login(why_not=KEYRING if uses_keyring(config) else why_not)
+    uses_keyring = config.get("cli_auth_credentials_store") in ("keyring", "auto")
+    return Login(why_not=KEYRING if uses_keyring else why_not)
 
 
 def task_login(data: bytes, now_ms: int) -> tuple[bytes, str]:
@@ -78,33 +100,67 @@ def _token_expiry(token: str) -> int | None:
     return None if until_s is None else until_s * 1000
 
 
-def uses_keyring(data: bytes) -> bool:
-    """Return whether Codex's ``config.toml`` lets it keep its login in the system's keyring."""
-    try:
-        return tomllib.loads(data.decode()).get("cli_auth_credentials_store") in ("keyring", "auto")
-    except (ValueError, RecursionError):
-        return False
+def _read_config(folder: str) -> dict[str, Any]:
+    """Read the system's, the user's and the managed settings, with the profile that they select."""
+    config: dict[str, Any] = {}
+    for path in (f"{SYSTEM_FOLDER}/config.toml", f"{folder}/config.toml", f"{SYSTEM_FOLDER}/managed_config.toml"):
+        try:
+            config = merged_settings(config, tomllib.loads(read_settings_file(path).decode("utf-8-sig")))
+        except (ValueError, RecursionError):
+            raise invalid_settings(path, "is not valid TOML in UTF-8") from None
+    if "profile" not in config:
+        return config
+    profile = at(config, "profiles", config["profile"])
+    if not isinstance(profile, dict):
+        raise invalid_settings("config.toml", "selects a profile that it does not define")
+    return merged_settings(config, profile)
 
 
-def codex_provider(data: bytes, login_file: bytes, own: Mapping[str, str]) -> Login | None:
-    """Read the address, key and model of the provider that Codex's settings select; None without an address or key.
+def _chosen_provider(config: Mapping[str, Any], login_file: bytes, own: Mapping[str, str]) -> Login | None:
+    """Return the address, key and model of the provider that the settings select; None for OpenAI with its login.
 
     Args:
-        data: Content of ``config.toml``; empty if it does not exist.
+        config: Codex's settings.
         login_file: Content of the user's ``auth.json``, or empty.
         own: Environment of the node.
     """
+    name = config.get("model_provider", "openai")
+    built_in = {"base_url": config.get("openai_base_url"), "requires_openai_auth": True}
+    provider = built_in if name == "openai" else at(config, "model_providers", name)
+    chosen = "another server" if name == "openai" else f"the provider {str(name)[:40]}"
+    if not isinstance(provider, dict):
+        raise UnusableSettings(
+            f"its config.toml chooses {chosen}, which tasks cannot use",
+            "define a provider with base_url and env_key under [model_providers] there",
+        )
     try:
-        config = tomllib.loads(data.decode())
-        config |= config.get("profiles", {}).get(config.get("profile"), {})
-        name = config.get("model_provider", "openai")
-        built_in = {"base_url": config.get("openai_base_url"), "requires_openai_auth": True}
-        provider = built_in if name == "openai" else config["model_providers"][name]
+        address = required_text(provider.get("base_url") or SERVER)
+        has_own_key = "env_key" in provider or "experimental_bearer_token" in provider
+        if address.rstrip("/") == SERVER and provider.get("requires_openai_auth") and not has_own_key:
+            _check_usual_chatgpt(config)
+            return None
         key = _provider_key(provider, login_file, own)
-        env = {"CODEX_API_KEY": required_text(key), ADDRESS: required_text(provider["base_url"])}
-        return Login(env=env, model=str(config.get("model", "")))
-    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
-        return None
+    except (ValueError, TypeError, AttributeError):
+        raise invalid_settings("config.toml", "describes the provider in a wrong form") from None
+    if isinstance(key, str) and key:
+        return Login(env={"CODEX_API_KEY": key, ADDRESS: address}, model=str(config.get("model", "")))
+    if "env_key" in provider:
+        remedy = f"start its node with {provider['env_key']}"
+    elif provider.get("requires_openai_auth"):
+        remedy = "start its node with OPENAI_API_KEY, since tasks send no ChatGPT login there"
+    else:
+        remedy = (
+            "give that provider an env_key, and start its node with that variable; any value does if none is needed"
+        )
+    raise UnusableSettings(f"its config.toml chooses {chosen}, for which tasks have no key", remedy)
+
+
+def _check_usual_chatgpt(config: Mapping[str, Any]) -> None:
+    if not config.get("chatgpt_base_url", _CHATGPT).startswith(_CHATGPT):
+        raise UnusableSettings(
+            "its config.toml names another server in chatgpt_base_url, which tasks cannot use",
+            f"start its node with {ADDRESS} and OPENAI_API_KEY of a server that they may use",
+        )
 
 
 def _provider_key(provider: Any, login_file: bytes, own: Mapping[str, str]) -> object:

@@ -8,7 +8,7 @@ import re
 from collections.abc import Callable, Mapping, Sequence
 from typing import TYPE_CHECKING, Any
 
-from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, find_login
+from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, SERVER, find_login
 from node.base.agents.codex.output import read_line
 from node.base.agents.credentials import Login, LoginSource
 from node.base.agents.parts.task import Command, Handler, JobPart, Launch
@@ -24,7 +24,7 @@ if TYPE_CHECKING:
 class _Task(JobPart):
     keys = KEYS
     address = ADDRESS
-    server = "https://api.openai.com/v1"
+    server = SERVER
     login_file = LOGIN_FILE
     enter = "codex login"
     leave = "codex logout"

@@ -7,7 +7,8 @@ from collections.abc import Callable
 from typing import TYPE_CHECKING, Any
 
 from node.base.agents.copilot.output import Reader
-from node.base.agents.credentials import Login, LoginSource, key_of
+from node.base.agents.credentials import Login, LoginSource, UnusableSettings, key_of, read_json_settings
+from node.base.agents.parts.plugin import parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
 from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import Event
@@ -21,6 +22,13 @@ _PROVIDER_KEYS = tuple((name, name) for name in ("COPILOT_PROVIDER_BEARER_TOKEN"
 _PLAIN = re.compile(r"COPILOT_(OFFLINE|PROVIDER_(TYPE|WIRE_API|MODEL_ID|WIRE_MODEL|MAX_\w+_TOKENS))|(COPILOT_)?GH_HOST")
 """Variables that describe the provider, and hold no secret."""
 _UNSUPPORTED = ("COPILOT_PROVIDER_API_KEY_COMMAND", "COPILOT_PROVIDER_HEADERS")
+
+
+def _has_own_providers(source: LoginSource) -> bool:
+    if source.environ.get("COPILOT_PROVIDER_GHES_HOST"):
+        return True
+    path = source.environ.get("COPILOT_PROVIDERS_CONFIG", "").strip() or f"{source.folder}/providers.json"
+    return bool(read_json_settings(path, parse_settings).get("providers"))
 
 
 class _Task(TaskPart):
@@ -38,6 +46,11 @@ class _Task(TaskPart):
             if own.get("COPILOT_PROVIDER_TYPE") == "azure" or any(map(own.get, _UNSUPPORTED)):
                 return Login(why_not=f"tasks cannot use Azure, further headers or a command for the key; {remedy}")
             env = key_of(_PROVIDER_KEYS, self.address, own) or {self.address: own[self.address]}
+        elif _has_own_providers(source):
+            raise UnusableSettings(
+                "its providers.json or COPILOT_PROVIDER_GHES_HOST chooses a provider that tasks cannot use",
+                f"start its node with {self.address} and COPILOT_PROVIDER_API_KEY",
+            )
         elif own.get(_TOKEN):
             env = {_TOKEN: own[_TOKEN]}
         else:

@@ -7,12 +7,22 @@ That is observed and not promised, so a test checks it.
 from __future__ import annotations
 
 import json
+import os
 import re
-from collections.abc import Callable
+from collections.abc import Callable, Mapping
 from typing import TYPE_CHECKING, Any
 
-from node.base.agents.credentials import Login, LoginSource, key_of, read_login_file
+from node.base.agents.credentials import (
+    Login,
+    LoginSource,
+    UnusableSettings,
+    key_of,
+    merged_settings,
+    read_json_settings,
+    read_settings_file,
+)
 from node.base.agents.gemini.output import Reader
+from node.base.agents.parts.plugin import at, parse_settings
 from node.base.agents.parts.task import Command, Launch, TaskPart
 from node.base.agents.registry import plugin_of
 from node.base.agents.task_events import Event
@@ -29,6 +39,29 @@ _SETTINGS = {
     "advanced": {"ignoreLocalEnv": True},
 }
 _ASSIGNMENT = re.compile(r"""^[ \t]*(?:export )?(\w+)[ \t]*=[ \t]*["']?([^\s"'#\0]*)""", re.M)
+_KEY_METHODS = ("", "gemini-api-key", "oauth-personal")
+"""Ways to log in at the server that also takes an API key."""
+SYSTEM_FOLDERS = ("/etc/gemini-cli", "/Library/Application Support/GeminiCli")
+
+
+def _stored_variables(source: LoginSource) -> dict[str, str]:
+    data = read_settings_file(source.folder, ".env")
+    if not data and os.path.isfile(f"{source.home}/.env"):  # A folder of that name is a virtual environment.
+        data = read_settings_file(source.home, ".env")
+    return dict(_ASSIGNMENT.findall(data.decode("utf-8-sig", "replace")))
+
+
+def _chosen_method(folder: str, environ: Mapping[str, str]) -> str:
+    """Return the way in which Gemini CLI logs in; its settings come before the variables."""
+    paths = [f"{system}/system-defaults.json" for system in SYSTEM_FOLDERS]
+    paths += [f"{one}/settings.json" for one in (folder, *SYSTEM_FOLDERS)]
+    settings: dict[str, Any] = {}
+    for path in paths:
+        settings = merged_settings(settings, read_json_settings(path, parse_settings))
+    auth = at(settings, "security", "auth")
+    if method := at(auth, "enforcedType") or at(auth, "selectedType") or settings.get("selectedAuthType"):
+        return str(method)
+    return "vertex-ai" if environ.get("GOOGLE_GENAI_USE_VERTEXAI") == "true" else ""
 
 
 class _Task(TaskPart):
@@ -44,9 +77,16 @@ class _Task(TaskPart):
     own_files = ("tmp/gemini-*",)
 
     def login(self, source: LoginSource) -> Login:
-        data = read_login_file(source.folder, ".env") or read_login_file(source.home, ".env")
-        stored = dict(_ASSIGNMENT.findall(data.decode("utf-8-sig", "replace")))
-        if key := key_of(self.keys, self.address, {**stored, **source.environ}):
+        if self.address in (key := key_of(self.keys, self.address, source.environ)):
+            return Login(env=key)
+        environ = {**_stored_variables(source), **source.environ}
+        key = key_of(self.keys, self.address, environ)
+        if self.address not in key and (method := _chosen_method(source.folder, environ)) not in _KEY_METHODS:
+            raise UnusableSettings(
+                f"its settings choose {method[:40]}, which tasks cannot use",
+                f"put {self.address} and GEMINI_API_KEY of a server that they may use into ~/.gemini/.env there",
+            )
+        if key:
             return Login(env=key)
         return Login(why_not="tasks need an API key; put GEMINI_API_KEY=KEY into ~/.gemini/.env there")
 

@@ -7,12 +7,20 @@ from __future__ import annotations
 
 import os
 import re
+from collections.abc import Iterable, Mapping
 from contextlib import closing, suppress
 from pathlib import Path
 from typing import Any
 
 from mesh.base.errors import MeshError
-from node.base.agents.credentials import Login, LoginSource, read_login_file
+from node.base.agents.credentials import (
+    Login,
+    LoginSource,
+    UnusableSettings,
+    merged_settings,
+    read_json_settings,
+    read_login_file,
+)
 from node.base.agents.parts.plugin import at, parse_json, parse_settings
 from node.base.agents.transcript import mapping
 
@@ -34,18 +42,29 @@ _READ_MS_MAX = 500
 
 
 def find_login(source: LoginSource) -> Login:
-    """Take the provider of the model in the user's settings, or else the first one that has a key or an address."""
-    folder = os.path.join(source.environ.get("XDG_CONFIG_HOME") or f"{source.home}/.config", "opencode")
-    config: dict[str, Any] = {}
-    for name in SETTINGS_FILES:
-        config |= mapping(parse_settings(read_login_file(folder, name)))
-    model, stored = _expanded(config.get("model"), source, folder), _stored_keys(source.folder)
+    """Take the provider of the model in the user's settings, or else the first one that has a key or an address.
+
+    Raises:
+        UnusableSettings: The settings cannot be read, or name an address that a task cannot have.
+    """
+    usual = os.path.join(source.environ.get("XDG_CONFIG_HOME") or f"{source.home}/.config", "opencode")
+    folder = source.environ.get("OPENCODE_CONFIG_DIR") or usual
+    config = _read_config(dict.fromkeys((usual, folder)), source.environ)
+    model = _required(config.get("model"), "model", source, folder)
+    stored = _stored_keys(source.folder)
     described = {name: form for form in _FORMS for name in mapping(config.get(form))}
     chosen = model.partition("/")[0]
     for name in [chosen] if chosen else [*described, *stored, *USUAL_KEYS]:
         form = described.get(name, "provider")
         entry = mapping(at(config, form, name))
-        key, address = (_expanded(at(entry, _FORMS[form], one), source, folder) for one in ("apiKey", "baseURL"))
+        key = _expanded(at(entry, _FORMS[form], "apiKey"), source, folder)
+        address = _required(at(entry, _FORMS[form], "baseURL") or entry.get("api"), "address", source, folder)
+        of_model = at(entry, "models", model.partition("/")[2])
+        if at(of_model, _FORMS[form], "baseURL") or at(of_model, "provider", "api"):
+            raise UnusableSettings(
+                "its settings give the model an address of its own, which tasks cannot use",
+                "make that the baseURL of its provider",
+            )
         variable = str(at(entry, "env", 0) or USUAL_KEYS.get(name, f"{name.upper()}_API_KEY"))
         key = key or stored.get(name) or source.environ.get(variable, "")
         if env := {one: value for one, value in ((KEY, key), (ADDRESS, address)) if value}:
@@ -58,6 +77,30 @@ def find_login(source: LoginSource) -> Login:
             return Login(env=env, model=model, settings=settings)
     whose = f" of the provider {chosen[:40]}" if chosen else ""
     return Login(why_not=f"tasks need an API key{whose}; store one there with `opencode auth login`")
+
+
+def _read_config(folders: Iterable[str], environ: Mapping[str, str]) -> dict[str, Any]:
+    paths = [os.path.join(folder, name) for folder in folders for name in SETTINGS_FILES]
+    if environ.get("OPENCODE_CONFIG"):
+        paths.append(environ["OPENCODE_CONFIG"])
+    config: dict[str, Any] = {}
+    for path in paths:
+        config = merged_settings(config, read_json_settings(path, parse_settings))
+    inline = parse_settings(os.fsencode(environ.get("OPENCODE_CONFIG_CONTENT") or "{}"))
+    if not isinstance(inline, dict):
+        raise UnusableSettings("OPENCODE_CONFIG_CONTENT is not a valid JSON object", "mend that variable")
+    return merged_settings(config, inline)
+
+
+def _required(value: object, what: str, source: LoginSource, folder: str) -> str:
+    """Expand a value that chooses the provider; without it, opencode would take its default."""
+    expanded = _expanded(value, source, folder)
+    if isinstance(value, str) and value and not expanded:
+        raise UnusableSettings(
+            f"its settings take the {what} from a variable or a file that its node lacks",
+            f"write the {what} into opencode.json there, or start its node with that variable",
+        )
+    return expanded
 
 
 def _without_secrets(entry: dict[str, Any]) -> dict[str, Any]:

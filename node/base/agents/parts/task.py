@@ -156,7 +156,11 @@ class TaskPart(ABC):
 
     @abstractmethod
     def login(self, source: LoginSource) -> Login:
-        """Find the credentials of this machine's user, or the reason why a task can have none."""
+        """Find the credentials of this machine's user, or the reason why a task can have none.
+
+        Raises:
+            UnusableSettings: The agent's settings choose a provider that a task cannot use, or cannot be read.
+        """
 
     @abstractmethod
     def launch(self, launch: Launch) -> Command:

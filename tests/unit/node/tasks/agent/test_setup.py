@@ -203,7 +203,7 @@ def test_claude_is_logged_in_by_the_console_or_by_settings(tmp_path: Path, own: 
     assert login_of("claude", own, NOW_MS) == Login(
         env={"ANTHROPIC_AUTH_TOKEN": "t", "ANTHROPIC_BASE_URL": "http://gateway"}
     )
-    put(settings, b"[]")
+    put(settings, b"")
     put(
         Path(own["HOME"], ".claude.json"), json.dumps({"primaryApiKey": "sk-ant-1", "projects": "x" * 300_000}).encode()
     )
@@ -311,9 +311,12 @@ PROVIDER = 'model_provider = "stub"\n[model_providers.stub]\nbase_url = "http://
 def test_the_provider_of_codex_gets_its_own_key_and_no_other(own: dict[str, str], config: str, key: str):
     own |= {"OPENAI_API_KEY": "usual", "STUB_KEY": "special"}
     put(Path(own["HOME"], ".codex/auth.json"), b'{"OPENAI_API_KEY": "stored"}')
-    before = login_of("codex", own, NOW_MS)
     put(Path(own["HOME"], ".codex/config.toml"), f'model = "small"\n{config}'.encode())
     provider = Login(env={"CODEX_API_KEY": key, "OPENAI_BASE_URL": "http://gateway"}, model="small")
-    assert login_of("codex", own, NOW_MS) == (provider if key else before)
+    login = login_of("codex", own, NOW_MS)
+    if key:
+        assert login == provider
+    else:
+        assert (login.file, login.env, "config.toml" in login.why_not) == (b"", {}, True)
     other = Login(env={"CODEX_API_KEY": "usual", "OPENAI_BASE_URL": "http://other"})
     assert login_of("codex", {**own, **other.env}, NOW_MS) == (provider if key == "usual" else other)
