@@ -16,6 +16,7 @@ COLOURS = {
     "your_turn": "33",
     "working": "32",
     "limited": "35",
+    "stopping": "35",
     "stuck": "31",
     "live": "32",
     "gone": "2",

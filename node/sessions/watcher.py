@@ -23,6 +23,7 @@ from node.base.agents.formats import AgentFolders, sessions_of
 from node.base.agents.pricing import PRICES, PriceTable
 from node.base.agents.registry import names_with
 from node.hooks.event import HookEvent
+from node.sessions.processes.commands import SessionCalls, collect_calls
 from node.sessions.processes.openers import Openers
 from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, ProcessLook
@@ -249,6 +250,10 @@ class Watcher:
         """Return the running process of a session, as of the last check."""
         process, life = self._running.processes.get((agent, session)), self.life(agent, session)
         return process if process is not None and process.life.state == life.state == "alive" else None
+
+    def calls_of(self, agent: str, session: str) -> SessionCalls | None:
+        """Return what is needed to find the commands of a running session."""
+        return collect_calls((agent, session), self._listing)
 
     def pids(self) -> list[int]:
         """Return the process ids of running sessions, as of the last check."""

@@ -154,6 +154,8 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         yield from _session_actions(row, terminal, away or unnamed, lacks)
     if row["session"] and row["status"] != "ended":
         yield _stop_or_resume(row)
+        if row.get("stopping") and not row["task"]:  # Its pause may have let the command run on.
+            yield _action("stop", "Stop", None, None)
     if row["session"] and not row["task"] and row["status"] != "ended":
         yield _action("role", "Set the role", "text", away)
     if terminal is not None:

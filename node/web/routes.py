@@ -101,10 +101,10 @@ async def _say_to_session(request: Request) -> object:
         raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
     if row["task"]:
         raise Usage("this is the agent of a task", hint=f"when it has ended, use /api/tasks/{row['task'][:12]}/say")
-    return await request.call(
-        "session.say",
-        {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": request.args["text"]},
-    )
+    args = {"node": row["node"], "agent": row["agent"], "session": row["session"], "text": request.args["text"]}
+    if request.args.get("resume") and "manage" in request.rights:
+        args["resume"] = True
+    return await request.call("session.say", args)
 
 
 async def _message(request: Request) -> object:
@@ -347,7 +347,14 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "The uncommitted changes in a session's work tree.",
             reply="Diff",
         ),
-        post("/api/sessions/{session}/say", "say", _say_to_session, "Send a message to a session.", text, ("text",)),
+        post(
+            "/api/sessions/{session}/say",
+            "say",
+            _say_to_session,
+            "Send a message to a session. With `resume` and the right `manage`, also end the pause of a Stop.",
+            {**text, "resume": bool},
+            ("text",),
+        ),
         get(
             "/api/messages/{message}",
             "read",

@@ -1,7 +1,7 @@
 """Routes that stop and resume agents.
 
-Whoever may deny a call may also pause, since that loses nothing. Cancelling and resuming need the right ``manage``. No
-route takes a reason, because its words would reach the agent.
+Whoever may deny a call may also pause, since that loses nothing. Ending a command, cancelling and resuming need the
+right ``manage``. No route takes a reason, because its words would reach the agent.
 """
 
 from __future__ import annotations
@@ -38,7 +38,17 @@ async def _stop_session(request: Request) -> Outcome:
     for action in row["actions"]:
         if action["do"] == "stop" and action["refused"]:
             raise Refused(action["refused"], reason="agent")
-    return await pause_session(request.call, row)
+    return _with_missing_right(request, await pause_session(request.call, row, now=_is_now(request)))
+
+
+def _is_now(request: Request) -> bool:
+    return bool(request.args.get("now")) and "manage" in request.rights
+
+
+def _with_missing_right(request: Request, outcome: Outcome) -> Outcome:
+    if request.args.get("now") and not _is_now(request) and any(stopped.running for stopped in outcome.stopped):
+        outcome.warnings.append("this device may only pause: it was paired without --manage, so running commands go on")
+    return outcome
 
 
 async def _resume_session(request: Request) -> Outcome:
@@ -47,11 +57,15 @@ async def _resume_session(request: Request) -> Outcome:
 
 async def _stop_task(request: Request) -> Outcome:
     rows = await _listed(request, "task")
-    return await stop_task(request.call, rows[0] if rows else await request.call("task", request.args))
+    task = rows[0] if rows else await request.call("task", request.args)
+    if task.get("kind") == "terminal":  # Cancelling would end it, which needs the right ``terminal``.
+        raise Usage("this is a terminal, not a task", hint=f"use /api/terminals/{task['task']}/kill")
+    return await stop_task(request.call, task)
 
 
 async def _stop_all(request: Request) -> Outcome:
-    return await stop_all(request.call, may_cancel="manage" in request.rights)
+    outcome = await stop_all(request.call, may_cancel="manage" in request.rights, now=_is_now(request))
+    return _with_missing_right(request, outcome)
 
 
 async def _resume_all(request: Request) -> Outcome:
@@ -71,15 +85,25 @@ async def _finished(work: Callable[[Request], Awaitable[Outcome]], request: Requ
 def stop_routes() -> list[Route]:
     """Return their part of the table."""
     table = (
-        ("/api/sessions/{session}/stop", "answer", _stop_session, "Pause a session at its next tool call."),
+        (
+            "/api/sessions/{session}/stop",
+            "answer",
+            _stop_session,
+            "Pause a session at its next tool call. With `now` and `manage`, also end its running command.",
+        ),
         ("/api/sessions/{session}/resume", "manage", _resume_session, "End the pause of a session."),
         ("/api/tasks/{task}/stop", "manage", _stop_task, "Cancel a task of any of your machines, or pause its step."),
         (
             "/api/stop",
             "answer",
             _stop_all,
-            "Hold the fleet and pause all sessions. With `manage`, also cancel the delegated agents.",
+            "Hold the fleet and pause all sessions. With `manage`, also cancel the delegated agents and, with `now`, "
+            "end the running commands.",
         ),
         ("/api/resume", "manage", _resume_all, "End the holds of the fleet and of all sessions."),
     )
-    return [Route("POST", path, right, partial(_finished, work), summary) for path, right, work, summary in table]
+    fields = {_stop_session: {"now": bool}, _stop_all: {"now": bool}}
+    return [
+        Route("POST", path, right, partial(_finished, work), summary, fields.get(work, {}))
+        for path, right, work, summary in table
+    ]

@@ -71,6 +71,7 @@ EVENTS = (
         "session.paused",
         "session.resumed",
         "session.stopped",
+        "session.commands_ended",
         "session.restarted",
         "session.not_restarted",
         "session.checkpoint",

@@ -21,9 +21,14 @@ HELD_REPOSITORIES_MAX = 2
 """Repositories that a hold names, the newest; other machines must know further ones from a session, task or rule."""
 ENDS_MAX = 28
 """Ended holds in one record."""
+COMMANDS_MAX = 6
+"""Commands of a session that a stop names in one list; further ones are counted."""
+COMMAND_BYTES_MAX = 120
+"""Bytes of a command that a stop names; the rest is cut off."""
 
 HoldId = Annotated[bytes, Size(8, 8)]
 Round = Annotated[int, Range(1, ROUND_MAX)]
+Commands = Annotated[tuple[Annotated[str, Size(0, COMMAND_BYTES_MAX)], ...], Count(COMMANDS_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,4 +100,28 @@ class Waiting:
     refused: Annotated[str, Size(0, 512)] = field(default="", metadata=LATER)
 
 
-HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting})
+@dataclass(frozen=True, slots=True)
+class EndCommands:
+    """Order to end the running commands of the paused session ``AGENT:SESSION``."""
+
+    target: Annotated[str, Size(1, TARGET_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class CommandsEnded:
+    """Reply to :class:`EndCommands`; the commands are redacted.
+
+    Attributes:
+        ended: Commands that were seen to end.
+        running: Commands and other calls that go on.
+        background: Commands in the background, which were left alone.
+        refused: Why nothing was tried, or empty.
+    """
+
+    ended: Commands = ()
+    running: Commands = ()
+    background: Commands = ()
+    refused: Annotated[str, Size(0, 512)] = ""
+
+
+HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting, 232: EndCommands, 233: CommandsEnded})

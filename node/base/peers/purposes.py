@@ -93,6 +93,7 @@ PURPOSE_LOOK = Purpose(
 )
 PURPOSE_SPEND = Purpose(220, "spending", READ, at_once=64, failure_words="done", done_words="done")
 PURPOSE_HOLD = Purpose(230, "hold", BRAKE, at_once=16)
+PURPOSE_END_COMMANDS = Purpose(232, "end of commands", SPEAK, at_once=128, serve_s=15)
 PURPOSE_REPORT = Purpose(240, "report", READ, serve_s=10, failure_words="refused", done_words="done")
 PURPOSE_CLOCK = Purpose(245, "clock", serve_s=5)
 # Workers and relays report the end of their updates on it, so its handler checks the role for an offer.

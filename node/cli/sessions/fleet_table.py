@@ -28,7 +28,9 @@ FOLDER_COLUMNS_MAX = 18
 """Width of a folder in the place of a title; of a longer one only the last names are shown."""
 OPEN = "open"
 """Shown for the status ``unknown`` of a terminal in which no agent runs."""
-STATES = (*STATUSES, OPEN, "paused", "stopped", "stale")
+STOPPING = "stopping"
+"""Shown for a paused session that was not yet seen to stand still."""
+STATES = (*STATUSES, OPEN, STOPPING, "paused", "stopped", "stale")
 """Values of ``--state``: the statuses, and the words that a table shows in their place or below them."""
 
 _SCREEN = (
@@ -61,6 +63,7 @@ _PIPE = (
     "TITLE",
     "",
 )
+_PAUSES = ("paused", "stopped")
 _INDENT = "    "
 _DIM, _BOLD, _RED = "2", "1", "31"
 
@@ -123,7 +126,9 @@ def totals_line(rows: Sequence[FleetRow]) -> str:
     """Count the user's sessions by status, and those of other people together."""
     counts = Counter("shared" if "shared_by" in row else status_of(row) for row in rows)
     return ", ".join(
-        f"{counts[status]} {status}" for status in (*STATUSES[:-1], OPEN, STATUSES[-1], "shared") if counts[status]
+        f"{counts[status]} {status}"
+        for status in (*STATUSES[:-1], STOPPING, OPEN, STATUSES[-1], "shared")
+        if counts[status]
     )
 
 
@@ -167,9 +172,18 @@ def addresses(rows: Sequence[FleetRow]) -> list[str]:
 
 def status_of(row: FleetRow) -> str:
     """Return the status that people are shown."""
+    if row.get("stopping"):
+        return STOPPING
+    if row["status"] == "working" and is_paused(row):  # Only a command in the background is left.
+        return "your_turn"
     return (
         OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
     )
+
+
+def is_paused(row: FleetRow) -> bool:
+    """Tell whether the gate denies a session's calls."""
+    return not set(_PAUSES).isdisjoint(row.get("health", ()))
 
 
 def states_of(row: FleetRow) -> list[str]:
@@ -253,7 +267,8 @@ def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
 
 def _details(row: FleetRow, git: str, now_s: float, columns: int, colour: bool) -> Iterator[str]:
     """Yield the lines below a session; a request to the user is wrapped, other texts are cut."""
-    flags = shown((f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else "") + _flags(row))
+    stale = f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else ""
+    flags = shown(stale + _flags(row, _PAUSES if row.get("stopping") else ()))
     news = shown(_news(row, now_s))
     if row["status"] == "needs_you":
         if flags or news:
@@ -274,8 +289,9 @@ def _notes(row: FleetRow) -> str:
     return "".join(f"[{note}] " for note in notes if note)
 
 
-def _flags(row: FleetRow) -> str:
-    return f"[{', '.join(row['health'])}] " if row["health"] else ""
+def _flags(row: FleetRow, without: Sequence[str] = ()) -> str:
+    words = [word for word in row["health"] if word not in without]
+    return f"[{', '.join(words)}] " if words else ""
 
 
 def _news(row: FleetRow, now_s: float) -> str:

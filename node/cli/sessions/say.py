@@ -53,12 +53,30 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
             f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
         )
     args = {key: target.row[key] for key in ("node", "agent", "session")}
+    if _agrees_to_resume(console, target):
+        args["resume"] = True
     found: Any = call(console.home, "session.say", {**args, "text": text}, timeout_s=WAIT_S)
     console.show(found, _print_said)
     return 1 if found["state"] == "dropped" else 0
 
 
+def _agrees_to_resume(console: Console, target: Target) -> bool:
+    """Ask a person whether the message ends the pause of a Stop; that of a script stays queued."""
+    if {"paused", "stopped"}.isdisjoint(target.row["health"]):
+        return False
+    if console.yes or not (console.may_ask() and console.is_typed()):
+        return False
+    if any(action["do"] == "say" and action["refused"] for action in target.row.get("actions", ())):
+        return False
+    status: Any = call(console.home, "hold.status", {"brief": True})
+    if not any(hold["session"] == target.session for hold in status["holds"]):
+        return False
+    return console.ask(shown(f"The {target.label} is stopped. Resume it with this message?"), default=True)
+
+
 def _print_said(console: Console, found: Any) -> None:
+    if found.get("resumed"):
+        console.text("the stop has ended")
     where = (
         f"{'to' if found['state'] in ('handed', 'delivered') else 'for'} {found['agent']} in {found['project']} "
         f"on {found['name']}"

@@ -20,7 +20,7 @@ from node.cli.tui.keys import first_key
 from node.cli.tui.state import Row
 from node.cli.tui.stop_actions import StopActions
 from node.cli.tui.task_actions import TaskActions
-from node.cli.tui.tree import Entry, actions_of, is_task
+from node.cli.tui.tree import Entry, actions_of, halts_of, is_task
 from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", *names_with("terminal"))
@@ -185,6 +185,8 @@ class Actions(TaskActions, StopActions):
                 self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
 
         args = {key: entry.row[key] for key in ("node", "agent", "session")}
+        if halts_of(entry.row):
+            args["resume"] = True
         fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
         form = Form(f"Say to {self._named(entry)}", "send", fields)
         await self._app.ask(
@@ -194,6 +196,8 @@ class Actions(TaskActions, StopActions):
     def _tell_of_message(self, entry: Entry, found: Row) -> None:
         reason = f": {found['reason']}" if found["reason"] else ""
         text = f"{found['state']}: your message to {self._named(entry)}{reason}"
+        if found.get("resumed"):
+            text += "; the stop has ended"
         self._app.tell(text, error=found["state"] == "dropped")
 
     async def _follow_message(self, entry: Entry, message: str, inputs: int) -> None:

@@ -124,7 +124,7 @@ def _status(entry: Entry, now_s: float) -> str:
     word = {"item": entry.status, "ready": "ready", "subagent": entry.status}.get(entry.kind)
     if word is None:
         word = status_of(entry.row) if entry.status == entry.row["status"] else entry.status
-    word = ", ".join([*halts_of(entry.row), in_words(word)])
+    word = ", ".join(dict.fromkeys([*halts_of(entry.row), in_words(word)]))
     return f"{word} {_ago((entry.subagent or entry.row)['since'], now_s)}"
 
 

@@ -44,7 +44,7 @@ KEYS: tuple[Key, ...] = (
     Key("do:allow", "y", "", "allow the request that is shown"),
     Key("do:deny", "N", "", "deny it, with a reason"),
     Key("do:say", "i", "i", "say something to the agent"),
-    Key("do:stop", "Z", "Z", "stop it: pause the session, or cancel the task"),
+    Key("do:stop", "Z", "Z", "stop it: pause and end its command, or cancel the task"),
     Key("do:resume", "C", "C", "resume the paused session"),
     Key("do:compact", "c", "", "compact the conversation"),
     Key("do:show", "m", "m", "read the conversation"),
@@ -132,6 +132,7 @@ STATUS_MEANINGS = {
     "limited": "its quota is used up",
     "your_turn": "its turn has ended",
     "working": "in the middle of a turn",
+    "stopping": "paused, but not yet seen to stand still",
     "unknown": "no agent tells, as in a shell",
     "ended": "its process is gone",
 }

@@ -61,7 +61,7 @@ class Preview:
     async def _read_text(self, entry: Entry) -> None:
         row = entry.row
         mark = [row.get(name) for name in (*CHANGING, "state", "output_bytes")]
-        if mark == self._mark and entry.status != "working":
+        if mark == self._mark and entry.status not in ("working", "stopping"):
             return
         if is_task(entry):
             await self._read_output(row["task"])

@@ -20,6 +20,7 @@ GLYPHS: dict[str, Span] = {
     "limited": ("◔", "magenta"),
     "your_turn": ("◇", "yellow"),
     "working": ("●", "green"),
+    "stopping": ("◐", "magenta"),
     "unknown": ("○", "dim"),
     "ended": ("·", "dim"),
 }

@@ -18,11 +18,11 @@ STEP_S = 180.0
 
 
 class StopActions(Calls):
-    """They do what ``stop``, ``session resume`` and ``fleet release --sessions`` do."""
+    """They do what ``stop --now``, ``session resume`` and ``fleet release --sessions`` do."""
 
     async def _do_stop(self, entry: Entry) -> None:
         if not is_task(entry):
-            self._carry_out("stopping a session", partial(pause_session, row=entry.row))
+            self._carry_out("stopping a session", partial(pause_session, row=entry.row, now=True))
             return
         question = Confirmation("Stop", f"Stop {self._named(entry)}? Its work so far is kept.", "Z")
         await self._app.ask(question, lambda _: self._carry_out("stopping a task", partial(stop_task, row=entry.row)))
@@ -33,10 +33,13 @@ class StopActions(Calls):
     async def stop_all(self) -> None:
         """Ask, then stop every agent of the fleet."""
         text = (
-            "Stop all agents? Sessions pause, and no task starts. "
+            "Stop all agents? Sessions pause, their running commands end, and no task starts. "
             "Delegated agents are cancelled, also other people's on your machines."
         )
-        await self._app.ask(Confirmation("Stop all", text), lambda _: self._carry_out("stopping all agents", stop_all))
+        await self._app.ask(
+            Confirmation("Stop all", text),
+            lambda _: self._carry_out("stopping all agents", partial(stop_all, now=True)),
+        )
 
     async def resume_all(self) -> None:
         """Ask, then end the holds of the fleet and of its sessions."""

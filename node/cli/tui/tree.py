@@ -9,7 +9,7 @@ from datetime import datetime
 from typing import Any, Literal
 
 from node.base.operations.task_command import command_title
-from node.cli.sessions.fleet_table import STATUSES, in_order
+from node.cli.sessions.fleet_table import STATUSES, STOPPING, in_order, status_of
 from node.cli.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 
@@ -158,8 +158,20 @@ def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tu
 
 
 def halts_of(row: Mapping[str, Any]) -> list[str]:
-    """Return the word for a session that is stopped or paused, as a list of at most one."""
+    """Return the word for a session that is stopping, stopped or paused, as a list of at most one."""
+    if row.get("stopping"):
+        return [STOPPING]
     return [word for word in ("stopped", "paused") if word in row.get("health", ())][:1]
+
+
+def status_words(row: Mapping[str, Any]) -> list[str]:
+    """Return a session's status in words, and its pause unless the status says that."""
+    return list(dict.fromkeys([in_words(status_of(row)), *halts_of(row)]))
+
+
+def _listed_status(row: Mapping[str, Any]) -> str:
+    """Return the status that decides a session's glyph and group."""
+    return status_of(row) if halts_of(row) else str(row["status"])
 
 
 def is_task(entry: Entry) -> bool:
@@ -230,7 +242,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
                     key,
                     "session",
                     name_of(row),
-                    "needs_you" if title == NEEDS_YOU else row["status"],
+                    "needs_you" if title == NEEDS_YOU else _listed_status(row),
                     row,
                     group,
                     aside=f"{count} requests · {place}" if (count := len(state.items_of(row))) > 1 else place,
@@ -287,7 +299,8 @@ def _grouped(
         elif (row["status"] == "needs_you" and not row["stale"]) or state.items_of(row):
             group = 0, NEEDS_YOU, ""
         elif view.group == "status":
-            group = 1 + STATUSES.index(row["status"]), in_words(row["status"]), ""
+            status = _listed_status(row)
+            group = 1 + STATUSES.index("working" if status == STOPPING else status), in_words(status), ""
         elif view.group == "machine":
             group = 1 + (row["node"] != state.me["id"]), state.machine_name(row), ""
         else:

@@ -14,13 +14,24 @@ from node.cli.jobs.job_orders import ORDER_S
 from node.cli.jobs.job_text import ENDED
 from node.cli.names.resolve import NAME_HELP, misfit, require
 from node.cli.names.targets import Target
-from node.limits.hold.stop import RESUME_ALL, Ask, Outcome, Stopped, pause_job, pause_session, stop_all, stop_task
+from node.limits.hold.stop import (
+    RESUME_ALL,
+    Ask,
+    Outcome,
+    Stopped,
+    end_commands,
+    pause_job,
+    pause_session,
+    stop_all,
+    stop_task,
+)
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``stop``."""
     parser.add_argument("ids", metavar="NAME", nargs="*", help=NAME_HELP)
     parser.add_argument("--all", action="store_true", help="stop every agent on all your machines, and start no task")
+    parser.add_argument("--now", action="store_true", help="also end the command that a session is running")
     parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
     parser.set_defaults(act=_stop)
 
@@ -29,7 +40,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.all and arguments.ids:
         raise Usage("--all takes no name", hint="hivemesh stop --all")
     if arguments.all:
-        return _stop_all(console, arguments.reason)
+        return _stop_all(console, arguments.reason, now=arguments.now)
     if not arguments.ids:
         raise Usage(
             "stop needs the name of a session, terminal, task or job",
@@ -41,7 +52,7 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
     warnings: list[str] = []
     try:
         for target in targets.values():
-            outcome = _stop_one(console, target, arguments.reason)
+            outcome = _stop_one(console, target, arguments.reason, now=arguments.now)
             stopped += outcome.stopped
             warnings += outcome.warnings
             _print_stopped(console, stopped[-1])
@@ -55,7 +66,27 @@ def _stop(arguments: argparse.Namespace, console: Console) -> int:
         _warn(console, warnings)
     if console.as_json:
         console.json([one.json() for one in stopped])
+    elif not arguments.now:
+        _offer_now(console, stopped, " ".join(target.short_name for target in targets.values()))
     return 0
+
+
+def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
+    """Offer to end the commands that still run; a script is only told how."""
+    busy = [session for session in stopped if session.running]
+    if not busy:
+        return
+    if console.yes or not (console.may_ask() and console.is_typed()):
+        console.note(f"  to end what still runs: hivemesh stop --now {shown(names)}")
+        return
+    if not console.ask("End what still runs now?", default=True):
+        return
+    for session in busy:
+        outcome = _run(console, partial(end_commands, paused=session))
+        for line in outcome.details() or [f"{session.label} on {session.machine}: its command had ended"]:
+            console.text(shown(line))
+        console.flush()
+        _warn(console, outcome.warnings)
 
 
 def _run(console: Console, work: Callable[[Ask], Awaitable[Outcome]]) -> Outcome:
@@ -67,7 +98,7 @@ def _run(console: Console, work: Callable[[Ask], Awaitable[Outcome]]) -> Outcome
     return trio.run(work, ask)
 
 
-def _stop_one(console: Console, target: Target, reason: str | None) -> Outcome:
+def _stop_one(console: Console, target: Target, reason: str | None, *, now: bool) -> Outcome:
     stopped = partial(Stopped, target.kind, target.whole_name, target.label, target.machine)
     if target.kind == "item":
         raise misfit(target, "does not run", f"to refuse it: hivemesh deny {target.short_name}")
@@ -79,7 +110,7 @@ def _stop_one(console: Console, target: Target, reason: str | None) -> Outcome:
         return Outcome([stopped("none")])
     if target.session:
         _require_pausable(target)
-        return _run(console, lambda ask: pause_session(ask, target.row, reason))
+        return _run(console, lambda ask: pause_session(ask, target.row, reason, now=now))
     if not console.ask(shown(f"No agent runs in the {target.label} on {target.machine}. End its processes?")):
         raise Refused("nothing was stopped", reason="needs_yes")
     call(console.home, "terminal.kill", {"terminal": target.id}, timeout_s=None, on_event=console.show_event)
@@ -103,13 +134,15 @@ def _print_stopped(console: Console, stopped: Stopped) -> None:
     if console.as_json:
         return
     console.text(shown(stopped.text()))
+    for line in stopped.details():
+        console.text("  " + shown(line))
     console.flush()
     if stopped.back:
         console.note(f"  to go on: {shown(stopped.back)}")
 
 
-def _stop_all(console: Console, reason: str | None) -> int:
-    outcome = _run(console, lambda ask: stop_all(ask, reason))
+def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
+    outcome = _run(console, lambda ask: stop_all(ask, reason, now=now))
     if console.as_json:
         console.json([one.json() for one in outcome.stopped])
     else:
@@ -117,11 +150,15 @@ def _stop_all(console: Console, reason: str | None) -> int:
             if one.did != "paused":
                 _print_stopped(console, one)
         console.text(outcome.summary)
+        for line in outcome.details():
+            console.text("  " + shown(line))
         console.flush()
         console.note(f"  to go on: {RESUME_ALL}")
         console.note("  a session whose turn has ended then waits for a message")
         console.note("  sessions that you start from now on are not paused")
     _warn(console, outcome.warnings)
+    if not (now or console.as_json):
+        _offer_now(console, outcome.stopped, "--all")
     return 0
 
 

@@ -10,16 +10,17 @@ from mesh.replica.replica import Replica
 from node.base.features import Feature, Node
 from node.base.messages.hold import HOLD_REVISION
 from node.base.operations.operation import Operation
-from node.base.peers.purposes import PURPOSE_HOLD
+from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
 from node.base.peers.record_readers import is_cut_off, make_brake_sealer
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.limits.feature import PAUSES
+from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.handlers import HoldHandlers
 from node.limits.hold.records import HoldRecords
-from node.limits.hold.remote import answer_request
+from node.limits.hold.remote import answer_end_commands, answer_request
 from node.limits.hold.service import Holds
-from node.sessions.feature import FLEET
+from node.sessions.feature import FLEET, SAY, WATCHER
 from node.tasks.feature import TASKS
 
 
@@ -37,7 +38,9 @@ def _open(node: Node, nursery: Supervisor) -> HoldHandlers:
     )
     context.brakes.at_start.append(holds.wait_for_unstored)
     context.brakes.at_offer.append(holds.wait_for_worker)
-    handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions)
+    ender = CommandEnder(node.get(WATCHER), holds)
+    handlers = HoldHandlers(holds, node.get(TASKS), node.get(FLEET).rows, node.get(INBOX).questions, ender)
+    node.get(SAY).end_stop = handlers.end_stop
     node.warnings.append(handlers.warnings)
     nursery.keep_running("holds", _run, node, holds)
     return handlers
@@ -58,9 +61,14 @@ HOLDS: Feature[HoldHandlers] = Feature(
     "holds",
     _open,
     operations=(
-        Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions"}),
+        Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions", "now": "--now"}),
         Operation("hold.off", "off", agents="refused"),
         Operation("hold.status", "status", agents="allowed"),
     ),
-    serves={PURPOSE_HOLD: lambda node, incoming: answer_request(node.get(HOLDS).holds, incoming)},
+    serves={
+        PURPOSE_HOLD: lambda node, incoming: answer_request(node.get(HOLDS).holds, incoming),
+        PURPOSE_END_COMMANDS: lambda node, incoming: answer_end_commands(
+            node.get(HOLDS).holds, node.get(HOLDS).ender, incoming
+        ),
+    },
 )

@@ -12,16 +12,27 @@ from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
-from mesh.base.names import base32, typed_project
+from mesh.base.names import NodeId, base32, typed_project, unbase32
 from mesh.base.ports import Member
 from node.base.agents.registry import names_with
-from node.base.messages.hold import FLEET, MACHINE, PROJECT, REASON_BYTES_MAX, SESSION, TARGET_BYTES_MAX, Hold, HoldEnd
+from node.base.messages.hold import (
+    COMMAND_BYTES_MAX,
+    FLEET,
+    MACHINE,
+    PROJECT,
+    REASON_BYTES_MAX,
+    SESSION,
+    TARGET_BYTES_MAX,
+    Hold,
+    HoldEnd,
+)
 from node.base.operations.call import Call
 from node.base.peers.rights import BRAKE, roles_for
 from node.inbox.sources.questions import NodeQuestions, Proposal
+from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
 from node.limits.hold.records import plain
-from node.limits.hold.remote import count_waiting
+from node.limits.hold.remote import count_waiting, end_commands
 from node.limits.hold.service import SOURCE, Holds, hold_json
 from node.sessions.fleet.filter import FleetRow
 from node.tasks.service import Tasks
@@ -30,6 +41,9 @@ from node.terminals.terminal import PREFIX_CHARS_MIN
 
 CONFIRM_S = 3.0
 """Longest wait for the confirmations of live machines; the others are listed as unheard."""
+STAND_STILL_S = 5.0
+"""Longest wait for the end of a stopped turn, before a message resumes its session."""
+LOOK_S = 0.25
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,10 +58,11 @@ class HoldHandlers:
     tasks: Tasks
     sessions: Callable[[], list[FleetRow]]
     proposals: NodeQuestions
+    ender: CommandEnder
 
     async def on(self, call: Call) -> object:
         """Set a hold, with ``sessions`` also one of each session; returns the status once the live machines have
-        confirmed it.
+        confirmed it. With ``now``, the running commands of these sessions are ended, as ``commands`` reports.
         """
         scope, target = self._scope(call)
         if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
@@ -64,9 +79,39 @@ class HoldHandlers:
             with suppress(Refused):  # There is no room for more; the result shows which sessions are paused.
                 for session in self._pausable_sessions():
                     await self.holds.add(SESSION, session, reason, by_agent=False)
-        if scope != MACHINE:
-            await self._wait_confirmed()
-        return await self._status(call, scope, target) | ({"sessions": True} if call.flag("sessions") else {})
+        commands: dict[str, object] = {}
+        # At the same time, so that a machine that is slow to confirm does not keep a command on another one running.
+        async with trio.open_nursery() as nursery:
+            if call.flag("now"):
+                for row in self._held_sessions(None if call.flag("sessions") else target):
+                    nursery.start_soon(self._end_commands, row, commands)
+            if scope != MACHINE:
+                await self._wait_confirmed()
+        status = await self._status(call, scope, target)
+        if call.flag("sessions"):
+            status["sessions"] = True
+        if call.flag("now"):
+            status["commands"] = commands
+        return status
+
+    def _held_sessions(self, only: str | None) -> list[FleetRow]:
+        """List the running sessions that are on hold, or only the one that is ``AGENT:SESSION``."""
+        held = {hold.target for hold in self.holds.context.store.holds().in_force if hold.scope == SESSION}
+        if only is not None:
+            held &= {only}
+        return [row for row in self.sessions() if _target_of(row) in held and row["status"] != "ended"]
+
+    async def _end_commands(self, row: FleetRow, reports: dict[str, object]) -> None:
+        machine = self.holds.context.directory.member(NodeId(unbase32(row["node"])))
+        if machine is None:
+            return
+        report = await end_commands(self.holds, self.ender, machine, _target_of(row))
+        reports[row["session"]] = {
+            "ended": [plain(command, COMMAND_BYTES_MAX) for command in report.ended],
+            "running": [plain(command, COMMAND_BYTES_MAX) for command in report.running],
+            "background": [plain(command, COMMAND_BYTES_MAX) for command in report.background],
+            "refused": plain(report.refused, 512) or None,
+        }
 
     async def off(self, call: Call) -> object:
         """End the holds that the options name: without any, those of the fleet and of this machine, and if there are
@@ -97,6 +142,22 @@ class HoldHandlers:
         resumed = (await self.holds.resume(resume, self.holds.context.directory.me))[0] or waiting.resumed
         found = await self._status(call, scope, target, waiting.tasks - waiting.freed)
         return found | {"ended": [hold_json(one) for one in named], "starting": waiting.freed, "resumed": resumed}
+
+    async def end_stop(self, agent: str, session: str) -> bool:
+        """End the holds of one session for a message to it, and no other pause; returns whether there were any."""
+        target = f"{agent}:{session}"
+        in_force = self.holds.context.store.holds().in_force
+        ends = [HoldEnd(hold.id, hold.round) for hold in in_force if (hold.scope, hold.target) == (SESSION, target)]
+        if not ends or "member" not in self.holds.context.directory.me.roles:
+            return False
+        # A turn that is resumed before it has ended goes on with its old plan, and gets the message only at its end.
+        for _ in range(round(STAND_STILL_S / LOOK_S)):
+            if not any(_target_of(row) == target and row.get("stopping") for row in self.sessions()):
+                break
+            await trio.sleep(LOOK_S)
+        await self.holds.end(ends)
+        await self._wait_confirmed()
+        return True
 
     async def status(self, call: Call) -> object:
         """Return the holds and the state of each machine; with ``brief`` only the holds, without asking
@@ -245,6 +306,10 @@ class HoldHandlers:
             *found,
             *sorted({f"a task waits: {wait.detail}" for wait in self.tasks.queue.waits() if wait.reason != "hold"}),
         )
+
+
+def _target_of(row: FleetRow) -> str:
+    return f"{row['agent']}:{row['session']}"
 
 
 def _applying(holds: Sequence[Hold], scope: int, target: str) -> list[Hold]:

@@ -1,20 +1,35 @@
-"""Asks the owner's other machines how many tasks wait there because of a hold, and answers them."""
+"""Asks the owner's other machines how many tasks wait there because of a hold, or to end a session's commands, and
+answers them.
+"""
 
 from __future__ import annotations
 
 from collections.abc import Sequence
 
+from mesh.base.errors import MeshError, PeerFault
 from mesh.base.ports import Incoming, Member
-from mesh.base.printable import one_line
-from node.base.messages.hold import HOLD_MESSAGES, MESSAGE_BYTES_MAX, AskWaiting, HoldEnd, Waiting
-from node.base.peers.asking import ask, ask_all
-from node.base.peers.purposes import PURPOSE_HOLD
+from mesh.base.printable import one_line, truncate
+from node.base.messages.hold import (
+    HOLD_MESSAGES,
+    MESSAGE_BYTES_MAX,
+    AskWaiting,
+    CommandsEnded,
+    EndCommands,
+    HoldEnd,
+    Waiting,
+)
+from node.base.peers.asking import ask, ask_all, open_request, why_missing
+from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
+from node.base.peers.rights import SPEAK, may
 from node.base.peers.serving import request_of
+from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.service import Holds
 from node.tasks.state.task import REQUESTED
 
 ASK_S = 2.0
 """Longest wait for an answer, besides the time for a link; a machine that is silent is not counted."""
+END_S = 8.0
+"""Longest wait for the report on a session's commands, besides the time for a link."""
 
 
 async def count_waiting(holds: Holds, ends: Sequence[HoldEnd] = (), resume: str = "") -> Waiting:
@@ -48,3 +63,42 @@ async def answer_request(holds: Holds, incoming: Incoming) -> None:
     waiting = holds.waiting(asked.ends)
     resumed, refused = await holds.resume(asked.resume, holds.context.directory.member(incoming.channel.peer))
     await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed, refused)))
+
+
+async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, target: str) -> CommandsEnded:
+    """Have a session's machine end its running commands; any failure is the result's ``refused``."""
+    me = holds.context.directory.me
+    if machine.node == me.node:
+        return await ender.end(target, me.name)
+    try:
+        async with open_request(
+            holds.context.channels,
+            machine,
+            PURPOSE_END_COMMANDS,
+            HOLD_MESSAGES,
+            EndCommands(target),
+            wait_s=END_S,
+            lack="that can only pause; update hivemesh there",
+            bytes_max=MESSAGE_BYTES_MAX,
+        ) as conversation:
+            reply = await conversation.receive()
+        if not isinstance(reply, CommandsEnded):
+            raise PeerFault(f"{machine.name} sent an invalid reply")
+    except MeshError as error:
+        if why_missing(error) == "refused":
+            return CommandsEnded(refused=f"{me.name} lacks the role member, which that needs")
+        return CommandsEnded(refused=error.message)
+    return reply
+
+
+async def answer_end_commands(holds: Holds, ender: CommandEnder, incoming: Incoming) -> None:
+    """End a session's commands for another machine, if that may control the sessions here."""
+    order = request_of(incoming, HOLD_MESSAGES, EndCommands, bytes_max=MESSAGE_BYTES_MAX)
+    directory = holds.context.directory
+    sender = directory.member(incoming.channel.peer)
+    right = may(SPEAK, directory.me, sender, holds.rights())
+    if right and sender is not None:
+        reply = await ender.end(order.target, sender.name)
+    else:
+        reply = CommandsEnded(refused=truncate(right.message, 512))
+    await incoming.channel.send(HOLD_MESSAGES.encode(reply))

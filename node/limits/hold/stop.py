@@ -8,7 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from shlex import quote
 from typing import Any, Literal
 
@@ -40,6 +40,10 @@ class Stopped:
         back: The command that resumes it.
         requester: Name of the machine that sent a task, if this machine knows it.
         person: The owner of that machine, if it is somebody else's.
+        session: Id of the session that was paused.
+        ended: Its commands that were seen to end.
+        running: Its calls that go on.
+        background: Its commands in the background, which were left alone; None if nobody has looked.
     """
 
     kind: str
@@ -51,6 +55,10 @@ class Stopped:
     title: str | None = None
     requester: str | None = None
     person: str | None = None
+    session: str | None = None
+    ended: Sequence[str] = ()
+    running: Sequence[str] = ()
+    background: Sequence[str] | None = None
 
     def json(self) -> dict[str, object]:
         """Convert it to the JSON object that scripts rely on."""
@@ -62,7 +70,18 @@ class Stopped:
             "back": self.back,
             "requester_name": self.requester,
             "person": self.person,
+            "ended": list(self.ended) if self.session else None,
+            "running": list(self.running) if self.session else None,
+            "background": None if self.background is None else list(self.background),
         }
+
+    def details(self) -> list[str]:
+        """Say what became of a session's commands."""
+        return [
+            *(f"ended: {command}" for command in self.ended),
+            *(f"still running: {command}" for command in self.running),
+            *(f"left in the background: {command}" for command in self.background or ()),
+        ]
 
     def text(self) -> str:
         """Say what was done, and to whose work."""
@@ -93,16 +112,52 @@ class Outcome:
     def lines(self) -> list[str]:
         """Say what was done."""
         if not self.summary:
-            return [one.text() for one in self.stopped]
-        return [self.summary, *(one.text() for one in self.stopped if one.did != "paused")]
+            return [line for stopped in self.stopped for line in (stopped.text(), *stopped.details())]
+        return [self.summary, *self.details(), *(one.text() for one in self.stopped if one.did != "paused")]
+
+    def details(self) -> list[str]:
+        """Say what became of the commands of all sessions."""
+        return [
+            f"{stopped.label} on {stopped.machine}: {line}" for stopped in self.stopped for line in stopped.details()
+        ]
 
 
-async def pause_session(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
-    """Pause the session of a row of ``fleet`` at its next tool call."""
-    held = await ask("hold.on", {"session": row["session"], "reason": reason})
+async def pause_session(ask: Ask, row: Row, reason: str | None = None, *, now: bool = False) -> Outcome:
+    """Pause the session of a row of ``fleet`` at its next tool call; with ``now``, also end its running command."""
+    held = await ask("hold.on", {"session": row["session"], "reason": reason} | _now(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
     back = f"hivemesh session resume {quote(row['session'][:13])}"
-    return Outcome([_paused(row, back)], warnings + await _without_hooks(ask, [row]))
+    outcome = Outcome([_paused(row, back)], warnings + await _without_hooks(ask, [row]))
+    return _with_commands(outcome, held) if now else outcome
+
+
+async def end_commands(ask: Ask, paused: Stopped) -> Outcome:
+    """End the running command of a session that has just been paused."""
+    held = await ask("hold.on", {"session": paused.session, "now": True})
+    return _with_commands(Outcome([paused]), held)
+
+
+def _now(now: bool) -> dict[str, object]:
+    return {"now": True} if now else {}
+
+
+def _with_commands(outcome: Outcome, held: Row) -> Outcome:
+    """Add the reports of ``hold.on`` with ``now``; without a report, what the session's row showed still runs."""
+    if "commands" not in held:
+        outcome.warnings.append("the running node can only pause; restart it: hivemesh down, then hivemesh up -d")
+        return outcome
+    for at, stopped in enumerate(outcome.stopped):
+        report = held["commands"].get(stopped.session)
+        if report is None:
+            continue
+        if report["refused"]:
+            outcome.warnings.append(f"no command was seen to end on {stopped.machine}: {report['refused']}")
+        else:
+            outcome.stopped[at] = replace(
+                stopped, ended=report["ended"], running=report["running"], background=report["background"]
+            )
+    outcome.warnings = list(dict.fromkeys(outcome.warnings))
+    return outcome
 
 
 async def stop_task(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
@@ -126,13 +181,15 @@ async def pause_job(ask: Ask, job: str, step: str | None, machine: str, reason: 
     return Outcome([Stopped("job", job + suffix, f"{noun} {name}", machine, "paused", f"hivemesh job resume {name}")])
 
 
-async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = True) -> Outcome:
+async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = True, now: bool = False) -> Outcome:
     """Hold the fleet, pause its sessions and cancel its delegated agents; a failure at one leaves no other running.
+
+    With ``now``, the running commands of the sessions are ended too.
 
     Raises:
         Refused: The running node cannot pause all sessions.
     """
-    held = await ask("hold.on", {"sessions": True, "reason": reason})
+    held = await ask("hold.on", {"sessions": True, "reason": reason} | _now(now))
     require_sessions(held)
     listed = await ask("fleet", {"own": True, "without_git": True})
     running = [row for row in listed if row["session"] and row["status"] != "ended"]
@@ -150,7 +207,7 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     outcome.stopped += [_paused(row, RESUME_ALL) for row in paused]
     outcome.warnings += _unheard(held["machines"]) + await _without_hooks(ask, paused)
     outcome.summary = f"{_sessions(len(paused))} paused, and no task starts on any of your machines"
-    return outcome
+    return _with_commands(outcome, held) if now else outcome
 
 
 def require_sessions(held: dict[str, Any]) -> None:
@@ -289,7 +346,13 @@ def _last_attempts(tasks: Sequence[Row]) -> dict[str, Row]:
 
 def _paused(row: Row, back: str) -> Stopped:
     kind = "terminal" if row.get("terminal") else "session"
-    return Stopped(kind, row[kind], _label(row), row["name"], "paused", back)
+    paused = Stopped(kind, row[kind], _label(row), row["name"], "paused", back, session=row["session"])
+    doing = row.get("doing")
+    if not doing or row["status"] == "needs_you":
+        return paused
+    if row.get("background"):
+        return replace(paused, background=[doing.removeprefix("in the background: ")])
+    return replace(paused, running=[doing])
 
 
 def _name(row: Row) -> str:

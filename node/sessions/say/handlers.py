@@ -2,8 +2,8 @@
 
 from __future__ import annotations
 
-from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager, closing
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import asdict, dataclass
 from typing import Any
 
@@ -31,31 +31,60 @@ from node.base.peers.serving import serve
 from node.base.storage.databases import open_database
 from node.base.supervisor import open_supervisor
 from node.hooks.server import Hooks
-from node.sessions.delivery.service import Delivery
+from node.sessions.delivery.service import HOOK_START_S, Delivery
 from node.sessions.say.delivery import OUTCOME_S, SayDelivery, check_text, open_say_delivery
 from node.sessions.say.queue import Entry, MessageQueue
 from node.sessions.watcher import Watcher
 
 REPLY_S = OUTCOME_S + 10.0
 """Seconds that another machine has to reply; then it counts as unreachable."""
+LOOK_S = 0.25
 
 Request = wire.Say | wire.ListQueued | wire.DropQueued
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(slots=True)
 class SayHandlers:
-    """Handlers of ``say SESSION``, ``say list`` and ``say drop``."""
+    """Handlers of ``say SESSION``, ``say list`` and ``say drop``.
+
+    Attributes:
+        end_stop: Ends the pause that a Stop has put on an agent's session, and returns whether there was one. Holds
+            set it.
+    """
 
     delivery: SayDelivery
     directory: Directory
     channels: Channels
+    end_stop: Callable[[str, str], Awaitable[bool]] | None = None
 
     async def _say(self, call: Call) -> object:
+        """Send a message; with ``resume`` it also ends the pause of a Stop."""
         text = call.text("text", bytes_max=3 * PROMPT_BYTES_MAX)
         check_text(text)
         member = find_machine(call.text("node", bytes_max=256), self._machines())
         request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text)
-        return (await self._ask(member, request))[0]
+        # The message comes first: a sender who may not write to the session is refused before anything goes on.
+        message = (await self._ask(member, request))[0]
+        if not call.flag("resume"):
+            return message
+        if message["state"] == "dropped" or self.end_stop is None:
+            return message | {"resumed": False}
+        try:
+            is_resumed = await self.end_stop(request.agent, request.session)
+        except MeshError as error:  # Not raised, or the person would send the message again.
+            return message | {"resumed": False, "reason": f"the session stays paused: {error.message}"}
+        if is_resumed:
+            message = await self._latest_state(member, message)
+        return message | {"resumed": is_resumed}
+
+    async def _latest_state(self, member: Member, message: dict[str, Any]) -> dict[str, Any]:
+        """Give a message a moment to reach a session that has just been resumed."""
+        with trio.move_on_after(HOOK_START_S), suppress(MeshError):
+            while message["state"] == "queued":
+                await trio.sleep(LOOK_S)
+                rows = await self._ask(member, wire.ListQueued("", message["message"]))
+                message = next((row for row in rows if row["message"] == message["message"]), message)
+        return message
 
     async def _list(self, call: Call) -> object:
         """List the messages that wait; or one ``message`` in any state, as long as its ``node`` knows it."""

@@ -88,6 +88,21 @@ def answered_at(life: Life, actor: str, asked_ms: int) -> int | None:
     return started_ms if started_ms > asked_ms + HOOK_START_MS else None
 
 
+def open_calls(evidence: Evidence) -> list[HookCall]:
+    """List the calls that a session and its sub-agents wait for; the transcripts have those that no hook reported."""
+    transcripts = {MAIN: evidence.seen} | {sub.id: sub.seen for sub in evidence.subagents}
+    finished = {sub.id for sub in evidence.subagents if sub.ended}
+    calls: list[HookCall] = []
+    for name in dict.fromkeys((*transcripts, *evidence.hooks.actors)):
+        seen = transcripts.get(name, _NO_TRANSCRIPT)
+        actor = evidence.hooks.actors.get(name)
+        if actor is not None and actor.working:
+            calls += [call for call in actor.calls if not _has_ended(call, seen)]
+        elif name not in finished and not seen.turn_over:  # Also after the gate has denied a parallel call.
+            calls += [HookCall(call.call_id, call.tool, call.subject, call.at_ms) for call in seen.open_calls]
+    return calls
+
+
 def _running(evidence: Evidence, now_ms: int) -> Status:
     seen, life, hooks = evidence.seen, evidence.life, evidence.hooks
     subagents = _subagents(evidence, now_ms)

@@ -209,6 +209,11 @@ class HookLog:
             if asked_ms and (at_ms := answered_at(name, asked_ms)) is not None:
                 self._add(Signal(ANSWERED, max(at_ms, self._latest[0].at_ms), name))
 
+    def latest_calls(self) -> list[HookCall]:
+        """List the calls that the gate has let pass among the latest events, whether or not they have ended."""
+        begun = (signal for signal in self._latest if signal.name == "PreToolUse" and not signal.denied)
+        return [HookCall(signal.call_id, signal.tool, signal.text, signal.at_ms) for signal in begun]
+
     def close(self, at_ms: int) -> None:
         """Note that the session's terminal is about to be closed."""
         self._add(Signal(CLOSED, at_ms, MAIN))

@@ -14,13 +14,13 @@ from itertools import chain
 
 from node.base.agents.formats import sessions_of
 from node.base.agents.pricing import PriceTable
-from node.base.agents.transcript import ProcessNote
+from node.base.agents.transcript import Kind, ProcessNote
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
 from node.sessions.status import health_checks
 from node.sessions.status.conflicts_and_unguarded import CONFLICT_MS, FileEdit, GuardCheck, conflicts
 from node.sessions.status.fold import Evidence, answered_at, fold
-from node.sessions.status.hook_state import HookLog, HookState
+from node.sessions.status.hook_state import MAIN, HookLog, HookState
 from node.sessions.status.status_rules import SETTLE_MS, UNKNOWN_MS, Life, Status
 from node.sessions.status.summary import SessionFacts, SessionState, context_pct, newest_first, state_of
 from node.sessions.transcripts.store import Key, StoredSession
@@ -534,7 +534,13 @@ def _facts(session: _Session, status: Status, places: Mapping[str, Workspace], *
         hooks_only=session.used and (stored.sandboxed or not session.written),
         repository=first.repository,
         opened=status.word == "your_turn" and session.is_only_opened,
+        cut_off=status.background and _has_command_of_interrupted_turn(session),
     )
+
+
+def _has_command_of_interrupted_turn(session: _Session) -> bool:
+    seen = session.seen
+    return seen.event == Kind.INTERRUPTED.value and session.life.commands.get(MAIN, -1) >= (seen.turn_ms or 0)
 
 
 def _folders(sessions: Iterable[_Session]) -> set[str]:

@@ -133,6 +133,7 @@ class SessionBody:
         repository: Identity of its repository; empty if it has none, or its machine does not say.
         background: It is ``working`` only because a command runs after its turn.
         opened: It is at ``your_turn`` because it was opened or resumed, and has had no turn since.
+        cut_off: The command in the ``background`` is one of the last turn, which was interrupted.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -169,6 +170,16 @@ class SessionBody:
     repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
     background: bool = field(default=False, metadata=LATER)
     opened: bool = field(default=False, metadata=LATER)
+    cut_off: bool = field(default=False, metadata=LATER)
+
+    @property
+    def is_stopping(self) -> bool:
+        """It is paused, and was not yet seen to stand still."""
+        if "paused" not in self.health and "stopped" not in self.health:
+            return False
+        return (
+            self.cut_off or self.turn_status in ("working", "stuck") or (self.status == "unknown" and bool(self.doing))
+        )
 
     @property
     def turn_status(self) -> str:
@@ -237,6 +248,7 @@ class SessionFacts:
     findings: tuple[Finding, ...] = ()
     repository: str = ""
     opened: bool = False
+    cut_off: bool = False
 
 
 class UsageFields(TypedDict):
@@ -308,6 +320,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         repository=facts.repository,
         background=facts.status.background,
         opened=facts.opened,
+        cut_off=facts.cut_off,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
@@ -505,6 +518,7 @@ def fleet_row(
         **({"findings": [finding_row(one) for one in body.findings]} if body.findings else {}),
         **({"overdue": True} if body.overdue else {}),
         **({"background": True} if body.background else {}),
+        **({"stopping": True} if body.is_stopping else {}),
         **({"opened": True} if body.opened else {}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }

@@ -6,7 +6,6 @@ first.
 
 from __future__ import annotations
 
-import os
 import re
 
 import trio
@@ -14,8 +13,10 @@ import trio
 from hive.redaction.redact import redact
 from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
+from node.base.agents.formats import sessions_of
 from node.base.system.process_table import ProcessTable, process_table
 from node.base.system.processes import descendants
+from node.sessions.processes.commands import command_line
 from node.sessions.watcher import Watcher
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.host import TerminalHost
@@ -32,7 +33,6 @@ NAME_CHARS = 60
 DRAFT = "an unsent draft"
 _COUNTED = re.compile(r"\b[0-9]+ (?:background (?:task|terminal)|shell|monitor|scheduled task|loop)s?\b")
 TRUST = re.compile(r"Yes, I trust|Trust this folder|Do you trust")
-_WRAPPERS = ("bwrap", "sandbox-exec")
 
 
 async def _read_picture(pane: Pane) -> tuple[list[str], int]:
@@ -108,18 +108,7 @@ def find_commands(table: ProcessTable, agent: str, session: str, pid: int, execu
         return []
     part = terminal_part(agent)
     roots = [one for one in (*own, *orphans) if part.is_command(table, one, session, is_orphan=one in orphans)]
-    return [name for one in roots if (name := _command_line(table, one, (*_WRAPPERS, *part.wrappers)))]
-
-
-def _command_line(table: ProcessTable, pid: int, wrappers: tuple[str, ...]) -> str:
-    """Return the command below the shell and the sandbox in which an agent runs it; empty if it has ended."""
-    words = [word for word in table.command(pid)[0] if word]
-    is_wrapper = bool(words) and (
-        os.path.basename(words[0]).startswith(wrappers)
-        or (words[0].endswith("sh") and not {"-c", "-lc"}.isdisjoint(words))
-    )
-    below = (_command_line(table, child, wrappers) for child in table.children(pid)) if is_wrapper else ()
-    return next(filter(None, below), words[-1] if is_wrapper else " ".join(words))
+    return [name for one in roots if (name := command_line(table, one, sessions_of(agent)))]
 
 
 def _quoted(text: str) -> str:

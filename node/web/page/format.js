@@ -58,3 +58,10 @@ export function taskTitle(task) {
   const [label, argv] = shard ? [`(${shard[1]}/${shard[2]}) `, words.slice(4)] : ["", words];
   return (task.job && task.title) || task.prompt || task.title || label + (argv.length === 3 && argv[0] === "sh" && argv[1] === "-c" ? argv[2] : commandLine(argv));
 }
+
+const PAUSES = ["paused", "stopped"];
+export const isPaused = (row) => row.health.some((word) => PAUSES.includes(word));
+/** The status that people are shown. A paused session that stands still is `working` only for a command in the background. */
+export const statusOf = (row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && isPaused(row) ? "your_turn" : row.status);
+/** The words of a session's health, without the pause while "stopping" stands for it. */
+export const healthOf = (row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)));

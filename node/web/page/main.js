@@ -63,8 +63,11 @@ function holdBanner(holds) {
   const running = new Set(state.sessions?.filter((row) => row.status !== "ended").map((row) => row.session));
   const paused = new Set([...holds, ...(state.hold?.paused ?? [])].map((one) => one.session).filter((id) => id && running.has(id)));
   const texts = holds.filter((hold) => hold.scope !== "session").map(holdText);
-  if (paused.size) texts.push(`${counted(paused.size, "session")} paused.`);
-  return texts.length > 0 && h("div.banner.with-button.violet", h("p", h("strong", "On hold"), texts.join(" ")), resumeAllButton());
+  const stopping = state.sessions?.filter((row) => row.stopping && paused.has(row.session)).length ?? 0;
+  const label = texts.length > 0 ? "On hold" : stopping > 0 ? "Stopping" : "Stopped";
+  if (stopping > 0) texts.push(`${counted(stopping, "session")} not yet still.`);
+  if (paused.size > stopping) texts.push(`${counted(paused.size - stopping, "session")} paused.`);
+  return texts.length > 0 && h("div.banner.with-button.violet", h("p", h("strong", label), texts.join(" ")), resumeAllButton());
 }
 
 function banners() {

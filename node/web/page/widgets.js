@@ -25,7 +25,7 @@ const TONES = {
   green: ["working", "running", "starting", "planning", "checking", "live", "approve", "allow"],
   blue: ["your_turn", "done", "mine", "accepted"],
   red: ["stuck", "failed", "lost", "refused", "timed_out", "expelled", "expired", "deny"],
-  violet: ["limited", "suggested", "trial"],
+  violet: ["limited", "stopping", "suggested", "trial"],
 };
 
 export const tone = (word) => Object.keys(TONES).find((name) => TONES[name].includes(word)) ?? "grey";

@@ -114,6 +114,9 @@ class Session(TypedDict):
     background: NotRequired[
         Annotated[bool, "The status is `working` only because a background command is still running."]
     ]
+    stopping: NotRequired[
+        Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]
+    ]
     opened: NotRequired[Annotated[bool, "The session has had no turn since it was opened or resumed."]]
     overdue: NotRequired[
         Annotated[

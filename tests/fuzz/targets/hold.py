@@ -12,6 +12,8 @@ from node.base.messages.hold import (
     HOLD_MESSAGES,
     MESSAGE_BYTES_MAX,
     AskWaiting,
+    CommandsEnded,
+    EndCommands,
     Hold,
     HoldBody,
     HoldEnd,
@@ -57,6 +59,11 @@ HOLD: dict[str, Target] = {
     ),
     "mesh.base.codec.Registry.decode_untrusted holds": Target(
         lambda data: HOLD_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX),
-        (HOLD_MESSAGES.encode(AskWaiting((_END,), "claude:0a1b")), HOLD_MESSAGES.encode(Waiting(2, 1))),
+        (
+            HOLD_MESSAGES.encode(AskWaiting((_END,), "claude:0a1b")),
+            HOLD_MESSAGES.encode(Waiting(2, 1)),
+            HOLD_MESSAGES.encode(EndCommands("claude:0a1b")),
+            HOLD_MESSAGES.encode(CommandsEnded(("make",), (), ("npm run dev",))),
+        ),
     ),
 }

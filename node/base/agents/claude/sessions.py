@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 
 from node.base.agents.claude import transcript
 from node.base.agents.parts.sessions import LeftOut, SessionsPart, Skimming
 from node.base.agents.transcript import Row, TokenUsage
+from node.base.system.process_table import ProcessTable
 
 
 class _Sessions(SessionsPart):
@@ -15,6 +16,7 @@ class _Sessions(SessionsPart):
     sidecar_suffix = transcript.SIDECAR_SUFFIX
     gate_ends_silently = True
     status_folder = "sessions"
+    command_pattern = r"/shell-snapshots/|pwd -P >"
     holds_back = "after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there"
     inbox_dialog_modes = ("bypassPermissions", "plan")
 
@@ -33,6 +35,12 @@ class _Sessions(SessionsPart):
 
     def states_answers(self, *, attended: bool) -> bool:
         return True
+
+    def has_started(self, table: ProcessTable, pid: int, threads: Collection[str], agent_pid: int) -> bool:
+        # Hooks and MCP servers have the id too, but another value of AI_AGENT.
+        return table.variable(pid, "CLAUDE_CODE_SESSION_ID") in threads and table.variable(pid, "AI_AGENT").endswith(
+            "_agent"
+        )
 
     def inbox_line(self, text: str) -> bytes:
         return json.dumps({"type": "user", "message": {"role": "user", "content": text}}).encode() + b"\n"

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING
 
 from node.base.agents.claude.login import LOGIN_FILE
+from node.base.agents.claude.sessions import PART as SESSIONS
 from node.base.agents.parts.task import Command
 from node.base.agents.parts.terminal import Sandbox, Start, TerminalPart
 from node.base.system.process_table import ProcessTable
@@ -18,7 +19,6 @@ if TYPE_CHECKING:
 
 _KEY_END_CHARS = 20
 """Characters at the end of an API key by which Claude Code remembers that its user approved it."""
-_OF_TOOL = re.compile(r"/shell-snapshots/|pwd -P >")
 
 
 class _Terminal(TerminalPart):
@@ -40,7 +40,7 @@ class _Terminal(TerminalPart):
     def is_command(self, table: ProcessTable, pid: int, session: str, *, is_orphan: bool) -> bool:
         if is_orphan:
             return bool(table.variable(pid, "CLAUDECODE")) and not table.name(pid).startswith("claude")
-        return _OF_TOOL.search(" ".join(table.command(pid)[0])) is not None
+        return re.search(SESSIONS.command_pattern, " ".join(table.command(pid)[0])) is not None
 
     def movable(self, folders: Sequence[Path]) -> AgentFolders:
         from node.base.agents.claude.move import ClaudeFolders

@@ -32,7 +32,8 @@ class _Sessions(SessionsPart):
     polls_during_hooks = True
     keeps_open = True
     process_prefix = "codex"
-    command_variable = "CODEX_THREAD_ID"
+    command_variable = owner_variable = "CODEX_THREAD_ID"
+    commands_outlast_calls = True
     helper_prefix = "codex"
     wakes = True
     holds_back = "Codex reads its queue every 10 seconds, but after an interruption only when its next turn ends"

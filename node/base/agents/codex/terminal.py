@@ -21,7 +21,6 @@ class _Terminal(TerminalPart):
     resume_option = "resume"
     transcript = "sessions/*/*/*/rollout-*-{session}.jsonl*"
     takes_hooks = True
-    wrappers = ("codex",)
 
     def arguments(self, start: Start) -> list[str]:
         # Codex's shared server would do the work outside the terminal, or be ended with it.

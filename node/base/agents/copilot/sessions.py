@@ -18,6 +18,8 @@ class _Sessions(SessionsPart):
     starts_with_prompt = True
     keeps_open = True
     process_prefix = "copilot"
+    owner_variable = "COPILOT_AGENT_SESSION_ID"
+    commands_outlast_calls = True
 
     def owner_of(self, parts: Sequence[str]) -> Owner | None:
         return Owner(parts[0]) if len(parts) == 2 and parts[1] == _LOG else None

@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Collection, Sequence
 
 from node.base.agents.parts.sessions import ProcessRole, SessionDatabase, SessionsPart
+from node.base.system.process_table import ProcessTable
 
 _HOOKED = frozenset({"shell", "bash", "write", "edit", "patch", "apply_patch", "read", "grep", "glob", "webfetch"})
 
@@ -16,6 +17,8 @@ class _Sessions(SessionsPart):
     knows_prices = True
     by_folder = True
     process_prefix = "opencode"
+    owner_variable = "OPENCODE_SESSION_ID"  # Version 1 does not set it.
+    detaches_only_commands = True
 
     def database(self) -> SessionDatabase:
         from node.base.agents.opencode import database
@@ -27,6 +30,11 @@ class _Sessions(SessionsPart):
 
     def is_hooked(self, tool: str) -> bool:
         return tool in _HOOKED
+
+    def has_started(self, table: ProcessTable, pid: int, threads: Collection[str], agent_pid: int) -> bool:
+        return super().has_started(table, pid, threads, agent_pid) or (
+            table.variable(pid, "OPENCODE_PID") == str(agent_pid) and not table.variable(pid, self.owner_variable)
+        )
 
     def role_of(self, name: str, arguments: Sequence[str]) -> ProcessRole:
         is_service = "serve" in arguments and "--service" in arguments  # The terminals of version 2 share it.

@@ -9,10 +9,13 @@ from __future__ import annotations
 from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import NamedTuple, Protocol
+from typing import TYPE_CHECKING, NamedTuple, Protocol
 
 from mesh.base.errors import Refused
 from node.base.agents.transcript import Owner, ProcessNote, Row, TokenUsage, ToolCall, ToolResult
+
+if TYPE_CHECKING:
+    from node.base.system.process_table import ProcessTable
 
 STATUS_BYTES_MAX = 64 << 10
 """Bytes of a process's status file; a larger one is ignored."""
@@ -218,6 +221,18 @@ class SessionsPart:
     """Variable in which the agent tells a command the id of its session or sub-agent."""
     helper_prefix = ""
     """Start of the names of child processes that are part of the agent, and not commands."""
+    owner_variable = ""
+    """Like ``command_variable``, but only read to end or name commands. Hooks and MCP servers must not have it."""
+    command_pattern = ""
+    """Regular expression for the arguments of the shell in which the agent runs a command, if it has no variable."""
+    detaches_only_commands = False
+    """Of its children, only commands lead a session of the kernel."""
+    commands_outlast_calls = False
+    """The agent stops waiting for a command after some seconds, and asks for its output with further calls."""
+
+    def has_started(self, table: ProcessTable, pid: int, threads: Collection[str], agent_pid: int) -> bool:
+        """Tell whether a process that has left the agent came of a command of a session or its sub-agents."""
+        return bool(self.owner_variable) and table.variable(pid, self.owner_variable) in threads
 
     def parse_status(self, data: bytes) -> ProcessNote | None:
         """Parse a file of ``status_folder``; None if it is not valid."""

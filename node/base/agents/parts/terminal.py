@@ -81,8 +81,6 @@ class TerminalPart(ABC):
     """It takes hooks on its command line, and has :meth:`in_sandbox`. Any other agent needs its installed plugin."""
     hooks_option: str = ""
     """Option by which a user would replace those hooks."""
-    wrappers: tuple[str, ...] = ()
-    """Beginnings of the names of the programs below which it runs a command."""
 
     @abstractmethod
     def arguments(self, start: Start) -> list[str]:

@@ -21,7 +21,7 @@ from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import CLOSE_KEYS, MOVE_KEYS, SEARCH_KEYS, Act, Pane
-from node.cli.tui.tree import halts_of, in_words, name_of, seconds
+from node.cli.tui.tree import name_of, seconds, status_words
 
 READ_S_MIN = 1.0
 """Shortest time between two readings of the conversation."""
@@ -249,11 +249,7 @@ class ConversationPane(Pane):
         """Show the conversation."""
         row = self.subject
         where = " · ".join(
-            [
-                f"{row['agent']} on {row['name']}",
-                *filter(None, [in_words(row.get("status") or ""), *halts_of(row)]),
-                *figures(row),
-            ]
+            [f"{row['agent']} on {row['name']}", *(status_words(row) if row.get("status") else ()), *figures(row)]
         )
         name = f"sub-agent {self._subagent[:8]}" if self._subagent else name_of(row)
         self.set_title(cut(name, max(24, self.size.width - len(where) - 4)), where)

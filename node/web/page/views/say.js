@@ -2,7 +2,7 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { link } from "../format.js";
+import { isPaused, link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, may } from "../state.js";
 import { action, draft, field, form, openAfter, problem, refusal } from "../widgets.js";
@@ -24,7 +24,7 @@ export function outcome(sent) {
 /** The agent behind a row of "sessions" or "tasks". `refused` is the reason against a message, "" if there is none, null if it cannot get any. */
 export function recipient(kind, id, row) {
   async function send(text) {
-    const request = post(path(kind, id, "say"), { text });
+    const request = post(path(kind, id, "say"), kind === "sessions" && isPaused(row) ? { text, resume: true } : { text });
     if (kind === "tasks") return openAfter(request, ({ task }) => link("tasks", task)).then(() => "");
     const sent = await request;
     if (sent.state === "dropped") throw new Error(outcome(sent));

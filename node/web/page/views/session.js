@@ -2,7 +2,7 @@
 
 import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
-import { age, clock, compact, dollars, link, sessionLink, sessionTitle } from "../format.js";
+import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
 import { may } from "../state.js";
 import { action, badge, button, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
@@ -67,7 +67,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   const hasTerminal = Boolean(row.terminal) && may("terminal");
   const shown = part === "diff" ? part : hasTerminal && (part === "terminal" || !row.session) ? "terminal" : "conversation";
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
-  const top = h("div.tools", badge(row.status === "unknown" && !row.session ? "open" : row.status), row.health.map((word) => badge(word, "red")), meta(age(row.since)),
+  const top = h("div.tools", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(age(row.since)),
     (hasDiff || (hasTerminal && row.session)) &&
       tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
     stopButtons(row),

@@ -2,7 +2,7 @@
 
 import { get, path } from "../api.js";
 import { h } from "../dom.js";
-import { age, dollars, sessionId, sessionLink, sessionTitle, words } from "../format.js";
+import { age, dollars, healthOf, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
 import { away, may, redraw, state, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
@@ -11,7 +11,7 @@ import { listed, request } from "./inbox.js";
 import { readyRows, waitingRow } from "./ready.js";
 import { stopAllButton } from "./stop.js";
 
-const ORDER = ["needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended"];
+const ORDER = ["needs_you", "stuck", "limited", "your_turn", "stopping", "working", "unknown", "ended"];
 const REQUESTS_SHOWN = 2;
 const NO_ALARM = ["stuck", "no_growth", "tool_or_permission"];
 const wide = matchMedia("(width >= 1200px)");
@@ -23,10 +23,10 @@ let withEnded = false;
 
 wide.addEventListener("change", redraw);
 
-const rank = (row) => (ORDER.includes(row.status) ? ORDER.indexOf(row.status) : ORDER.indexOf("unknown"));
+const rank = (row) => (ORDER.includes(statusOf(row)) ? ORDER.indexOf(statusOf(row)) : ORDER.indexOf("unknown"));
 // A row moves only when its status changes. Of those that need you the oldest is first, else the newest.
 const inOrder = (a, b) => rank(a) - rank(b) || (rank(a) ? -1 : 1) * ((Date.parse(a.since) || 0) - (Date.parse(b.since) || 0));
-const texts = (row) => [sessionTitle(row), row.name, row.project, row.branch, row.agent, words(row.status), row.cwd, sessionId(row), row.waiting_for, row.doing];
+const texts = (row) => [sessionTitle(row), row.name, row.project, row.branch, row.agent, words(statusOf(row)), row.cwd, sessionId(row), row.waiting_for, row.doing];
 
 function contextMeter(percent) {
   const label = `${Math.round(percent)}% of its context is used`;
@@ -37,9 +37,9 @@ function sessionRow(row, chosen) {
   const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
-      dot(row.stale ? "" : row.status),
+      dot(row.stale ? "" : statusOf(row)),
       h("span.what",
-        h("span.title", h("span.line", sessionTitle(row)), row.stale && badge("machine away"), row.health.filter((word) => !NO_ALARM.includes(word)).slice(0, 2).map((word) => badge(word, "red"))),
+        h("span.title", h("span.line", sessionTitle(row)), row.stale && badge("machine away"), healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2).map((word) => badge(word, "red"))),
         meta(row.role, row.project, row.branch, says)),
       h("span.machine.line", row.name),
       h("span.extra.dim.line", row.agent),
@@ -73,7 +73,7 @@ function waiting() {
 }
 
 function tally(rows) {
-  const count = (status) => rows.filter((row) => row.status === status && !row.stale).length;
+  const count = (status) => rows.filter((row) => statusOf(row) === status && !row.stale).length;
   const counts = [["needs_you", waitingCount(), "waiting"], ["your_turn", count("your_turn"), "your turn"], ["working", count("working"), "working"]];
   return h("p.tally", counts.map(([status, number, label]) => h("span", dot(number ? status : ""), h("b", number), label)));
 }

@@ -6,6 +6,7 @@ import { may, redraw, state } from "../state.js";
 import { action, button, icon, problem } from "../widgets.js";
 
 const KEYS = { stop: "Z", resume: "C" };
+const NOW = { now: true };
 /** The name of the request whose outcome is shown. */
 let shown = null;
 let wasHeld = false;
@@ -13,12 +14,12 @@ let wasHeld = false;
 addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
 // A device without the right gets the button too, since the node's refusal says how to give it.
-function control(label, url, question, props) {
+function control(label, url, question, props, body) {
   const acting = action(url);
   function press() {
     if (question && !confirm(question)) return;
     shown = url;
-    acting.run(() => post(url));
+    acting.run(() => post(url, body));
   }
   return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });
 }
@@ -27,7 +28,7 @@ function control(label, url, question, props) {
 const noResume = () => `This device cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
 
 function questionBefore(one, row) {
-  if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? ${noResume()}`;
+  if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command goes on. ${noResume()}`;
   if (one.needs !== "confirm") return null;
   return row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
 }
@@ -39,12 +40,14 @@ export function stopButtons(row) {
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
   const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
   return actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
-    control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] }));
+    control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] },
+      one.do === "stop" && !row.task ? NOW : {}));
 }
 
 export function stopAllButton() {
   const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this device may not cancel them. ${noResume()}`;
-  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, and no task starts. Delegated agents ${tasks}`, { class: "danger", "data-key": "E" });
+  const commands = may("manage") ? "end" : "go on";
+  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, their running commands ${commands}, and no task starts. Delegated agents ${tasks}`, { class: "danger", "data-key": "E" }, NOW);
 }
 
 export const resumeAllButton = () =>

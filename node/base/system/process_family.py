@@ -1,0 +1,81 @@
+"""Ends processes together with all that they have started, and sees that they are gone."""
+
+from __future__ import annotations
+
+import os
+import signal
+from collections.abc import Container
+
+import trio
+
+from node.base.operations.caller import ProcessKey
+from node.base.system.processes import parents, send_signal, state_and_start
+
+TERM_S = 1.5
+"""Time in which the processes can clean up after SIGTERM; then they are killed."""
+KILL_S = 1.0
+"""Longest wait for killed processes to disappear."""
+LOOK_S = 0.1
+
+
+def is_running(process: ProcessKey) -> bool:
+    """Tell whether a process still runs; a later one with its id does not count."""
+    state, start_ticks = state_and_start(process.pid)
+    return state not in (b"", b"Z", b"X") and start_ticks == process.start_ticks
+
+
+def session_leader(pid: int) -> int:
+    """Return the leader of a process's session, in the kernel's sense; 0 if the process has ended."""
+    try:
+        return os.getsid(pid)
+    except OSError:
+        return 0
+
+
+class ProcessFamily:
+    """A process, its descendants, and the orphans that remain in the sessions that any of these lead."""
+
+    def __init__(self, root: ProcessKey) -> None:
+        self._known = {root}
+
+    def find_members(self) -> list[ProcessKey]:
+        """List the running members, oldest first; blocks for some milliseconds."""
+        members = {process.pid: process for process in self._known if is_running(process)}
+        # The id of a session cannot be reused while it has a process, so only those of running members are safe.
+        leaders = {session_leader(pid) for pid in members} & {process.pid for process in self._known}
+        parent_of = parents() if members else {}
+        parent_of.pop(os.getpid(), None)
+        joining = [pid for pid in parent_of if session_leader(pid) in leaders]
+        while True:
+            for pid in joining:
+                members.setdefault(pid, ProcessKey(pid, state_and_start(pid)[1]))
+            joining = [pid for pid, parent in parent_of.items() if parent in members and pid not in members]
+            if not joining:
+                break
+        self._known.update(members.values())
+        return sorted(filter(is_running, members.values()), key=lambda process: (process.start_ticks, process.pid))
+
+    async def end(self, wrappers: Container[int] = ()) -> bool:
+        """Send SIGTERM, later SIGKILL; returns whether all members are gone.
+
+        Args:
+            wrappers: Processes that get no SIGTERM, because their end would kill the others before those clean up.
+        """
+        # Oldest first, so that no shell goes on to its next command when its child ends.
+        for process in await trio.to_thread.run_sync(self.find_members):
+            if process.pid not in wrappers:
+                _send(process, signal.SIGTERM)
+        kill_s = trio.current_time() + TERM_S
+        while members := await trio.to_thread.run_sync(self.find_members):
+            if trio.current_time() >= kill_s + KILL_S:
+                return False
+            if trio.current_time() >= kill_s:
+                for process in members:
+                    _send(process, signal.SIGKILL)
+            await trio.sleep(LOOK_S)
+        return True
+
+
+def _send(process: ProcessKey, number: int) -> None:
+    if is_running(process):
+        send_signal(process.pid, number)
