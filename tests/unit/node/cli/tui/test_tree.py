@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
 from node.base.config.settings import setting_of
-from node.cli.sessions.fleet_table import STATUSES, pipe_lines
+from node.cli.sessions.fleet_table import STATUSES, STOPPING, pipe_lines
 from node.cli.tui import keys
 from node.cli.tui.actions import Actions
 from node.cli.tui.alerts import Alerts
@@ -64,7 +64,7 @@ def test_the_list_by_project_and_machine_with_who_needs_you_first():
         "● pytest -q mini 1m",
         "✗ make lint mini 20s",
     ]
-    assert len({glyph for glyph, _ in GLYPHS.values()}) == len(STATUSES)
+    assert len({glyph for glyph, _ in GLYPHS.values()}) == len((*STATUSES, STOPPING))
 
 
 def test_a_session_keeps_its_number_wherever_it_moves_and_a_free_one_is_given_again():
