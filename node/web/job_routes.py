@@ -8,8 +8,6 @@ from mesh.base.errors import Usage
 from node.web.route import Request, Route
 from node.web.start_arguments import START_FIELDS, start_arguments
 
-CHECK_WAIT_S = 45
-"""Time for which one request waits for the check of a merge; the next one finds the same check."""
 _ORDERS = {
     "approve": ("Approve a plan; `digest` is the hash of the version that you read.", ("digest",)),
     "reject": ("Reject the plan that awaits approval.", ()),
@@ -35,10 +33,6 @@ async def _passed(operation: str, request: Request) -> object:
 
 async def _order(verb: str, request: Request) -> object:
     return await request.call("job.order", {**request.args, "verb": verb})
-
-
-async def _accept(request: Request) -> object:
-    return await request.call("job.accept", {**request.args, "wait_s": CHECK_WAIT_S})
 
 
 async def _start(request: Request) -> object:
@@ -106,9 +100,10 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/accept",
             "always",
-            _accept,
+            partial(_passed, "job.accept"),
             "Merge a ready job into its branch.",
-            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool},
+            {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "wait_s": int},
+            is_long=True,
         ),
         post(
             f"{one}/discard",

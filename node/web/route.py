@@ -79,6 +79,7 @@ class Route:
         required: Fields that must be given.
         reply: Name of the reply's schema in ``node.web.openapi``, with ``[]`` for a list of such.
         is_typed: It is a POST for each key, so its caller is looked up once for each connection, as for a GET.
+        is_long: It waits for work that has a time limit of its own, so that of a request does not apply.
     """
 
     method: str
@@ -91,3 +92,4 @@ class Route:
     reply: str = "Object"
     status: int = 200
     is_typed: bool = False
+    is_long: bool = False

@@ -7,6 +7,7 @@ process, behind the token.
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass
 from functools import partial
@@ -50,7 +51,7 @@ HEADERS = {
     "cache-control": "no-store",
 }
 HANDLER_S = 300.0
-"""Seconds in which a request must be answered, streams apart; then it is cancelled."""
+"""Seconds in which a request must be answered, streams and long routes apart; then it is cancelled."""
 STREAMS_MAX = 128
 """Streams of events that are open at one time; a further one is refused."""
 STREAMS_OF_LINK_MAX = 8
@@ -346,7 +347,7 @@ async def _arguments(route: Route, in_path: dict[str, str]) -> dict[str, Any]:
 async def _view(route: Route, run: _Run, /, **in_path: str) -> quart.Response:
     scope: Any = quart.request.scope
     try:
-        with trio.move_on_after(HANDLER_S):
+        with trio.move_on_after(math.inf if route.is_long else HANDLER_S):
             return _reply(route.status, await run(route, scope["exchange"], in_path))
     except MeshError as error:
         return _error(401 if isinstance(error, _Unauthorized) else outside(error).http_status, error)

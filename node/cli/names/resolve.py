@@ -114,6 +114,21 @@ def session_named(console: Console, text: str, *, or_terminal: bool = False) -> 
     return target.id if or_terminal and target.kind == "terminal" else str(target.session)
 
 
+def prefer_own_shell(console: Console, text: str, target: Target) -> Target:
+    """Return this machine's ended shell terminal if it has the same name as the running terminal that was found."""
+    if not target.has_name(text):
+        return target
+    # The operation takes a terminal of this machine before one of another.
+    task = _readable_task(console, text)
+    if task.get("kind") != "terminal" or task["task"] == target.id:
+        return target
+    own = resolve(console, task["task"])
+    if own is None or own.row.get("agent") != "shell":
+        return target
+    console.note(shown(f"{text[:40]!r} matches several things; taking the {own.label} on {own.machine}"))
+    return own
+
+
 def misfit(target: Target, fact: str, command: str) -> Usage:
     """Make the error of a verb that does not fit a thing: what the thing is, and the command that fits."""
     return Usage(f"{target.label} {fact}", hint=command)

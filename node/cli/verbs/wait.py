@@ -11,7 +11,7 @@ from contextlib import contextmanager
 from mesh.base.errors import NOT_FOUND, MeshError, NotRunning, Usage
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
-from node.cli.names.resolve import misfit, resolve
+from node.cli.names.resolve import misfit, prefer_own_shell, resolve
 from node.cli.tasks.follow import FINAL, RESTART_LOOK_S, RESTART_S, end, follow
 from node.cli.tasks.run import live_argument
 from node.cli.tasks.task_id import add_task_id, task_id
@@ -88,6 +88,8 @@ def _wait_for_any(named: str, console: Console) -> int:
             reason=NOT_FOUND,
             hint="see hivemesh task list --all, hivemesh fleet --all, hivemesh job list",
         )
+    # A script that opens a shell and then waits for it means that shell, even if it has ended in between.
+    target = prefer_own_shell(console, named, target)
     if target.kind == "item":
         raise misfit(target, "waits for you", f"hivemesh show {target.short_name}")
     if target.kind == "job":

@@ -65,6 +65,20 @@ def test_a_shell_is_shown_read_waited_for_and_ended_only_after_a_yes(fleet: Flee
     assert [len(laptop.ask("terminal", "list", *more)) for more in ((), ("--all",), ("--state", "ended"))] == [0, 1, 1]
 
 
+@needs_tmux
+def test_wait_means_the_ended_shell_of_this_machine_before_a_running_one_of_another(fleet: Fleet) -> None:
+    _, mini, tower = fleet.nodes
+    own = new(tower, "--agent", "shell", "--name", "release")
+    other = new(mini, "--agent", "shell", "--name", "release")
+    enter(tower, own, "exit 7")
+    until("it has ended", lambda: row_of(tower, own)["status"] == "ended")
+    until("the other is listed", lambda: other in [row["terminal"] for row in fleet.call("fleet", tower, own=True)])
+    assert tower.ask("wait", "release", "--timeout", "30s", code=7)["task"] == own
+    assert tower.fault("wait", "mini:release", "--timeout", "1s", code=124)["kind"] == "timeout"
+    assert tower.ask("show", "release")["state"]["terminal"] == other
+    mini.run("terminal", "kill", other)
+
+
 def test_a_delegated_agent_at_work_gets_mail_and_is_stopped_from_a_third_machine(fleet: Fleet) -> None:
     laptop, _, tower = fleet.nodes
     task = delegate(fleet, "third")

@@ -82,7 +82,7 @@ def test_a_job_is_read_and_steered_over_http_and_counted_in_the_metrics(fleet: F
     assert [page.request("POST", f"{url}/{verb}", {}).status for verb in ("approve", "accept")] == [400, 403]
     page.post(f"{url}/override", step="verify", text="it is fine")
     fleet.wait(job, "ready")
-    assert page.post(f"{url}/accept")["state"] == "accepted"
+    assert page.post(f"{url}/accept", wait_s=45)["state"] == "accepted"
     assert (fleet.shop.with_name("http") / "out.txt").read_text() == "built\nmore\n"
 
 

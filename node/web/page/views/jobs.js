@@ -32,7 +32,10 @@ function jobRow(job, chosen) {
       h("span.dim.number", age(job.created))));
 }
 
-/** One request waits only so long for the check of a merge, and the next one finds the same check. */
+/** Seconds that one Accept waits for the check of a merge. A proxy may end a longer request. */
+const CHECK_WAIT_S = 45;
+
+/** The next request finds the same check. */
 const patiently = (url, body) => post(url, body).catch((error) => (error.reason === "checking" ? patiently(url, body) : Promise.reject(Object.assign(error, { body }))));
 
 /** The outcome of Accept: its warnings, or its refusal with the ways on. */
@@ -69,7 +72,7 @@ function controls(job, step) {
   const press = (one) => {
     const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
-    send(one.do, one.do === "accept" ? {} : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
+    send(one.do, one.do === "accept" ? { wait_s: CHECK_WAIT_S } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
   };
   const kinds = { accept: "primary", cancel: "danger", discard: "danger" };
   return [
