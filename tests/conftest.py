@@ -8,9 +8,11 @@ import gc
 import logging
 import os
 import random
+import shutil
 import signal
 import subprocess
 import sys
+import tempfile
 from collections import Counter
 from collections.abc import Generator, Iterator
 from pathlib import Path
@@ -22,21 +24,15 @@ from hypothesis.internal.conjecture import providers
 from tests import effort, once  # noqa: F401 (the workers inherit its folder)
 from tests.fakes.plain_machine import hide_settings
 from tests.process import preloaded
-from tests.shards.plugin import record
+from tests.queue.durations import read_slow_tests
+from tests.queue.plugin import record
+from tests.queue.result import file_of
+from tests.queue.rooms import ROOT, rooms_of
+from tests.queue.runs import FOLDERS, RUNS, folder_of, list_files
 
-pytest_plugins = ["tests.shards.plugin"]
+pytest_plugins = ["tests.queue.plugin", "tests.queue.durations"]
 
-TESTS = Path(__file__).parent
-
-RUNS = {
-    "soak": ("soak",),
-    "full": ("manual", "sim", "released", "lan", "browser", "process", "fuzz", "homes", "integration", "contract"),
-    "quick": ("journeys", "features", "house", "unit"),
-}
-"""The folders that each run adds to the runs below it.
-
-Workers take them in this order, long files first, so that no worker is left alone with one at the end.
-"""
+OWN_BASETEMP = pytest.StashKey[bool]()
 
 ALLOWED_SKIPS = (
     "rustup is not installed in a home",
@@ -120,7 +116,8 @@ def bugs() -> Iterator[list[BaseException]]:
 def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--full", action="store_true", help="also run every other test that asserts behaviour")
     parser.addoption("--soak", action="store_true", help="as --full, with tests/soak and more examples and seeds")
-    parser.addoption("--rest", action="store_true", help="with --full or --soak: leave out the quick run's folders")
+    parser.addoption("--rest", action="store_true", help="with --full or --soak: leave out the quick run's tests")
+    parser.addoption("--all-releases", action="store_true", help="not only the oldest and the newest released version")
     parser.addoption("--room", help="only the tests of one room of node/, or of mesh, hive or query")
     parser.addoption(
         "--agents",
@@ -130,18 +127,35 @@ def pytest_addoption(parser: pytest.Parser) -> None:
 
 
 def _chosen_paths(options: argparse.Namespace) -> list[str]:
-    """List the folders of the run that the flags choose, or a room's parts of them."""
-    is_chosen = {"soak": options.soak, "full": options.full or options.soak, "quick": not options.rest}
-    patterns = [folder for run, folders in RUNS.items() if is_chosen[run] for folder in folders]
-    if room := options.room:
-        patterns = [f"{folder}/{part}" for folder in patterns for part in (room, f"node/{room}", f"test_{room}*.py")]
-    if not (paths := [str(path) for pattern in patterns for path in sorted(TESTS.glob(pattern))]):
+    """List the folders of the run that the flags choose, or a room's files in them."""
+    folders = list(RUNS["quick"])
+    if options.record_durations:
+        folders = ["unit"]
+    elif options.soak:
+        folders = FOLDERS
+    elif options.full:
+        folders = [*RUNS["full"], *folders]
+    paths = [f"tests/{folder}" for folder in folders]
+    if options.room:
+        paths = [file for file in list_files(folders) if options.room in rooms_of(file)]
+    if not paths:
         raise pytest.UsageError("these flags choose no tests; see docs/internals/testing.md")
-    return paths
+    return [str(ROOT / path) for path in paths]
 
 
+def _shorten_temporary_folder(config: pytest.Config) -> None:
+    """Keep the paths of sockets within the 104 bytes of macOS, whose usual temporary folder takes half of them."""
+    if config.option.basetemp or not os.access("/tmp", os.W_OK):
+        return
+    config.option.basetemp = tempfile.mkdtemp(prefix="hm", dir="/tmp")
+    config.stash[OWN_BASETEMP] = True
+
+
+@pytest.hookimpl(tryfirst=True)  # pytest's own hook reads the temporary folder.
 def pytest_configure(config: pytest.Config) -> None:
+    _shorten_temporary_folder(config)
     effort.is_soak = config.option.soak
+    effort.has_all_releases = config.option.all_releases or config.option.soak
     if not config.option.soak:
         # Each worker would parse the whole source for constants to try as examples, which takes it over ten seconds.
         # Hypothesis has no setting for this.
@@ -192,15 +206,39 @@ def pytest_collection_finish() -> None:
     gc.enable()
 
 
-def _place(item: pytest.Item) -> tuple[int, str]:
-    file = item.nodeid.partition("::")[0]
-    folders = [f"tests/{folder}/" for run in RUNS.values() for folder in run]
-    return next((rank for rank, folder in enumerate(folders) if file.startswith(folder)), len(folders)), file
+def _sort_as_named(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Undo a worker's shuffle: the files run in the order of the arguments, and by name within a folder."""
+    ranks: dict[Path, int] = {}
+    for rank, argument in enumerate(config.args):
+        ranks.setdefault(Path(os.path.abspath(file_of(argument))), rank)
+    places = {}
+    for file in {item.path for item in items}:
+        rank = min(ranks.get(path, len(config.args)) for path in (file, *file.parents))
+        places[file] = (rank, str(file))
+    items.sort(key=lambda item: places[item.path])
+
+
+def _divide_by_duration(config: pytest.Config, items: list[pytest.Item]) -> None:
+    """Leave the slow tests out of the quick run, and the quick run out of ``--rest``."""
+    options = config.option
+    is_named = config.args_source is not pytest.Config.ArgsSource.TESTPATHS
+    if not options.rest and (is_named or options.full or options.soak or options.record_durations):
+        return
+    slow_tests = read_slow_tests(ROOT)
+    quick, rest = [], []
+    for item in items:
+        if folder_of(item.nodeid) in RUNS["quick"] and item.nodeid not in slow_tests:
+            quick.append(item)
+        else:
+            rest.append(item)
+    items[:] = rest if options.rest else quick
+    config.hook.pytest_deselected(items=quick if options.rest else rest)
 
 
 def pytest_collection_modifyitems(config: pytest.Config, items: list[pytest.Item]) -> None:
+    _divide_by_duration(config, items)
     if hasattr(config, "workerinput"):
-        items.sort(key=_place)
+        _sort_as_named(config, items)
     if config.option.soak:
         return
     for test in {
@@ -237,6 +275,8 @@ def pytest_sessionfinish(session: pytest.Session) -> None:
         record(session.config, "problem", text=f"an unlisted skip: {reason}")
         if session.exitstatus == pytest.ExitCode.OK:
             session.exitstatus = pytest.ExitCode.TESTS_FAILED
+    if OWN_BASETEMP in session.config.stash and not session.testsfailed:
+        shutil.rmtree(session.config.option.basetemp, ignore_errors=True)
 
 
 def pytest_terminal_summary(terminalreporter: pytest.TerminalReporter, config: pytest.Config) -> None:

@@ -1,4 +1,4 @@
-"""Folders that are costly to fill, such as an installed release. All workers and shards of a run share them."""
+"""Folders that are costly to fill, such as an installed release. All processes of a run share them."""
 
 from __future__ import annotations
 

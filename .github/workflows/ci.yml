@@ -4,12 +4,15 @@ on:
   push:
     branches: [main]
   pull_request:
+  # Once a week the shards run with the newest agents, which change without us.
+  schedule:
+    - cron: "17 4 * * 1"
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -40,8 +43,10 @@ jobs:
           apt-get install -y -qq python3-venv
       - if: matrix.shard == 'quick'
         run: .ci/run --quick
-      - if: matrix.shard != 'quick'
+      - if: matrix.shard != 'quick' && github.event_name != 'schedule'
         run: .ci/run --shards ${{ matrix.shard }}
+      - if: matrix.shard != 'quick' && github.event_name == 'schedule'
+        run: .ci/run --shards ${{ matrix.shard }} --agents newest
 
   quick:
     name: demo and quick run (${{ matrix.os }}, Python ${{ matrix.python }})
@@ -64,4 +69,4 @@ jobs:
           python3 -m venv .venv
           .venv/bin/python -m pip install --quiet --editable ".[dev]" --constraint tests/constraints.txt
       - run: .venv/bin/hivemesh demo
-      - run: .venv/bin/python -m pytest -q -n 3 --dist loadfile
+      - run: .venv/bin/python -m pytest -q -n 2 --dist loadfile

@@ -13,7 +13,7 @@ from tests.lan.internet import PORT, Host, open_internet
 from tests.lan.test_port_443 import NAME, NGINX, URL
 from tests.lan.test_situations import RUNS, check_run
 from tests.process.nodes import until
-from tests.released.installation import V0_1_0, V0_2_0, Installation, version_of
+from tests.released.installation import V0_1_0, V0_2_0, Installation, chosen, version_of
 
 pytestmark = needs("nginx")
 WAIT_S = 180
@@ -55,7 +55,7 @@ def test_a_machine_with_only_port_443_joins_through_the_relays_url(fleet: tuple[
     desk.end()
 
 
-@pytest.mark.parametrize("wheel", [V0_1_0, V0_2_0], ids=version_of)
+@pytest.mark.parametrize("wheel", chosen(V0_1_0, V0_2_0), ids=version_of)
 def test_a_released_machine_joins_through_the_relay_and_stays(
     fleet: tuple[Host, Host, Host], wheel: Path, tmp_path: Path
 ) -> None:

@@ -17,12 +17,14 @@ import time
 from base64 import b64encode, urlsafe_b64encode
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
+from contextvars import ContextVar
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.home.paths import find_home
+from node.base.operations.caller import AGENT_MARKS, TASK_MARK
 from node.cli.client import call
 from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
@@ -41,6 +43,19 @@ RELEASED_FAULT = re.compile(
     re.DOTALL,
 )
 """Version 0.2.0 fails if a message about an exclusive claim arrives while it stops. Only it has this file."""
+LISTS: dict[tuple[str, ...], tuple[str, dict[str, object]]] = {
+    ("fleet",): ("fleet", {"all": False, "warnings": True}),
+    ("fleet", "--all"): ("fleet", {"all": True, "warnings": True}),
+    ("hive", "lessons"): ("hive.lessons", {}),
+    ("inbox",): ("inbox", {"whole_bytes": 1 << 31}),
+    ("peers",): ("peers", {}),
+    ("status",): ("status", {}),
+    ("tasks",): ("tasks", {"all": False}),
+    ("tasks", "--all"): ("tasks", {"all": True}),
+}
+"""Commands whose JSON is the result of one operation, as is that of ``task ID``. A wait asks the socket for them."""
+
+_is_waiting: ContextVar[bool] = ContextVar("is_waiting", default=False)
 
 
 class Ran(NamedTuple):
@@ -61,10 +76,21 @@ def pause(begun_s: float, least_s: float = 0.03) -> None:
 def until(what: str, true: Callable[[], Any], time_s: float = NEAR_S) -> Any:
     """Wait for a condition in other processes, with a deadline; gives what it returned."""
     begun_s = time.monotonic()
-    while not (found := true()):
-        assert time.monotonic() < begun_s + time_s, f"not within {time_s:.0f} s: {what}"
-        pause(begun_s)
+    token = _is_waiting.set(True)
+    try:
+        while not (found := true()):
+            assert time.monotonic() < begun_s + time_s, f"not within {time_s:.0f} s: {what}"
+            pause(begun_s)
+    finally:
+        _is_waiting.reset(token)
     return found
+
+
+def operation_of(words: tuple[str, ...]) -> tuple[str, dict[str, object]] | None:
+    """Return the operation and the arguments whose result a command prints as its JSON, if that is known."""
+    if len(words) == 2 and words[0] == "task" and re.fullmatch("[a-z2-7]{12,26}", words[1]):
+        return "task", {"task": words[1]}
+    return LISTS.get(words)
 
 
 class Node:
@@ -256,13 +282,26 @@ class Node:
         return ran
 
     def ask(self, *words: str, code: int = 0, cwd: Path | None = None, stdin: str = "", **environ: str) -> Any:
-        """Run a command with ``--json`` and read its one document; secrets in it are remembered."""
+        """Run a command with ``--json`` and read its one document; secrets in it are remembered.
+
+        Within :func:`until`, a plain list comes from the node's socket, since a process for each look is too dear.
+        """
+        operation = operation_of(words)
+        if operation and _is_waiting.get() and not (code or cwd or environ) and self._calls_as_the_test():
+            # After an error the command runs, which reports it in its own way.
+            with suppress(MeshError):
+                return call(find_home(str(self.home), {}), *operation)
         ran = self.run("--json", *words, code=code, cwd=cwd, stdin=stdin, **environ)
         assert ran.out.count("\n") == 1, ran.out[-1500:]
         found = json.loads(ran.out)
         if isinstance(found, dict):
             self.network.secrets.update(value for key in ("link", "token") if isinstance(value := found.get(key), str))
         return found
+
+    def _calls_as_the_test(self) -> bool:
+        """Whether the node gives this machine's commands the same rights as the test's own process."""
+        marks = (*AGENT_MARKS, TASK_MARK)
+        return not self.prefix and all(self.environ.get(mark) == os.environ.get(mark) for mark in marks)
 
     def fault(self, *words: str, code: int, cwd: Path | None = None, **environ: str) -> dict[str, Any]:
         """Run a command that must fail so, and read its error."""

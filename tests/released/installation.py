@@ -15,6 +15,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import effort
 from tests.once import made_once
 from tests.process.nodes import ROOT, Node
 
@@ -30,6 +31,11 @@ RELEASED = sorted(
 """The released versions, oldest first, each in a folder that is named by its commit."""
 V0_1_0, V0_2_0, V0_3_0, V0_4_0 = RELEASED[:4]
 """For tests of what one version has or lacks."""
+
+
+def chosen(*wheels: Path) -> list[Path]:
+    """Keep the oldest and the newest release, so that a release makes CI no slower; ``--all-releases`` keeps all."""
+    return [wheel for wheel in wheels if effort.has_all_releases or wheel in (RELEASED[0], RELEASED[-1])]
 
 
 def _skip_where_it_cannot_run(wheel: Path) -> None:

@@ -8,10 +8,10 @@ import pytest
 
 from tests.process.nodes import open_network, repository
 from tests.process.watch import watching
-from tests.released.installation import RELEASED, Installation
+from tests.released.installation import RELEASED, Installation, chosen
 
 
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
+@pytest.mark.parametrize("wheel", chosen(*RELEASED), ids=lambda wheel: wheel.parent.name)
 def test_a_released_machine_chooses_and_is_chosen(tmp_path: Path, wheel: Path) -> None:
     with open_network(tmp_path) as network:
         new, old = network.node("new"), Installation(tmp_path / "installed", wheel).given_to(network.node("old"))

@@ -27,7 +27,7 @@ from node.sessions.sample import write_sample
 from tests.process.machines.test_reachable_machines import ask_over_http
 from tests.process.nodes import PROGRAM, ROOT, Network, Node, git, open_network, repository, until
 from tests.released.comparison import lost
-from tests.released.installation import RELEASED, V0_1_0, V0_3_0, Installation, build
+from tests.released.installation import RELEASED, V0_1_0, V0_3_0, V0_4_0, Installation, build, chosen
 
 AGENT = """#!/bin/sh
 # Stands in for Claude Code: it keeps its conversation where that does, and says all of it.
@@ -75,9 +75,9 @@ class Fleet:
     formats: dict[str, int]
 
 
-def is_0_3_0(fleet: Fleet) -> bool:
-    """That version has the options which the two before it must refuse."""
-    return fleet.wheel == V0_3_0
+def is_at_least(fleet: Fleet, wheel: Path) -> bool:
+    """A later version has options which those before it must refuse."""
+    return RELEASED.index(fleet.wheel) >= RELEASED.index(wheel)
 
 
 def changes(node: Node, other: Node, script: str, shop: Path, code: int = 0) -> str:
@@ -115,7 +115,7 @@ def lasting(node: Node) -> dict[str, Any]:
     }
 
 
-@pytest.fixture(scope="module", params=RELEASED, ids=lambda wheel: wheel.parent.name)
+@pytest.fixture(scope="module", params=chosen(*RELEASED), ids=lambda wheel: wheel.parent.name)
 def fleet(request: pytest.FixtureRequest, tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
     folder = tmp_path_factory.mktemp("released")
     released = Installation(folder / "installed", request.param)
@@ -198,7 +198,7 @@ def test_every_released_database_is_migrated_with_a_checked_copy(fleet: Fleet) -
             assert read_schema_version(copy) == before
 
 
-@pytest.mark.parametrize("wheel", RELEASED, ids=lambda wheel: wheel.parent.name)
+@pytest.mark.parametrize("wheel", chosen(*RELEASED), ids=lambda wheel: wheel.parent.name)
 def test_the_documented_way_back_to_a_released_version_works(tmp_path: Path, wheel: Path) -> None:
     with open_network(tmp_path) as network:
         released, node = Installation(tmp_path / "installed", wheel), network.node("mini")
@@ -307,7 +307,7 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
     laptop, shop = fleet.laptop, repository(fleet.laptop, "with-a-lock-file")
     (shop / "go.mod").write_text("module shop\n")
     until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_0_3_0(fleet):
+    if is_at_least(fleet, V0_3_0):
         laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=shop)
         assert laptop.ask("tasks")[0]["auto_setup"]
         return
@@ -321,7 +321,7 @@ def test_a_released_worker_refuses_automatic_setup_and_runs_the_task_without(fle
 def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(fleet: Fleet) -> None:
     laptop, shop = fleet.laptop, repository(fleet.laptop, "without-a-workspace")
     until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_0_3_0(fleet):
+    if is_at_least(fleet, V0_3_0):
         for flag, workspace in (("--fresh", "fresh"), ("--warm", "warm")):
             assert laptop.ask("run", "mini", flag, "--", "true", cwd=shop)["workspace"] == workspace
         return
@@ -333,7 +333,7 @@ def test_a_released_worker_runs_warm_in_a_new_checkout_and_is_refused_for_fresh(
 def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: Fleet) -> None:
     laptop = fleet.laptop
     until("they are linked", lambda: laptop.sees(fleet.mini))
-    if is_0_3_0(fleet):  # It knows the option, and lacks that login.
+    if is_at_least(fleet, V0_3_0):  # It knows the option, and lacks that login.
         task = laptop.ask("delegate", "mini", "--agent", "claude", "--login", "absent", "--no-tree", "Work.", code=125)
         assert "absent" in task["detail"]
         return
@@ -348,6 +348,9 @@ def test_a_released_worker_gets_no_login_or_options_that_it_would_ignore(fleet: 
 def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored_answer(fleet: Fleet) -> None:
     laptop, shop = fleet.laptop, repository(fleet.laptop, "answered-with-m")
     until("they are linked", lambda: laptop.sees(fleet.mini))
+    if is_at_least(fleet, V0_4_0):
+        assert laptop.ask("run", "mini", "--as-me", "--", "true", cwd=shop)["as_me"]
+        return
     for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--with=a.txt", "--keep-dirty"):
         assert laptop.fault("run", "mini", flag, "--", "true", cwd=shop, code=125)["reason"] == "version"
     notes: list[Any] = []
@@ -360,10 +363,13 @@ def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored
 def test_a_released_worker_takes_no_settings_for_its_agent_and_the_start_line_says_so(fleet: Fleet) -> None:
     laptop, words = fleet.laptop, ("delegate", "mini", "--agent", "claude", "--no-tree", "Work.")
     until("they are linked", lambda: laptop.sees(fleet.mini))
+    if is_at_least(fleet, V0_4_0):
+        assert "older version" not in laptop.run(*words).err
+        return
     assert "left out, because mini runs an older version: your deny permissions" in laptop.run(*words).err
     for flag in ("--auto", f"--with={fleet.shop}/a.txt"):
         assert laptop.fault(*words, flag, code=125)["reason"] == "version"
-    if is_0_3_0(fleet):
+    if is_at_least(fleet, V0_3_0):
         job = ("job", "start", "--auto", "--on", "mini", "Work.")
         assert laptop.fault(*job, cwd=fleet.shop, code=5)["reason"] == "version"
 
@@ -371,9 +377,13 @@ def test_a_released_worker_takes_no_settings_for_its_agent_and_the_start_line_sa
 def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(fleet: Fleet) -> None:
     laptop, mini, line = fleet.laptop, fleet.mini, ("spend", "limit", "900", "--per", "week")
     until("they are linked", lambda: laptop.sees(mini))
-    assert ("on mini:\n  it runs 0.3.0" if is_0_3_0(fleet) else "mini is not bound: it is too old") in laptop.run(
-        *line
-    ).err
+    ran = laptop.run(*line)
+    if is_at_least(fleet, V0_4_0):
+        assert "mini" in ran.out.partition("binds")[2]
+    elif is_at_least(fleet, V0_3_0):
+        assert "on mini:\n  it runs 0.3.0" in ran.err
+    else:
+        assert "mini is not bound: it is too old" in ran.err
     assert laptop.run("run", "mini", "--no-tree", "--", "echo", "free").out == "free\n"
     laptop.run("spend", "limit", "--remove", "--per", "week")
 
@@ -384,7 +394,7 @@ def test_a_released_worker_takes_a_tree_without_history_but_not_a_shortened_one(
     until("they are linked", lambda: laptop.sees(fleet.mini))
     count = ("--", "git", "rev-list", "--count", "HEAD")
     assert laptop.run("run", "mini", "--history", "none", *count, cwd=shop).out == "1\n"
-    if is_0_3_0(fleet):
+    if is_at_least(fleet, V0_3_0):
         assert laptop.run("run", "mini", "--history", "1", *count, cwd=shop).out == "1\n"
         return
     assert "too old for --history N" in laptop.run("run", "mini", "--history", "1", *count, cwd=shop, code=125).err

@@ -7,10 +7,11 @@ from functools import cache
 
 import pytest
 
+from tests import effort
 from tests.process.nodes import ROOT
 from tests.process.terminals import needs_tmux, open_terminal_network
 from tests.released.comparison import lost
-from tests.released.installation import RELEASED, V0_2_0, Installation, version_of
+from tests.released.installation import RELEASED, V0_2_0, Installation, chosen, version_of
 from tests.released.script_uses import USES, Script
 
 pytestmark = needs_tmux
@@ -72,13 +73,15 @@ def compare(before, now, patterns):
     return unexplained, [pattern for pattern in patterns if not any(fnmatch(place, pattern) for place in found)]
 
 
-@pytest.mark.parametrize("wheel", RELEASED, ids=version_of)
+@pytest.mark.parametrize("wheel", chosen(*RELEASED), ids=version_of)
 def test_the_checkout_serves_the_scripts_of(wheel, results_of):
     unexplained, needless = compare(results_of(wheel), results_of(None), EXCEPTIONS.get(version_of(wheel), {}))
     assert not unexplained, "\n".join(unexplained)
     assert not needless
 
 
-def test_the_comparison_finds_what_0_3_0_broke(results_of):
-    _, missed = compare(results_of(V0_2_0), results_of(RELEASED[2]), BROKEN_IN_0_3_0)
-    assert not missed
+if effort.has_all_releases:
+
+    def test_the_comparison_finds_what_0_3_0_broke(results_of):
+        _, missed = compare(results_of(V0_2_0), results_of(RELEASED[2]), BROKEN_IN_0_3_0)
+        assert not missed

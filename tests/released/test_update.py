@@ -28,7 +28,7 @@ from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers
 from tests.process.nodes import Node, open_network, until
 from tests.process.ssh_host import SshHost
-from tests.released.installation import RELEASED, V0_1_0, Installation, version_of
+from tests.released.installation import RELEASED, V0_1_0, Installation, chosen, version_of
 from tests.released.updates import (
     MIGRATING,
     WAIT_S,
@@ -423,7 +423,7 @@ def test_the_version_is_later_than_every_released_one(wheel: Path) -> None:
     assert compare(VERSION, version_of(wheel)) == "newer"
 
 
-@pytest.mark.parametrize("wheel", [wheel for wheel in RELEASED if wheel != V0_1_0], ids=lambda wheel: wheel.parent.name)
+@pytest.mark.parametrize("wheel", chosen(*RELEASED[1:]), ids=lambda wheel: wheel.parent.name)
 def test_a_released_version_is_updated_over_the_link(tmp_path: Path, wheel: Path) -> None:
     """The released code checks, tries and installs the checkout's wheel; its task and its rules last through that."""
     with open_network(tmp_path) as network, ThreadPoolExecutor() as threads:

@@ -1,18 +1,21 @@
-"""The part of sharding inside pytest: ``--shard`` chooses files, and ``--events`` tells the runner what happens.
+"""The part of the queue inside pytest: ``--stop-at`` ends a run, and ``--events`` tells the runner what happens.
 
 PYTEST_DONT_REWRITE, since ``tests/conftest.py`` imports it before it is registered.
 """
 
 from __future__ import annotations
 
-import argparse
 import json
-import re
-import zlib
+import math
+import time
+from collections import Counter
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
+
+from tests.queue.result import file_of
 
 SPREAD = (
     "tests/manual/test_manual.py",
@@ -23,23 +26,12 @@ SPREAD = (
     "tests/released/test_update.py",
 )
 """Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
-
-
-def shard_of(file: str, count: int) -> int:
-    """Return a file's shard, from 1. It depends on the path alone, so a new file moves no other."""
-    return zlib.crc32(file.encode()) % count + 1
-
-
-def _parse_shard(text: str) -> tuple[int, int]:
-    match = re.fullmatch(r"(\d+)/(\d+)", text)
-    if not match or not 1 <= int(match[1]) <= int(match[2]):
-        raise argparse.ArgumentTypeError("expected K/N with K from 1 to N, such as 3/16")
-    return int(match[1]), int(match[2])
+OUT_OF_TIME = "no time is left for further tests"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
-    parser.addoption("--shard", type=_parse_shard, metavar="K/N", help="only the K-th of N parts of the files")
     parser.addoption("--events", type=Path, metavar="FILE", help="append results and times to a file, as JSON lines")
+    parser.addoption("--stop-at", type=float, default=math.inf, metavar="S", help="begin no test after this Unix time")
 
 
 def pytest_configure(config: pytest.Config) -> None:
@@ -47,13 +39,10 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(_Events(config))
 
 
-def pytest_ignore_collect(collection_path: Path, config: pytest.Config) -> bool | None:
-    """Leave out the files of other shards before they are imported."""
-    if config.option.shard and collection_path.suffix == ".py":
-        number, count = config.option.shard
-        if shard_of(collection_path.relative_to(config.rootpath).as_posix(), count) != number:
-            return True
-    return None
+def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+    # Before the teardown, so that pytest closes the fixtures that the next test would have shared.
+    if call.when != "teardown" and time.time() > item.config.option.stop_at:
+        item.session.shouldstop = OUT_OF_TIME
 
 
 class _Scheduling(LoadFileScheduling):
@@ -76,9 +65,26 @@ def record(config: pytest.Config, event: str, **fields: object) -> None:
 class _Events:
     def __init__(self, config: pytest.Config) -> None:
         self._config = config
+        self._is_cut = False
+
+    def _record_collected(self, tests: Iterable[str]) -> None:
+        record(self._config, "collected", files=Counter(map(file_of, tests)))
+
+    def pytest_collection_finish(self, session: pytest.Session) -> None:
+        self._record_collected(item.nodeid for item in session.items)
+
+    @pytest.hookimpl(optionalhook=True)
+    def pytest_xdist_node_collection_finished(self, ids: Sequence[str]) -> None:
+        self._record_collected(ids)
+
+    def pytest_runtest_logstart(self, nodeid: str) -> None:
+        record(self._config, "begun", test=nodeid)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         record(self._config, report.outcome, test=report.nodeid, when=report.when, time_s=report.duration)
+
+    def pytest_runtest_logfinish(self, nodeid: str) -> None:
+        record(self._config, "ended", test=nodeid)
 
     def pytest_collectreport(self, report: pytest.CollectReport) -> None:
         if report.failed:
@@ -87,8 +93,9 @@ class _Events:
     def pytest_testnodedown(self, error: object) -> None:
         if error:
             record(self._config, "problem", text="a worker crashed")
-        else:
-            record(self._config, "worker_done")
+
+    def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
+        self._is_cut = str(excinfo.value) == OUT_OF_TIME
 
     def pytest_unconfigure(self) -> None:
-        record(self._config, "end")
+        record(self._config, "end", is_cut=self._is_cut)

@@ -1,0 +1,158 @@
+"""The rules of CI: which run has a test, the order of the queue, and what is red."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+import pytest
+
+from tests.queue import changes, memory
+from tests.queue.durations import read_slow_tests
+from tests.queue.memory import FileRecord, Memory
+from tests.queue.order import SHARDS, Queue, make_queue, shard_of
+from tests.queue.report import Report
+from tests.queue.result import Result
+from tests.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
+from tests.queue.runs import FOLDERS, RUNS, folder_of, list_files
+
+JOB, JOB_UNIT = "tests/process/jobs/test_a.py", "tests/unit/node/jobs/test_b.py"
+PAGE, TASK, MAIL = "tests/browser/test_c.py", "tests/process/tasks/test_d.py", "tests/features/inbox/test_e.py"
+FILES = [JOB, JOB_UNIT, PAGE, TASK, MAIL]
+HOUR_S = 3600
+
+
+def test_every_test_file_belongs_to_a_run():
+    assert sorted(list_files(FOLDERS)) == sorted(list_files(["."]))
+
+
+def test_every_room_has_tests_in_the_queue():
+    assert {room for file in list_files(RUNS["full"]) for room in rooms_of(file)} == ROOMS
+
+
+def test_the_record_leaves_out_only_unit_tests():
+    assert {folder_of(test) for test in read_slow_tests(ROOT)} == {"unit"}
+    assert all(list_files([f"unit/{package}"]) for package in (*PACKAGES, "node"))
+
+
+def test_the_workflow_runs_every_shard():
+    assert f"shard: {list(range(1, SHARDS + 1))}" in (ROOT / ".github/workflows/ci.yml").read_text()
+    assert {shard_of(file) for file in list_files(RUNS["full"])} == set(range(1, SHARDS + 1))
+
+
+@pytest.mark.parametrize(
+    ("path", "rooms"),
+    [
+        ("node/jobs/steps/budget.py", {"jobs"}),
+        ("node/cli/jobs/start.py", {"cli", "jobs"}),
+        ("node/tasks/terminals/pty.py", {"tasks", "terminals"}),
+        ("node/app.py", {"base"}),
+        ("mesh/base/db.py", {"mesh"}),
+        ("docs/guides/jobs.md", {"docs"}),
+        ("tests/browser/test_jobs.py", {"web", "jobs"}),
+        ("tests/process/jobs/__init__.py", {"jobs"}),
+        ("CHANGELOG.md", set()),
+    ],
+)
+def test_a_path_names_its_rooms(path: str, rooms: set[str]):
+    assert rooms_of(path) == rooms
+
+
+def test_failures_and_changed_tests_go_before_changed_rooms_and_those_before_the_oldest_pass():
+    passes = {JOB: 9, JOB_UNIT: 8, PAGE: 7, TASK: 6, MAIL: 5}
+    known = Memory(files={file: FileRecord(passed_at) for file, passed_at in passes.items()})
+    assert make_queue(FILES, [], known, "").files == [MAIL, TASK, PAGE, JOB_UNIT, JOB]
+    known.files[PAGE].has_failed = True
+    queue = make_queue(FILES, ["node/jobs/engine.py", TASK, "tests/process/test_deleted.py"], known, "")
+    assert queue == Queue([PAGE, TASK, JOB_UNIT, JOB, MAIL], ["jobs"], {TASK, JOB_UNIT, JOB})
+
+
+def test_changed_rooms_take_turns_and_begin_with_their_quick_folders():
+    queue = make_queue(FILES, ["node/jobs/engine.py", "node/web/routes.py"], Memory(), "")
+    assert queue.files[:3] == [JOB_UNIT, PAGE, JOB]
+
+
+def test_without_a_memory_any_file_can_be_the_first():
+    orders = [make_queue(FILES, [], Memory(), f"{number:040x}").files for number in range(100)]
+    assert all(sorted(order) == sorted(FILES) for order in orders)
+    assert {order[0] for order in orders} == set(FILES)
+
+
+@pytest.mark.parametrize("damage", [b"", b"[]", b'{"commit": "", "files": {"a": {"passed_at": "x"}}}', b"\xff"])
+def test_the_memory_is_read_back_and_a_damaged_one_is_empty(tmp_path: Path, damage: bytes):
+    known = Memory("abc", {JOB: FileRecord(1.5, 2, True)})
+    memory.save(tmp_path / "cache/memory", known)
+    assert memory.load(tmp_path / "cache/memory") == known
+    (tmp_path / "cache/memory").write_bytes(damage)
+    assert memory.load(tmp_path / "cache/memory") == memory.load(tmp_path / "missing") == Memory()
+
+
+def test_recent_commits_and_uncommitted_files_are_the_change(tmp_path: Path):
+    def commit(name: str, hour: int) -> None:
+        (tmp_path / name).write_text(name)
+        environ = os.environ | {"GIT_COMMITTER_DATE": f"{1_700_000_000 + hour * HOUR_S} +0000"}
+        for words in (["add", "."], ["-c", "user.name=A", "-c", "user.email=a@example.invalid", "commit", "-qm", name]):
+            subprocess.run(["git", *words], cwd=tmp_path, env=environ, check=True)
+
+    assert changes.changed_paths(tmp_path, changes.recent_base(tmp_path)) == []
+    subprocess.run(["git", "init", "-q"], cwd=tmp_path, check=True)
+    for name, hour in (("edited", 0), ("old", 1), ("recent", 8), ("ä new", 9)):
+        commit(name, hour)
+    (tmp_path / "edited").write_text("again")
+    (tmp_path / "untracked").touch()
+    changed = changes.changed_paths(tmp_path, changes.recent_base(tmp_path))
+    assert changed == ["edited", "recent", "ä new", "untracked"]
+    assert changes.find_commit(tmp_path, "f" * 40) == ""
+
+
+def report_of(result: Result) -> Report:
+    return Report(Queue(FILES, ["jobs"], {JOB, JOB_UNIT}), result, begun_at=10 * HOUR_S)
+
+
+def test_files_without_time_are_named_and_neither_red_nor_remembered():
+    report = report_of(Result(passed=3, tests_left={JOB: 1, JOB_UNIT: 0}, is_cut=True))
+    known = Memory(files={JOB_UNIT: FileRecord(has_failed=True), TASK: FileRecord(4 * HOUR_S)})
+    report.remember(known)
+    assert known.files == {JOB_UNIT: FileRecord(10 * HOUR_S), TASK: FileRecord(4 * HOUR_S)}
+    assert not report.is_red
+    assert report.text(known, now=11 * HOUR_S).splitlines()[-4:] == [
+        "ran 1 of 5 files in 60 min",
+        "changed tests and rooms (jobs): 1 of 2 files did NOT run",
+        "oldest pass: 7.0 hours ago; 3 files have no recorded pass",
+        "3 passed, 0 failed",
+    ]
+
+
+def test_a_run_without_a_passed_test_is_red():
+    assert report_of(Result(is_cut=True)).is_red
+
+
+def test_three_failed_tests_that_pass_alone_are_flaky():
+    report = report_of(Result(passed=1, failed=["a", "b", "c"]))
+    for test in report.tests_to_rerun():
+        report.add_rerun(test, Result(passed=1))
+    assert not report.is_red
+    assert "FLAKY a\nFLAKY b\nFLAKY c\n" in report.text(Memory(), 0)
+
+
+def test_four_failed_tests_are_red_without_a_rerun():
+    report = report_of(Result(passed=1, failed=["a", "b", "c", "d"]))
+    assert (report.tests_to_rerun(), report.is_red) == ([], True)
+
+
+@pytest.mark.parametrize(
+    "rerun",
+    [Result(), Result(passed=1, failed=["a"]), Result(passed=1, problems=["hung"]), Result(passed=1, is_cut=True)],
+)
+def test_only_a_clean_pass_excuses_a_failure(rerun: Result):
+    report, known = report_of(Result(passed=1, failed=[f"{JOB}::a"], tests_left={JOB: 0})), Memory()
+    report.add_rerun(f"{JOB}::a", rerun)
+    report.remember(known)
+    assert (report.flaky, report.is_red, known.files) == ([], True, {JOB: FileRecord(has_failed=True)})
+
+
+def test_no_rerun_excuses_a_problem():
+    report = report_of(Result(passed=1, failed=["a"], problems=["a worker crashed"]))
+    report.add_rerun("a", Result(passed=1))
+    assert report.is_red
