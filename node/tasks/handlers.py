@@ -401,6 +401,9 @@ class TaskHandlers:
                     answers.at = piece.end
                     continue
                 start = piece.offset
+                install_end = self.tasks.tracker.install_end(key)
+                if start < install_end and call.operation != "logs":
+                    await call.event({"kind": "install", "until": install_end})
                 for end in answers.places_in(piece):
                     await answers.send()
                     await call.output(

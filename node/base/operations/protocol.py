@@ -29,6 +29,8 @@ STEP_SOCKET = "run/step.sock"
 """The socket of a job's agent, in the folder of its gate."""
 NOTE = "Note: "
 """In a task's detail, the start of remarks on its environment, which need not be the cause of its end."""
+INSTALL_FAILED = "hivemesh: that install ended with"
+"""In a task's output, the words that follow an automatic install that has failed."""
 TREE_QUESTIONS = {
     "untracked": ("may_send", "Send it?"),
     "needs_yes": ("may_share", "Send it?"),

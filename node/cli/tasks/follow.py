@@ -12,7 +12,8 @@ from types import FrameType
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
 from node.base.operations.protocol import NOTE
 from node.cli.client import Conversation, NodeGone, stream
-from node.cli.console import Console, counted, dollars, shown, size
+from node.cli.console import Console, OutputLost, counted, dollars, shown, size
+from node.cli.tasks.install_output import InstallOutput
 from node.cli.tasks.status_line import LiveLine, status_text
 
 TYPE_CHECKING = False
@@ -123,7 +124,7 @@ def follow(
         Detached: The user ended the command; the task continues.
         NodeError: The node returned an error.
         NodeGone: This machine's node stopped; the task continues.
-        OutputLost: The output cannot be written; the task continues.
+        OutputLost: The output cannot be written; with ``cancels``, see :func:`leave_tasks`.
     """
     known: dict[str, str] = {"task": task}
     output = TaskOutput(console, since, wanted=show_output, answers=cancels)
@@ -145,8 +146,15 @@ def follow(
                 conversation = stack.enter_context(
                     resume(console, known["task"], output.at, show_output, line.wanted, gone)
                 )
+            except OutputLost as lost:
+                if cancels and known["task"]:
+                    from node.cli.tasks.lost_reader import leave_tasks
+
+                    leave_tasks(console, lost, [known["task"]], lacks_input=given.is_missing)
+                raise
             else:
                 line.clear()
+                output.show_installs(conversation.result)
                 output.finish()
                 return conversation.result
 
@@ -198,6 +206,7 @@ class TaskOutput:
         self._fields = fields
         self.at = at
         self.wanted = wanted
+        self.installs = InstallOutput(console)
         self._console = console
         self._answers = answers
         self._agent: AgentOutput | None = None
@@ -218,11 +227,17 @@ class TaskOutput:
         if self._console.as_json:
             self._show_json(str(event.get("stream")), _offset(event), data)
             return ""
+        data = self.installs.take(_offset(event), data)
         if self._agent is None:
             self._console.output(str(event.get("stream")), data)
             return data[-1:].decode("utf-8", "replace")
         self._agent.take(str(event.get("stream")), data)
         return ""
+
+    def show_installs(self, task: object) -> None:
+        """Print the output of installs that was held back, if the task has ended in one of them."""
+        if held := self.installs.finish(_mapping(task)):
+            self._console.output("stderr", held)
 
     def has_shown(self, question: Mapping[str, object]) -> bool:
         """Return whether the step for which an agent asks permission was just printed; if not, it will not be printed
@@ -273,7 +288,10 @@ def _read(
             kind = event.get("kind")
             if kind == "progress":
                 if prompts is None or not prompts.is_asking:
-                    line.show(status_text(event, known.get("name", "")))
+                    line.show(status_text(event, known.get("name", ""), output.installs.last_line))
+                continue
+            if kind == "install":
+                output.installs.extend_to(_offset(event, "until"))
                 continue
             line.clear()
             if prompts is not None and _take_prompt(prompts, event, line, output):
@@ -357,8 +375,8 @@ def reconnect(
     return None
 
 
-def _offset(event: Mapping[str, object]) -> int:
-    found = event.get("offset")
+def _offset(event: Mapping[str, object], name: str = "offset") -> int:
+    found = event.get(name)
     return found if isinstance(found, int) else 0
 
 

@@ -62,6 +62,8 @@ class PartsView:
                 print_event(self._console, event, {})
         elif kind == "output":
             self._print_output(self._current, event, data)
+        elif kind == "install":
+            self._outputs[self._current].installs.extend_to(event["until"])
         else:
             print_event(self._console, event, {"name": self.parts[self._current]["name"]})
 
@@ -81,6 +83,7 @@ class PartsView:
             self._outputs[number].show(event, data)
             return
         self._outputs[number].at = event["offset"] + len(data)
+        data = self._outputs[number].installs.take(event["offset"], data)
         self._console.output(event["stream"], self._lines[number][event["stream"]].take(data))
 
     def flush(self) -> None:
@@ -93,6 +96,9 @@ class PartsView:
     def end(self, tasks: Sequence[Any], *, tree: object) -> int:
         """Print how the parts ended, and return the highest of their exit codes."""
         console = self._console
+        for output, lines, task in zip(self._outputs, self._lines, tasks, strict=False):
+            if held := output.installs.finish(task or {}):
+                console.output("stderr", held if self._is_plain else lines["stderr"].take(held))
         self.flush()
         if self._is_plain:
             return end(tasks[0], console, tree=tree)

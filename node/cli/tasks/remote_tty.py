@@ -21,6 +21,7 @@ from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WIND
 from node.cli.client import Conversation, NodeGone, call, connect, stream
 from node.cli.console import Console, shown
 from node.cli.tasks.follow import Detached, print_event, resume
+from node.cli.tasks.install_output import InstallOutput
 from node.cli.tasks.status_line import LiveLine, status_text
 from node.cli.terminals.local_terminal import LocalTerminal, open_local_terminal
 
@@ -87,6 +88,7 @@ class _Viewer:
         self.at = 0
         self._console = console
         self._line = LiveLine(console)
+        self._installs = InstallOutput(console)
         self._stack = ExitStack()
         self._keys: _Keys | None = None
 
@@ -106,11 +108,17 @@ class _Viewer:
                     self._take_terminal()
             if kind in ("output", "gap"):
                 self._show(event, data)
+            elif kind == "install":
+                self._installs.extend_to(int(str(event["until"])))
             elif self._keys is None and kind == "progress":
-                self._line.show(status_text(event, self.known.get("name", "")))
+                self._line.show(status_text(event, self.known.get("name", ""), self._installs.last_line))
             elif self._keys is None:
                 print_event(self._console, event, self.known)
-        return conversation.result
+        ended: Any = conversation.result
+        if self._keys is None:
+            self._line.clear()
+            self._console.output("stderr", self._installs.finish(ended))
+        return ended
 
     def _take_terminal(self) -> None:
         terminal = self._stack.enter_context(open_local_terminal(alternate=False))
@@ -122,6 +130,7 @@ class _Viewer:
     def _show(self, event: Mapping[str, Any], data: bytes) -> None:
         """Show output; that of the setup script is on stderr, and was written for no terminal."""
         self.at = event["offset"] + len(data) if data else event.get("to", self.at)
+        data = self._installs.take(self.at - len(data), data)
         if self._keys is None:
             self._console.output("stderr", data)
             self._line.wrote(data[-1:].decode(errors="replace"))

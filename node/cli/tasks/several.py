@@ -7,8 +7,9 @@ from contextlib import ExitStack, contextmanager
 from typing import Any, NoReturn
 
 from node.cli.client import NodeGone, stream
-from node.cli.console import Console, shown
+from node.cli.console import Console, OutputLost, shown
 from node.cli.tasks.follow import handling_interrupts, reconnect
+from node.cli.tasks.lost_reader import leave_tasks
 from node.cli.tasks.parts_view import PartsView
 from node.cli.tasks.status_line import LiveLine
 
@@ -29,6 +30,9 @@ def run_several(console: Console, args: dict[str, object]) -> int:
                         if event.get("kind") == "parts":
                             known["task"] = " ".join(view.offsets)
                 break
+            except OutputLost as lost:
+                leave_tasks(console, lost, list(view.offsets))
+                raise
             except NodeGone as gone:
                 if not view.parts or args["detach"]:
                     raise

@@ -9,12 +9,13 @@ from node.cli.console import Console, age, counted, shown, size
 from node.cli.text_width import width_of
 
 
-def status_text(event: Mapping[str, object], name: str) -> str:
+def status_text(event: Mapping[str, object], name: str, install_line: str = "") -> str:
     """Return the text of the status line.
 
     Args:
         event: An event of the kind ``progress``; missing and invalid fields are left out.
         name: Name of the worker.
+        install_line: The latest line of an install whose output is not shown.
     """
     state = str(event.get("state", ""))
     parts = [shown(name), shown(state)]
@@ -30,12 +31,17 @@ def status_text(event: Mapping[str, object], name: str) -> str:
         parts = [shown(name), f"queued behind {ahead}"]
     if state in ("queued", "offered", "accepted") and event.get("reason"):
         parts = [shown(name), f"waiting: {shown(event['reason'])}"]
+    is_installing = state == "starting" and bool(install_line)
+    if is_installing:
+        parts = [shown(name), "installing"]
     if event.get("asks"):
         parts = [shown(name), "the agent waits for an answer"]
     seconds = _number(event, "elapsed_s")
     if seconds is not None:
         parts.append(elapsed(seconds))
-    if steps := _number(event, "steps"):
+    if is_installing:
+        parts.append(shown(install_line))
+    elif steps := _number(event, "steps"):
         parts.append(counted(steps, "step"))
     elif "steps" not in event and (output := _number(event, "output_bytes")):
         parts.append(f"{size(output)}B of output")

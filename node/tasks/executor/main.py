@@ -130,8 +130,7 @@ class Executor:
                 outcome = "unprepared" if tree.outcome == "exited" else tree.outcome
                 self._finish(started_ms, outcome, error, tree)
                 return
-            with suppress(OSError):  # Its time tells the command's output from the setup's.
-                os.close(open_file(self._folder, "prepared", os.O_WRONLY | os.O_CREAT))
+            self._write_prepared()
         tree = self._process_tree(self._job)
         error = (
             self._start_on_terminal(tree, self._job.tty_size)
@@ -228,6 +227,17 @@ class Executor:
             return None if collector.start(kept=self._result) else collector
         except OSError:
             return None
+
+    def _write_prepared(self) -> None:
+        """Record the end of the setup: the file's time tells the command's files from the setup's, and its content is
+        the offset at which the command's output begins.
+        """
+        with suppress(OSError):
+            fd = open_file(self._folder, "prepared", os.O_WRONLY | os.O_CREAT)
+            try:
+                os.write(fd, b"%d" % self._log.end)
+            finally:
+                os.close(fd)
 
     def _write_birth(self, main: int) -> None:
         """Record this process and the command's, for a node that finds this executor killed."""

@@ -76,6 +76,8 @@ from node.tasks.state.state_machine import Transition
 from node.tasks.state.task import FINAL, REQUESTED, Key, Task
 from node.tasks.step import step_files
 
+INSTALL_ENDS_MAX = 256
+"""Tasks of which it is remembered where the output of their installs ends; that of older ones is shown."""
 OFFER_BYTES_MAX = 58 * 1024
 """Upper bound for a stored offer; the stored bytes of a longer one are not decoded."""
 CANCEL_WAIT_S = 5.0
@@ -117,6 +119,7 @@ class TaskTracker:
         self._last_seen: LastSeen[Key] = LastSeen()
         self._open_channels: set[Key] = set()
         self._ahead: dict[Key, int] = {}
+        self._install_ends: dict[Key, int] = {}
         self._waits: dict[Key, Wait] = {}
         self._waited_until_ms: dict[Key, int] = {}
         self._renewals: Counter[Key] = Counter()
@@ -165,6 +168,10 @@ class TaskTracker:
         earliest.
         """
         return 0.0 if key in self._open_channels else self._last_seen.unreachable_s(key, self._context.clock().steady_s)
+
+    def install_end(self, key: Key) -> int:
+        """Return the offset up to which a task's stored output is known to be that of automatic installs."""
+        return self._install_ends.get(key, 0)
 
     def ahead(self, key: Key) -> int:
         """Return how many tasks run or wait before a queued task, as last reported by its worker."""
@@ -562,6 +569,12 @@ class TaskTracker:
             self._ahead[key] = report.ahead
             self._context.signals.wake(key)
 
+    def _note_install_output(self, key: Key, output: Output) -> None:
+        """Remember it beyond the task's end, since a caller may read the output only then."""
+        self._install_ends[key] = output.offset + min(output.install_bytes, len(output.data))
+        if len(self._install_ends) > INSTALL_ENDS_MAX:
+            del self._install_ends[next(iter(self._install_ends))]
+
     async def _watch(self, task: Task) -> None:
         """Follow output, state and result until the task is final or the link is lost."""
         log, download = self._logs[task.key], self._downloads[task.key]
@@ -573,6 +586,8 @@ class TaskTracker:
                 message = await receive_message(channel)
                 if isinstance(message, Output | OutputGap):
                     receiver.take_untrusted(message)
+                    if isinstance(message, Output) and message.install_bytes:
+                        self._note_install_output(task.key, message)
                     self._context.signals.wake_output(task.key)
                 elif isinstance(message, ResultChunk):
                     await download.take_untrusted(message)

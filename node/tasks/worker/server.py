@@ -25,6 +25,7 @@ from node.base.messages.tasks import (
     ARGV_BYTES_MAX,
     KIND_RUN,
     OFFER_LIFE_MS_MAX,
+    OFFSET_MAX,
     STATES,
     TASK_MESSAGES,
     TASK_TAGS,
@@ -57,6 +58,7 @@ from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spe
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
+from node.tasks.worker.install_end import find_install_end
 from node.tasks.worker.partial_packs import PartialPacks
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
@@ -435,6 +437,7 @@ class TaskServer:
     async def _send_pieces(self, channel: Channel, follow: Follow, key: Key, reader: LogReader, at: int) -> None:
         context = self._context
         last_report: TaskReport | None = None
+        install_end = OFFSET_MAX
         try:
             while True:
                 changed, state_changed = context.signals.next_output(key), context.signals.next(key)
@@ -443,8 +446,10 @@ class TaskServer:
                     await channel.send(TASK_MESSAGES.encode(TaskUnknown(follow.task, follow.attempt)))
                     return
                 pieces = reader.read_to(task.output_bytes) if task.final else reader.read()
+                if pieces and install_end == OFFSET_MAX:
+                    install_end = find_install_end(at, task.spec)
                 for piece in pieces:
-                    await channel.send(TASK_MESSAGES.encode(_as_message(piece)))
+                    await channel.send(TASK_MESSAGES.encode(_as_message(piece, install_end)))
                 if not task.final and any(isinstance(piece, Gap) for piece in pieces):
                     with trio.move_on_after(GAP_PAUSE_S):
                         await state_changed.wait()
@@ -465,9 +470,10 @@ class TaskServer:
             reader.close()
 
 
-def _as_message(piece: Piece) -> Output | OutputGap:
+def _as_message(piece: Piece, install_end: int) -> Output | OutputGap:
     if isinstance(piece, Frame):
-        return Output(piece.offset, piece.stream, piece.data)
+        install_bytes = min(max(0, install_end - piece.offset), len(piece.data))
+        return Output(piece.offset, piece.stream, piece.data, install_bytes)
     return OutputGap(piece.start, piece.end)
 
 

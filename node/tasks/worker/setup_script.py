@@ -13,6 +13,7 @@ import shlex
 from collections.abc import Iterable, Sequence
 
 from node.base.messages.auto_setup import Install
+from node.base.operations.protocol import INSTALL_FAILED
 from node.tasks.environment.installers import INSTALLERS
 from node.tasks.environment.tree_files import decode
 
@@ -93,7 +94,7 @@ install() {
     ! grep -qxF -e "./${1:+$1/}.venv" -e "./${1:+$1/}node_modules" "$TMPDIR/there" || left=yes
     (cd "./$1" && sh -c "$2") </dev/null >&2 && return
     code=$?
-    echo "hivemesh: that install ended with $code" >&2
+    echo "%s $code" >&2
     [ -n "$4" ] || exit "$code"
     echo "hivemesh: the task goes on without it" >&2
     left=yes
@@ -198,7 +199,7 @@ def setup_command(
     )
     is_built = any(one.tool in INSTALLERS and INSTALLERS[one.tool].build for one in installs)
     cached_output = "-o -name target" if is_built else ""
-    run = _RUN_INSTALLS % (calls, cached_output) if installs else _RUN_SCRIPT
+    run = _RUN_INSTALLS % (INSTALL_FAILED, calls, cached_output) if installs else _RUN_SCRIPT
     if not installs or any(one.tool not in INSTALLERS for one in installs):
         run = _WATCH_READS + run + _LIST_READS
     if watches_home:

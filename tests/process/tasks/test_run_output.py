@@ -1,0 +1,104 @@
+"""What a person and a script see of a run: after its reader has gone, and while it installs dependencies."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.process.nodes import Node, git, open_network, repository, until
+from tests.process.windows import Window, Windows, open_windows
+
+pytestmark = pytest.mark.skipif(not shutil.which("tmux"), reason="needs tmux")
+needs_npm = pytest.mark.skipif(not (shutil.which("npm") and shutil.which("bwrap")), reason="needs npm and bubblewrap")
+
+TICKS = ("sh", "-c", "while echo tick; do sleep 0.1; done")
+
+
+@dataclass
+class Desk:
+    laptop: Node
+    windows: Windows
+
+    def type(self, *words: str, cwd: Path, pipe: str = "") -> Window:
+        """Run a command as from an interactive shell, and wait for its end."""
+        line = f"set -m -o pipefail; cd {cwd}; {shlex.join(self.laptop.words(*words))} {pipe}; exit $?"
+        window = self.windows.open(["bash", "-c", line], self.laptop.environ, typed=True)
+        window.wait("exit=")
+        return window
+
+    def project(self, name: str, install: str) -> Path:
+        top = repository(self.laptop, name)
+        (top / "package.json").write_text(json.dumps({"scripts": {"postinstall": install}}))
+        (top / ".gitignore").write_text("node_modules\npackage-lock.json\n")
+        git(self.laptop, top, "add", "-A")
+        return top
+
+
+@pytest.fixture(scope="module")
+def desk(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Desk]:
+    with open_network(tmp_path_factory.mktemp("seen")) as network, open_windows() as windows:
+        laptop, _ = network.mesh("laptop", "mini")
+        yield Desk(laptop, windows)
+
+
+@pytest.mark.parametrize("machines", [("mini",), ("any", "--all")])
+def test_a_typed_run_ends_with_its_reader(desk: Desk, tmp_path: Path, machines: tuple[str, ...]):
+    screen = desk.type("run", *machines, "--no-tree", "--", *TICKS, cwd=tmp_path, pipe="| head -1").screen("-J")
+    assert "tick\ncancelling the task on mini, because nothing reads its output\nexit=125" in screen
+    until("the task is cancelled", lambda: desk.laptop.ask("tasks", "--all")[0]["state"] == "cancelled")
+
+
+def test_a_script_is_told_how_to_stop_the_task_that_continues(desk: Desk):
+    with desk.laptop.begin("-q", "run", "mini", "--no-tree", "--", *TICKS) as process:
+        assert process.stdout.readline() == b"tick\n"
+        process.stdout.close()
+        said = process.stderr.read().decode()
+    assert process.returncode == 125
+    assert "the task continues on mini" in said
+    task = said.split("task cancel ")[1].strip()
+    assert desk.laptop.ask("task", task)["state"] == "running"
+    desk.laptop.run("task", "cancel", task)
+    desk.laptop.run("wait", task, code=130)
+
+
+@needs_npm
+@pytest.mark.parametrize("options", [("mini",), ("mini", "-t"), ("any", "--all")])
+def test_only_the_log_has_the_output_of_an_install_that_succeeds(desk: Desk, options: tuple[str, ...]):
+    top = desk.project(f"good{len(options[-1])}", "printf 'chatter %s' without-line-end")
+    command = ("--auto-setup", "--", "sh", "-c", "echo warning >&2")
+    screen = desk.type("run", *options, *command, cwd=top).screen("-J")
+    assert "chatter" not in screen
+    assert ("hivemesh: npm install" in screen, "warning" in screen, "exit=0" in screen) == (True, True, True), screen
+    task = desk.laptop.ask("tasks", "--all")[0]["task"]
+    assert "chatter without-line-end" in desk.type("logs", task, cwd=top).screen("-J")
+
+
+@needs_npm
+def test_a_script_gets_the_output_of_an_install(desk: Desk):
+    top = desk.project("script", "printf 'chatter %s' shown")
+    assert "chatter shown" in desk.laptop.run("run", "mini", "--auto-setup", "--", "true", cwd=top).err
+
+
+@needs_npm
+def test_an_install_that_fails_shows_its_output(desk: Desk):
+    top = desk.project("bad", "printf 'no %s' compiler; exit 3")
+    screen = desk.type("run", "mini", "--auto-setup", "--", "true", cwd=top).screen("-J", "-S", "-100")
+    assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=125")
+
+
+@needs_npm
+def test_the_status_line_shows_what_a_slow_install_does(desk: Desk):
+    top = desk.project("slow", "printf 'still %s\\n' compiling; sleep 600")
+    words = ["env", "-C", str(top), *desk.laptop.words("run", "mini", "--auto-setup", "--", "true")]
+    window = desk.windows.open(words, desk.laptop.environ, typed=True)
+    window.wait("still compiling")
+    assert re.search(r"mini  installing  \d+s  still compiling", window.screen())
+    desk.laptop.run("task", "cancel", desk.laptop.ask("tasks")[0]["task"])
+    window.wait("exit=130")
