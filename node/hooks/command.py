@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import json
 import os
 import shlex
 import sys
@@ -10,11 +11,19 @@ from functools import partial
 from typing import Any
 
 from node.base.agents.parts.plugin import Starts
-from node.base.agents.registry import plugin_of
+from node.base.agents.registry import hook_of, plugin_of
 from node.base.home.paths import Home
 from node.base.system.program import installed_command
 
 SCRIPT = os.path.join(os.path.dirname(os.path.abspath(__file__)), "start.py")
+# These texts are part of every plugin: after a change, people must trust the hooks again in Codex. They have no
+# backslash and no quotation mark, which shells would echo differently.
+HOOK_FAILED = "HiveMesh could not check this call: its hook failed. Tell your user to run: hivemesh doctor"
+HOOK_GONE = (
+    "HiveMesh or its Python is gone from this machine, so its rules, limits and undo are off. "
+    "To fix: install HiveMesh again, then run: hivemesh init"
+)
+_OPEN_SCRIPT = "import sys; open(sys.argv[1])"
 
 
 def hook_argv(home: Home, agent: str, event: str) -> list[str]:
@@ -32,7 +41,23 @@ def hooks_config(home: Home, agent: str) -> dict[str, Any]:
 
 def hooks_of(agent: str, argv_of: Callable[[str], list[str]], script: str) -> dict[str, Any]:
     """Build a ``hooks.json`` from the arguments that start a script for each event."""
-    return plugin_of(agent).hooks(Starts(argv_of, script))
+    python = argv_of("")[0]
+    return plugin_of(agent).hooks(hook_starts(agent, argv_of, script, probe_argv(python, script)))
+
+
+def probe_argv(python: str, script: str) -> list[str]:
+    """Build a command that fails if the script is gone, or its Python: also one whose library is gone."""
+    return [python, "-I", "-S", "-c", _OPEN_SCRIPT, script]
+
+
+def hook_starts(agent: str, argv_of: Callable[[str], list[str]], script: str, probe: list[str]) -> Starts:
+    """Say how an agent starts the hook, and what the shell replies if that fails."""
+    hook = hook_of(agent)
+    denial = hook.reply("PreToolUse", "deny", HOOK_FAILED)
+    # Not every agent shows a hook's message, and none does without a terminal. So the model is told too.
+    for_model = hook.reply("SessionStart", "teach", "Tell your user: the rules, limits and undo of HiveMesh are off.")
+    warning = {"systemMessage": HOOK_GONE, **(for_model or {})}
+    return Starts(argv_of, script, probe, json.dumps(denial), json.dumps(warning))
 
 
 def own_command(home: Home) -> str:

@@ -10,6 +10,7 @@ import json
 import os
 import re
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -17,7 +18,7 @@ import pytest
 from node.base.agents.registry import NAMES, get_agent, hook_of, names_with
 from node.base.home.paths import find_home
 from node.base.operations.caller import read_chain
-from node.hooks.command import hook_argv
+from node.hooks.command import HOOK_FAILED, SCRIPT, hook_argv
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules, write_compiled
 from node.hooks.plugins.broken_hooks import check_reach
@@ -97,6 +98,41 @@ def test_a_question_and_an_unreadable_call_stop_the_call(site: Site):
     site.rules('ask command="make deploy"')
     assert "HiveMesh asks" in site.refusal(site.calls[0])
     assert "could not check" in site.refusal(site.calls[0][:-9])
+
+
+@pytest.mark.parametrize("shell", ["/bin/sh", "bash"])
+def test_a_hook_that_fails_denies_unless_hivemesh_or_its_python_is_gone(site: Site, shell: str):
+    script, python = site.user.parent / "start.py", site.user.parent / "python"
+    command = site.plugin.part.installed_command(site.hooks_file.read_bytes())
+    command = command.replace(SCRIPT, str(script)).replace(sys.executable, str(python))
+
+    def run() -> tuple[int, str]:
+        done = site.run([shell, "-c", command], site.calls[0])
+        return done.returncode, refusal_in(site.name, done.stdout) or done.stdout.decode()
+
+    python.symlink_to(sys.executable)
+    assert run() == (0, "")
+    script.write_text("import gone")
+    assert run() == (0, HOOK_FAILED)
+    python.unlink()
+    assert run() == (0, "")
+    python.write_text("#!/bin/sh\necho 'No module named encodings' >&2; exit 1")
+    python.chmod(0o700)
+    assert run() == (0, "")
+
+
+def test_a_change_of_any_file_of_the_plugin_is_noticed(site: Site):
+    if site.plugin.part.trust:
+        with site.plugin.settings_file.open("a") as file:
+            file.write('[hooks.state."hivemesh@hivemesh:a"]\ntrusted_hash = "x"\n')
+    roots = [site.plugin.folder / root for root in site.plugin.part.roots]
+    files = [path for root in roots for path in (root, *root.rglob("*")) if path.is_file()]
+    for path in (path for path in files if path.parent.name != "machines"):
+        written = path.read_bytes()
+        path.write_bytes(written + b" ")
+        assert f"{path} was deleted or changed" in check_reach(site.plugin).found
+        path.write_bytes(written)
+    assert check_reach(site.plugin) is None
 
 
 def test_events_are_reported_in_the_inner_words(site: Site):

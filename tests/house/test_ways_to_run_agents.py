@@ -17,7 +17,6 @@ STARTS = re.compile(r"\b(?:AgentSpec|TerminalSpec|hooks_config|starts_of|hook_st
 WAYS_OF = {
     "hooks/command.py": "by_hand headless",
     "hooks/plugins/content.py": "by_hand headless",
-    "hooks/plugins/install.py": "by_hand headless",
     "jobs/service/job_transfer.py": "job",
     "jobs/work/submit.py": "job",
     "learning/distil/agent.py": "",  # Its agent has no tools.

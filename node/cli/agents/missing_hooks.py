@@ -9,6 +9,7 @@ from node.base.config.settings import load_settings
 from node.cli.console import Console
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.plugins.install import Plugin
+from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import UPGRADE, check_consent, check_files
 
 
@@ -26,11 +27,14 @@ class Missing(NamedTuple):
     mend: str
 
 
-def list_missing(console: Console, plugins: list[Plugin]) -> list[Missing]:
-    """List all that keeps the hooks from working."""
+def list_missing(console: Console, plugins: list[Plugin], *, with_older: bool = False) -> list[Missing]:
+    """List all that keeps the hooks from working; ``with_older`` adds the plugins that a script can upgrade."""
     missing = []
     for plugin in plugins:
-        if problem := check_files(plugin):
+        older = check_age(plugin)
+        if older and with_older and not plugin.part.trust:
+            missing.append(Missing("plugin", plugin.agent, *older))
+        elif not older and (problem := check_files(plugin)):
             missing.append(Missing("plugin", plugin.agent, *problem))
         elif problem := check_consent(
             plugin, console.environ, load_settings(console.home, console.environ).programs[plugin.agent]

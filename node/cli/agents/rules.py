@@ -45,7 +45,7 @@ from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
 from node.hooks.gate.rules.claudectl_settings import read_settings
 from node.hooks.gate.rules.unmatched import find_unmatched
 from node.hooks.gate.work_tree import WorkTree, working_folder
-from node.hooks.plugins.broken_hooks import check_reach
+from node.hooks.plugins.broken_hooks import check_in_force, check_reach
 from node.inbox.notices.rule_handlers import CAUTIOUS, LINE_BYTES_MAX, MORE_MAX, add_lines, own_lines
 from node.machines.doctor.protections import plugins_here, sentence, stray_warnings, unhooked_warnings
 
@@ -158,7 +158,11 @@ def warn_unprotected(console: Console) -> None:
     with suppress(MeshError):  # Invalid settings are reported as that.
         settings = load_settings(home, console.environ)
         plugins = plugins_here(home, settings)
-        found += [sentence(problem) for plugin in plugins if (problem := check_reach(plugin))]
+        has_node = lock_holder(home) is not None  # It asks the agents for their trust itself.
+        for plugin in plugins:
+            program = settings.programs[plugin.agent]
+            if problem := check_reach(plugin) if has_node else check_in_force(plugin, console.environ, program):
+                found.append(sentence(problem))
         found += [*unhooked_warnings(home, settings.rules_in_force, plugins), *stray_warnings(home, settings.rules)]
         found += _quota_warnings(console, settings.rules_in_force)
     console.flush()

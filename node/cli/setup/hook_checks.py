@@ -20,6 +20,7 @@ from node.cli.setup.further_logins import describe_login
 from node.hooks.last_event import last_heard
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
+from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent, check_files, probe_hook, probe_tools
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
@@ -61,7 +62,10 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
                 )
             )
             continue
-        rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
+        if older := check_age(plugin):
+            rows.append(Check("plugin", "warn", f"{plugin.agent}: {older.found}", older.mend))
+        else:
+            rows.append(_row("plugin", plugin, "warn", check_files(plugin), f"version {VERSION} in {plugin.root}"))
         consent = check_consent(plugin, console.environ, settings.programs[plugin.agent])
         if consent or plugin.part.trust:
             rows.append(_row("trust", plugin, "warn", consent, "the hooks are trusted"))

@@ -24,11 +24,13 @@ from node.cli.setup.further_logins import choose_logins, settings_with
 from node.cli.setup.hook_checks import plugins_of, refuse_agents
 from node.cli.setup.learning_question import ask_learning
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
+from node.cli.setup.trusted_plugins import settle_trusted
 from node.cli.setup.weekly_cap import ask_cap, cap_line, set_cap
 from node.coordination.roles.address import check_not_reserved, parse_role_untrusted
 from node.hooks.command import hook_argv
 from node.hooks.mcp.command import server_argv
 from node.hooks.plugins.install import Change, Plugin
+from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent
 from node.hooks.rules_file import write_rules_file
 
@@ -57,6 +59,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     modes = parser.add_mutually_exclusive_group()
     for mode, about in _MODES.items():
         modes.add_argument(f"--{mode}", dest="mode", action="store_const", const=mode, help=about)
+    parser.add_argument(
+        "--replace-trusted",
+        action="store_true",
+        help="with --upgrade: also a plugin that Codex trusts; no rule holds there until you trust it again",
+    )
     switch = argparse.BooleanOptionalAction
     parser.add_argument(
         "--agent",
@@ -107,6 +114,8 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     ):
         if mode and getattr(arguments, option) is not None:
             raise Usage(f"init: --{option.replace('_', '-')} does not go with --{mode}", hint="hivemesh init --help")
+    if arguments.replace_trusted and mode != "upgrade":
+        raise Usage("init: --replace-trusted needs --upgrade", hint="hivemesh init --upgrade --replace-trusted")
     settings = _settings(console, or_defaults=mode in ("remove", "purge"))
     plugins = [plugin for plugin in plugins_of(console, settings) if arguments.agent in (None, plugin.agent)]
     if mode == "check":
@@ -116,8 +125,10 @@ def _init(arguments: argparse.Namespace, console: Console) -> int:
     refuse_agents("init", console.home, plugins)
     if mode in ("remove", "purge"):
         answer = _purge(console, plugins) if mode == "purge" else _remove(console, plugins)
+    elif mode:
+        answer = _upgrade(console, plugins, is_agreed=arguments.replace_trusted)
     else:
-        answer = _upgrade(console, plugins) if mode else _set_up(arguments, console, plugins)
+        answer = _set_up(arguments, console, plugins)
     if console.as_json:
         console.json(answer)
     return 0
@@ -135,7 +146,7 @@ def _settings(console: Console, *, or_defaults: bool = False) -> Settings:
 
 
 def _check(console: Console, plugins: list[Plugin]) -> int:
-    missing = list_missing(console, plugins)
+    missing = list_missing(console, plugins, with_older=True)
     if console.as_json:
         console.json({"missing": [one._asdict() | {"mend": console.advice(one.mend)} for one in missing]})
     for one in missing:
@@ -144,6 +155,10 @@ def _check(console: Console, plugins: list[Plugin]) -> int:
     if not missing:
         _print(console, f"nothing is missing for {_titles(plugins)}" if plugins else "nothing is missing")
         print_coverage(console)
+    console.flush()
+    for plugin in plugins:
+        if plugin.part.trust and (older := check_age(plugin)):
+            console.note(f"{plugin.agent}: {shown(older.found)}; to update it: {older.mend}")
     return 1 if missing else 0
 
 
@@ -170,7 +185,7 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         refuse_agents("init", console.home, logins)
         known = {plugin.folder.resolve() for plugin in plugins}
         plugins = [*plugins, *(one for one in logins if one.folder.resolve() not in known)]
-    plan = {} if arguments.hooks is False else {plugin: plugin.plan_install() for plugin in plugins}
+    plan = {} if arguments.hooks is False else _plan_install(console, plugins)
     if not plugins:
         absent = f"{title_of(arguments.agent)} was not" if arguments.agent else "no agent that takes hooks was"
         console.warn(f"{absent} found, so no hooks are installed; later: hivemesh init")
@@ -202,6 +217,12 @@ def _set_up(arguments: argparse.Namespace, console: Console, plugins: list[Plugi
         console.note("status and inbox need the node, rules do not; to start it: hivemesh up -d")
     print_coverage(console)
     return answer
+
+
+def _plan_install(console: Console, plugins: list[Plugin], *, is_agreed: bool = False) -> Plan:
+    """Plan an installation; with ``is_agreed`` it also replaces the plugins that an agent must then trust again."""
+    settle_trusted(console, plugins, _settings(console), is_agreed=is_agreed)
+    return {plugin: plugin.plan_install() for plugin in plugins}
 
 
 def _set_status_line(console: Console, plugins: list[Plugin], plan: Plan, *, wanted: bool) -> None:
@@ -247,7 +268,7 @@ def install_hooks(console: Console, plugins: list[Plugin]) -> None:
         MeshError: An agent is calling, or the files cannot be written.
     """
     refuse_agents("init", console.home, plugins)
-    plan = {plugin: plugin.plan_install() for plugin in plugins}
+    plan = _plan_install(console, plugins)
     _make_home(console)
     _install(console, plan)
 
@@ -313,8 +334,8 @@ def _make_home(console: Console) -> None:
         console.warn(f"warning: {shown(warning)}")
 
 
-def _upgrade(console: Console, plugins: list[Plugin]) -> dict[str, object]:
-    plan = {plugin: plugin.plan_install() for plugin in plugins if plugin.is_installed()}
+def _upgrade(console: Console, plugins: list[Plugin], *, is_agreed: bool) -> dict[str, object]:
+    plan = _plan_install(console, [plugin for plugin in plugins if plugin.is_installed()], is_agreed=is_agreed)
     if not plan:
         console.warn("no plugin is installed; to install them: hivemesh init")
         return _changes(plan)
@@ -335,8 +356,8 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
             _print(console, f"{plugin.folder} is shared with {hosts}; each machine keeps its own rules and sessions")
     if changed := [plugin for plugin, changes in plan.items() if changes]:
         _print(console, f"installed for {_titles(changed)}; restart their sessions to load the plugin")
-    elif plan:
-        _print(console, f"the plugin is up to date for {_titles(list(plan))}")
+    elif current := [plugin for plugin in plan if not plugin.is_kept]:
+        _print(console, f"the plugin is up to date for {_titles(current)}")
     console.flush()
     for plugin in plan:
         if problem := check_consent(
@@ -356,6 +377,8 @@ def _remove(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         elif hosts := _other_hosts(plugin):
             console.warn(f"{shown(plugin.root)} stays for the machines that share it: {hosts}")
         plugin.remove()
+        if plan[plugin] and plugin.root.is_dir() and not any(plugin.root.iterdir()):
+            console.note(f"the empty folder {shown(plugin.root)} stays, because running sessions need it")
     _print(
         console,
         "removed; running sessions keep the hooks until they end" if any(plan.values()) else "no plugin is installed",
@@ -415,5 +438,6 @@ def _changes(plan: Plan) -> dict[str, object]:
             {"agent": plugin.agent, "action": one.action, "path": str(one.path)}
             for plugin in plan
             for one in plan[plugin]
-        ]
+        ],
+        "kept_trusted": [{"agent": plugin.agent, "folder": str(plugin.folder)} for plugin in plan if plugin.is_kept],
     }

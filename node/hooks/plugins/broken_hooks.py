@@ -18,7 +18,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from mesh.base.errors import MeshError
-from node.base.agents.parts.plugin import Problem, read_file
+from node.base.agents.parts.plugin import Problem, file_stamps, read_file
 from node.hooks.command import SCRIPT
 from node.hooks.last_event import last_heard
 from node.hooks.plugins.install import Plugin
@@ -46,17 +46,24 @@ def _hooks_file(plugin: Plugin) -> Path:
     return plugin.installed_path(plugin.part.hooks_file)
 
 
-def _target(plugin: Plugin) -> Target | None:
-    """Read what the hook for tool calls starts; None if it is missing, or is not as ``init`` writes it."""
+def _hook_words(plugin: Plugin) -> list[str]:
     command = plugin.part.installed_command(read_file(_hooks_file(plugin)) or b"")
     try:
-        words = shlex.split(command) if "\0" not in command else []
+        return shlex.split(command) if "\0" not in command else []
     except ValueError:
-        return None
-    match words:
-        case [python, "-I", "-S", script, _, "--agent", _, "--home", home, "||", "exit", "0"]:
+        return []
+
+
+def _starts_dispatch(plugin: Plugin) -> bool:
+    return _hook_words(plugin)[:2] == ["/bin/sh", str(plugin.dispatch_file)]
+
+
+def _target(plugin: Plugin) -> Target | None:
+    """Read what the hook for tool calls starts; None if it is missing, or is not as ``init`` writes it."""
+    match _hook_words(plugin):
+        case [python, "-I", "-S", script, _, "--agent", _, "--home", home, "||", *_]:
             return Target(python, script, home)
-        case ["/bin/sh", script, "hook", _, _, "||", "exit", "0"] if os.path.isfile(script):
+        case ["/bin/sh", script, "hook", _, _, "||", *_] if os.path.isfile(script):
             if machine := plugin.own_machine():
                 return Target(*machine.target)
     return None
@@ -71,6 +78,22 @@ def _is_enabled(plugin: Plugin) -> bool:
     return edits is None or edits.has_plugin(read_file(plugin.settings_file) or b"", str(plugin.root))
 
 
+def works_unchanged(plugin: Plugin) -> bool:
+    """Tell whether the hooks reach this home without a change of the files that the agent's trust covers."""
+    if _starts_dispatch(plugin):
+        return True  # This machine's paths are in a file of its own.
+    target = _target(plugin)
+    return target is not None and target.runs() and _same(target.home, plugin.home.data_dir)
+
+
+def is_whole(plugin: Plugin) -> bool:
+    """Tell whether the plugin is as some version of ``init`` left it, and reaches this installation and home."""
+    target = _target(plugin)
+    if target is None or not target.runs() or not _is_enabled(plugin) or plugin.changed_file():
+        return False
+    return _same(target.home, plugin.home.data_dir) and _same(target.script, SCRIPT)
+
+
 def mend(plugin: Plugin, now_ms: int) -> bool:
     """Rewrite a plugin of this home whose hooks reach nothing; returns whether it did.
 
@@ -82,14 +105,16 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
     if not plugin.receipt.since_ms or plugin.other_home() or (target := _target(plugin)) is None:
         return False
     if target.runs() and _same(target.home, plugin.home.data_dir):
-        plugin.renew_outdated()
         machine = plugin.own_machine()
         if _same(target.script, SCRIPT) and (machine is None or machine.inodes != inodes_of(plugin.folder)):
             plugin.register()
+        if not plugin.receipt.digests and is_whole(plugin):
+            plugin.store_digests()  # Of an older version's plugin, so that changes are noticed from now on.
         return False
     if not _is_enabled(plugin):
         return False
     if Target(sys.executable, SCRIPT, "").runs():
+        plugin.is_kept = _starts_dispatch(plugin)
         plugin.install(now_ms)
         return True
     _upgrade_by_successor(plugin)
@@ -125,6 +150,8 @@ def check_reach(plugin: Plugin) -> Problem | None:
         target = _target(plugin)
         if problem := _why_off(plugin, target):
             return Problem(f"no rule holds in {title}: {problem.found}", problem.mend + give_up)
+        if changed := plugin.changed_file():
+            return Problem(f"rules may not hold in {title}: {changed} was deleted or changed", UPGRADE)
     except MeshError as error:
         return Problem(f"it is unknown whether {title} runs the hooks: {error.message}", "hivemesh init --check")
     if target and os.path.isfile(SCRIPT) and not _same(target.script, SCRIPT):
@@ -152,13 +179,18 @@ def _why_off(plugin: Plugin, target: Target | None) -> Problem | None:
     return plugin.part.why_off(plugin.folder)
 
 
-def trust_version(plugin: Plugin) -> object:
-    """Return a value that changes whenever the agent's trust in the hooks may.
+def _trusted_files(plugin: Plugin) -> list[str]:
+    walks = (os.walk(plugin.folder / name) for name in plugin.part.trusted_folders)
+    return [f"{folder}/{name}" for walk in walks for folder, _, names in walk for name in names]
+
+
+def trust_version(plugin: Plugin, program: str = "") -> object:
+    """Return a value that changes whenever the trust of the agent's program in the hooks may.
 
     Raises:
         MeshError: A file cannot be read.
     """
-    return read_file(_hooks_file(plugin)), plugin.part.trust_version(plugin.folder)
+    return file_stamps([*_trusted_files(plugin), program]), plugin.part.trust_version(plugin.folder)
 
 
 def ask_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
@@ -170,12 +202,21 @@ def ask_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -> Probl
     return problem and Problem(f"rules may not hold in {plugin.title}: {problem.found}", problem.mend)
 
 
+def check_in_force(plugin: Plugin, environ: Mapping[str, str], program: str) -> Problem | None:
+    """Check the files, and then the agent's trust; for a command that has no node to ask."""
+    problem = check_reach(plugin)
+    if problem or not plugin.part.trust or not plugin.is_installed():
+        return problem
+    problem = ask_trust(plugin, environ, program)
+    return problem and unless_heard(plugin, problem)
+
+
 def unless_heard(plugin: Plugin, problem: Problem) -> Problem | None:
     """Drop the doubt that remains when the agent does not answer, once it has called a hook of the present plugin."""
-    with suppress(OSError, KeyError):
-        if (
-            problem.found.startswith(_UNKNOWN)
-            and last_heard(plugin.home)[plugin.agent]["at_ms"] >= _hooks_file(plugin).stat().st_mtime_ns // 1_000_000
-        ):
+    if not problem.found.startswith(_UNKNOWN):
+        return problem
+    with suppress(OSError, KeyError, ValueError):
+        changed_ms = max(os.stat(path).st_mtime_ns for path in _trusted_files(plugin)) // 1_000_000
+        if last_heard(plugin.home)[plugin.agent]["at_ms"] >= changed_ms:
             return None
     return problem

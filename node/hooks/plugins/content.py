@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
+import sys
 from functools import partial
 
 from node.base.agents.parts.plugin import Starts
@@ -27,9 +28,12 @@ def starts_of(home: Home, agent: str, version: str, dispatch: str = "") -> Start
     if dispatch:
         start = ["/bin/sh", dispatch]
         server, program = server_entry([*start, "tools"]), shlex.join([*start, "command"])
-        return Starts(lambda event: [*start, "hook", event, agent], dispatch, server, program, version)
-    server, program = server_entry(server_argv(home)), command.own_command(home)
-    return Starts(partial(command.hook_argv, home, agent), command.SCRIPT, server, program, version)
+        starts = command.hook_starts(agent, lambda event: [*start, "hook", event, agent], dispatch, [*start, "probe"])
+    else:
+        server, program = server_entry(server_argv(home)), command.own_command(home)
+        probe = command.probe_argv(sys.executable, command.SCRIPT)
+        starts = command.hook_starts(agent, partial(command.hook_argv, home, agent), command.SCRIPT, probe)
+    return starts._replace(server=server, program=program, version=version)
 
 
 def plugin_files(home: Home, agent: str, version: str, dispatch: str = "") -> dict[str, bytes]:

@@ -6,6 +6,7 @@ written first and deleted last, so a run that was interrupted can be repeated or
 
 from __future__ import annotations
 
+import hashlib
 import os
 import re
 import shutil
@@ -21,7 +22,7 @@ from node.base.agents.registry import NAMES, get_agent, plugin_of, title_of
 from node.base.home.paths import Home
 from node.base.system.disk import make_folders, replace_file
 from node.base.system.files import read_plain
-from node.hooks.plugins.content import OWNER_FILE, plugin_files, saved_input, starts_of
+from node.hooks.plugins.content import OWNER_FILE, plugin_files, saved_input
 from node.hooks.plugins.machines import (
     DISPATCH_FILE,
     MACHINES_FOLDER,
@@ -58,11 +59,15 @@ class Change:
 class Plugin:
     """The plugin of a home in one folder of an agent, installed or not; its methods raise ``OurFault`` for errors of
     the disk.
+
+    Attributes:
+        is_kept: An installation leaves the files alone that the agent's trust covers.
     """
 
     def __init__(self, home: Home, receipt: Receipt) -> None:
         self.home = home
         self.receipt = receipt
+        self.is_kept = False
         self.agent = receipt.agent
         self.part = plugin_of(self.agent)
         self.title = title_of(self.agent)
@@ -92,6 +97,34 @@ class Plugin:
     def installed_path(self, name: str) -> Path:
         """Return the path of the part's ``hooks_file`` or ``servers_file`` in the installed version."""
         return self.folder / name.format(version=self.version())
+
+    def is_trusted_file(self, path: Path) -> bool:
+        """Tell whether the agent must trust the plugin again after a change of a file."""
+        return any(path.is_relative_to(self.folder / name) for name in self.part.trusted_folders)
+
+    def changed_file(self) -> Path | None:
+        """Find a file that somebody has changed or deleted since it was written."""
+        if not self.receipt.digests:  # Of an older version's plugin only the names are known.
+            paths = [self.folder / name for name in self._files() if name in self.receipt.files]
+            return next((path for path in paths if not os.path.exists(path)), None)
+        for name, digest in self.receipt.digests.items():
+            data = read_file(self.folder / name)
+            # Another machine that shares the folder may have written what this one would.
+            if (data is None or _digest(data) != digest) and data != self._files().get(name):
+                return self.folder / name
+        return None
+
+    def store_digests(self) -> None:
+        """Note the present content of the files in the receipt, so that a later change is noticed."""
+        digests = {}
+        for name in self._files():
+            path = self.folder / name
+            if self.is_kept and self.is_trusted_file(path) and name in self.receipt.digests:
+                digests[name] = self.receipt.digests[name]
+            elif (data := read_file(path)) is not None:
+                digests[name] = _digest(data)
+        self.receipt = replace(self.receipt, digests=digests)
+        self._store([self.receipt])
 
     def was_used(self) -> bool:
         """Tell whether the agent has ever had a session with this folder."""
@@ -173,6 +206,8 @@ class Plugin:
             stored, wanted = self.own_machine(), this_machine(self.home, self.folder, self.receipt.since_ms)
             if stored is None or stored.target != wanted.target:
                 changes += self._plan({self._own_file: wanted.encode()})
+        if self.is_kept:
+            changes = [change for change in changes if not self.is_trusted_file(change.path)]
         return [change for change in changes if change.old != change.new]
 
     def plan_removal(self) -> list[Change]:
@@ -259,6 +294,7 @@ class Plugin:
         )
         self.register()
         self._apply(change for change in changes if change.path != self.folder / self._own_file)
+        self.store_digests()
 
     def register(self) -> None:
         """Write the receipt, and this machine's file in the plugin."""
@@ -268,17 +304,14 @@ class Plugin:
             make_folders(self.folder)
         _write(self.folder / self._own_file, this_machine(self.home, self.folder, self.receipt.since_ms).encode())
 
-    def renew_outdated(self) -> None:
-        """Replace the files that an older version wrote differently; hooks and their trust stay."""
-        starts = starts_of(self.home, self.agent, self.version())
-        for name, (earlier, present) in self.part.outdated_files(starts).items():
-            if read_file(path := self.folder / name) == os.fsencode(earlier):
-                _write(path, os.fsencode(present))
-
     def remove(self) -> None:
-        """Delete the plugin's files, and the folders that were made for them and are empty."""
+        """Delete the plugin's files, and the folders that were made for them and are empty.
+
+        The plugin's own folder stays, empty, if a running session needs it.
+        """
         if self.is_installed():
-            self._apply(self.plan_removal())
+            stays = self.root.is_dir() and self.part.needs_root(self.folder)
+            self._apply(self.plan_removal(), staying=self.root if stays else None)
             if not self.other_machines():
                 shutil.rmtree(self.folder / SESSIONS_FOLDER, ignore_errors=True)
             # Each agent makes a folder for the data of every plugin that it loads.
@@ -286,14 +319,13 @@ class Plugin:
         if self.receipt.since_ms:
             self._store([])
 
-    def _apply(self, changes: Iterable[Change]) -> None:
+    def _apply(self, changes: Iterable[Change], staying: Path | None = None) -> None:
         for change in changes:
             # Settings are often a link into a repository of dot files; the link stays.
             follow = change.path == self.settings_file and change.new is not None
             _write(change.path.resolve() if follow else change.path, change.new)
-        _remove_empty(
-            [folder for root in self.part.roots for folder, _, _ in os.walk(self.folder / root, topdown=False)]
-        )
+        folders = [folder for root in self.part.roots for folder, _, _ in os.walk(self.folder / root, topdown=False)]
+        _remove_empty(folder for folder in folders if Path(folder) != staying)
 
     def _store(self, own: list[Receipt]) -> None:
         receipts = [
@@ -318,6 +350,10 @@ def find_plugins(home: Home, folders: Mapping[str, Iterable[Path]], environ: Map
                 folder = plugin_of(agent).folder(path, {**os.environ, **environ})
                 found.setdefault((agent, os.path.realpath(folder)), Receipt(agent, os.path.abspath(folder)))
     return [Plugin(home, found[key]) for key in sorted(found, key=lambda key: (NAMES.index(key[0]), key))]
+
+
+def _digest(data: bytes) -> str:
+    return hashlib.sha256(data).hexdigest()
 
 
 @contextmanager

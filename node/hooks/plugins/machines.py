@@ -33,6 +33,7 @@ for machine in "${{0%/*}}"/{MACHINES_FOLDER}/*.sh; do
   [ -O "$home" ] && [ -O "$home/plugins.json" ] && [ -x "$python" ] && [ -r "$hook" ] || continue
   case $1 in
     hook) exec "$python" -I -S "$hook" "$2" --agent "$3" --home "$home" ;;
+    probe) exec "$python" -I -S -c 0 ;;
     tools) exec "$python" -I -S "$tools" "$home" ;;
     command) shift; eval "exec $command \\"\\$@\\"" ;;
   esac

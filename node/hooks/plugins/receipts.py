@@ -28,6 +28,7 @@ class Receipt:
         files: Files that were written, relative to the folder.
         created: Absolute paths of the folders, and of Codex's settings, that did not exist before.
         config_digest: Digest of Codex's settings before the installation.
+        digests: Digests of the files as they were written, by name. Versions before 0.5.0 stored none.
     """
 
     agent: str
@@ -37,6 +38,7 @@ class Receipt:
     files: list[str] = field(default_factory=list)
     created: list[str] = field(default_factory=list)
     config_digest: str = ""
+    digests: dict[str, str] = field(default_factory=dict)
 
 
 def receipts_file(home: Home) -> Path:
@@ -53,7 +55,8 @@ def parse_receipts_untrusted(data: bytes) -> list[Receipt]:
     """Parse that file; a damaged one has no receipts, and its plugins are still found through the settings."""
     empty = asdict(Receipt("", ""))
     try:
-        rows = [{name: row[name] for name in empty} for row in json.loads(data)]
+        stored = [{"digests": {}, **row} for row in json.loads(data)]
+        rows = [{name: row[name] for name in empty} for row in stored]
     except (ValueError, TypeError, KeyError, RecursionError):
         return []
     typed = [Receipt(**row) for row in rows if all(type(row[name]) is type(value) for name, value in empty.items())]
@@ -62,7 +65,7 @@ def parse_receipts_untrusted(data: bytes) -> list[Receipt]:
         for one in typed
         if one.agent in names_with("plugin")
         and os.path.isabs(one.folder)
-        and all(map(_is_path, (one.folder, *one.files, *one.created)))
+        and all(map(_is_path, (one.folder, *one.files, *one.created, *one.digests)))
     ]
 
 

@@ -147,10 +147,14 @@ class ProtectionWatch:
             self._trust.pop(plugin.receipt.folder, None)  # Codex may have answered while the plugin was being removed.
             return problem
         with suppress(MeshError):
-            version, (asked, problem) = trust_version(plugin), self._trust.get(plugin.receipt.folder, (None, None))
+            named = settings.programs[plugin.agent]
+            program = find_executable(named, os.environ) or named
+            version = trust_version(plugin, program)
+            asked, problem = self._trust.get(plugin.receipt.folder, (None, None))
             if version != asked:
-                program = settings.programs[plugin.agent]
-                problem = ask_trust(plugin, os.environ, find_executable(program, os.environ) or program)
+                # The answer may take longer than a command waits, and the last report must not pass for current.
+                self.gaps = [*(gap for gap in self.gaps if gap.kind != UNCHECKED), Gap(UNCHECKED, "", 1)]
+                problem = ask_trust(plugin, os.environ, program)
                 self._trust[plugin.receipt.folder] = version, problem
         return problem and unless_heard(plugin, problem)
 

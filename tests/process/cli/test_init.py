@@ -13,6 +13,7 @@ from pathlib import Path
 
 import pytest
 
+from node.base.agents.registry import names_with
 from node.base.home.lock import make_home
 from node.base.home.paths import find_home
 from node.base.operations.caller import agents_behind_me, open_guard
@@ -73,6 +74,20 @@ def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     assert node.ask("init", "--purge", "--yes")["kept"] == []
     assert node.end(None) == 0
     assert not node.home.exists()
+    assert tree(node.user) == before
+
+
+def test_no_change_of_rules_rewrites_a_plugin(node: Node, tmp_path: Path):
+    (programs := tmp_path / "programs").mkdir()
+    for name in names_with("plugin"):
+        (programs / name).symlink_to("/bin/true")
+    node.environ["PATH"] = f"{programs}:{os.defpath}"
+    assert {change["agent"] for change in node.ask("init", "--yes")["changes"]} == set(names_with("plugin"))
+    before = tree(node.user)
+    node.run("rule", "add", "deny tool=mcp__shop__*", "ask path=.env", "when status=needs_you then=notify")
+    node.run("spend", "limit", "5", "--per", "day")
+    node.run("config", "set", "tools", "off")
+    assert node.ask("init", "--upgrade", "--replace-trusted") == {"changes": [], "kept_trusted": []}
     assert tree(node.user) == before
 
 

@@ -151,13 +151,14 @@ def test_input_that_is_never_closed(home):
         assert wanted in out if wanted else out == b""
 
 
-def test_hooks_of_a_removed_installation_do_nothing(home):
-    for groups in hooks_config(home, "claude")["hooks"].values():
+def test_hooks_of_a_removed_installation_only_warn(home):
+    for event, groups in hooks_config(home, "claude")["hooks"].items():
         for handler in groups[0]["hooks"]:
             done = subprocess.run(
                 handler["command"].replace(SCRIPT, f"{SCRIPT}.gone"), shell=True, capture_output=True, check=True
             )
-            assert done.stdout == b""
+            warns = event == "SessionStart" and "asyncRewake" not in handler
+            assert b"undo are off" in done.stdout if warns else done.stdout == b""
 
 
 def test_an_error_in_the_gate_asks(home, tmp_path):

@@ -10,7 +10,7 @@ from fnmatch import fnmatchcase
 from typing import Any
 
 from node.base.agents.claude.install import COPIES, INDEX, PLAIN_SETTINGS, is_definition
-from node.base.agents.claude.login import MANAGED_FOLDERS
+from node.base.agents.claude.managed import MANAGED_FOLDERS
 from node.base.agents.claude.markdown import (
     IGNORED_KEYS,
     has_inline_commands,

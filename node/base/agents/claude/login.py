@@ -8,6 +8,7 @@ from collections.abc import Mapping
 from glob import glob
 from typing import Any
 
+from node.base.agents.claude.managed import MANAGED_FOLDERS
 from node.base.agents.claude.provider import CLOUDS
 from node.base.agents.credentials import (
     KEY_HELPER,
@@ -32,7 +33,6 @@ LOGIN_FILE = ".credentials.json"
 KEYS = tuple((name, name) for name in ("CLAUDE_CODE_OAUTH_TOKEN", "ANTHROPIC_AUTH_TOKEN", "ANTHROPIC_API_KEY"))
 ADDRESS = "ANTHROPIC_BASE_URL"
 API_SERVER = "https://api.anthropic.com"
-MANAGED_FOLDERS = ("/etc/claude-code", "/Library/Application Support/ClaudeCode")
 
 
 def find_login(source: LoginSource) -> Login:

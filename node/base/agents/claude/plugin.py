@@ -10,8 +10,10 @@ from pathlib import Path
 from typing import Any
 
 from node.base.agents.claude.hook import PART as HOOK
+from node.base.agents.claude.managed import PLUGIN_ID, check_managed
 from node.base.agents.claude.status_line import with_status_line
 from node.base.agents.parts.plugin import (
+    BLOCK_ON_FAILURE,
     FILE_BYTES_MAX,
     TIMEOUT_S,
     PluginPart,
@@ -27,6 +29,7 @@ from node.base.agents.parts.plugin import (
 from node.base.agents.say_label import WAKE_PREFIX, WAKE_SUMMARY
 from node.base.agents.slash_commands import COMMANDS, END, INSTRUCTION, TRIAGE_ABOUT, triage_text
 from node.base.system.files import read_plain
+from node.base.system.processes import start_time
 
 OLDEST = (2, 1, 157)
 """First version of Claude Code that loads a plugin below ``skills/``."""
@@ -70,9 +73,14 @@ class _Plugin(PluginPart):
         settings = parse_json(read_file(path))
         if at(settings, "disableAllHooks") is True:
             return Problem(f"{path} switches all hooks off", "delete disableAllHooks there")
-        if at(settings, "enabledPlugins", "hivemesh@skills-dir") is False:
-            return Problem(f"{path} switches the plugin off", "claude plugin enable hivemesh@skills-dir")
-        return None
+        if at(settings, "enabledPlugins", PLUGIN_ID) is False:
+            return Problem(f"{path} switches the plugin off", f"claude plugin enable {PLUGIN_ID}")
+        return check_managed(folder)
+
+    def needs_root(self, folder: Path) -> bool:
+        # Each running session has a file there that is named by its process.
+        names = (path.stem for path in folder.glob("sessions/*.json"))
+        return any(start_time(int(name)) for name in names if re.fullmatch("[0-9]{1,9}", name))
 
     def check_consent(self, folder: Path, environ: Mapping[str, str], program: str) -> Problem | None:
         return self.why_off(folder) or _check_version(environ, program)
@@ -93,6 +101,8 @@ def _handler(starts: Starts, event: str) -> dict[str, Any]:
     command = starts.hook(event, wakes=event == "SessionEnd")  # See node.hooks.stop_reason.
     timeout_s = _WEEK_S if event in ("PermissionRequest", "Idle") else TIMEOUT_S
     handler = {"type": "command", "command": command, "timeout": timeout_s}
+    if event == "PreToolUse":
+        handler |= BLOCK_ON_FAILURE
     return {**handler, **_WAKING} if event == "Idle" else handler
 
 

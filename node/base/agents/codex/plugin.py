@@ -1,7 +1,7 @@
 """The plugin for Codex: a local marketplace and the copy in its cache, as ``codex plugin add`` would leave them.
 
-That command is not used, because it also leaves files that cannot be told from Codex's own. Codex stops trusting a hook
-that has changed.
+That command is not used, because it also leaves files that cannot be told from Codex's own. Codex stops trusting the
+hooks when any file of the copy changes.
 """
 
 from __future__ import annotations
@@ -13,14 +13,17 @@ from typing import Any
 from node.base.agents.codex import registration as config
 from node.base.agents.codex.hook import PART as HOOK
 from node.base.agents.parts.plugin import (
+    BLOCK_ON_FAILURE,
     PROMPT_TIMEOUT_S,
     TIMEOUT_S,
     PluginPart,
     Problem,
     Starts,
     at,
+    file_stamps,
     first_command,
     json_text,
+    managed_preferences,
     manifest,
     read_file,
 )
@@ -31,6 +34,8 @@ CALL_S = 660
 _SOURCE, _LOADED = "hivemesh/plugin", "plugins/cache/hivemesh/hivemesh/{version}"
 # Codex warns about a longer time for the last two.
 _TIMEOUTS_S = {"PermissionRequest": PROMPT_TIMEOUT_S, "SessionEnd": 3, "Interrupt": 3}
+MANAGED_FOLDER = "/etc/codex"
+_MANAGED_FILES = ("requirements.toml", "managed_config.toml", "config.toml")
 _OUTSIDE = "It needs a local socket, so ask to run it outside the sandbox."
 
 
@@ -44,6 +49,7 @@ class _Plugin(PluginPart):
     settings_file = "config.toml"
     registration = config
     trust = "in Codex, run /hooks once and trust them"
+    trusted_folders = (_SOURCE, "plugins/cache/hivemesh")
 
     def files(self, starts: Starts) -> dict[str, str]:
         plugin = {
@@ -58,7 +64,8 @@ class _Plugin(PluginPart):
 
     def hooks(self, starts: Starts) -> dict[str, Any]:
         def handler(event: str) -> dict[str, Any]:
-            return {"type": "command", "command": starts.hook(event), "timeout": _TIMEOUTS_S.get(event, TIMEOUT_S)}
+            fields = {"type": "command", "command": starts.hook(event), "timeout": _TIMEOUTS_S.get(event, TIMEOUT_S)}
+            return fields | BLOCK_ON_FAILURE if event == "PreToolUse" else fields
 
         return {"hooks": {event: [{"hooks": [handler(event)]}] for event in HOOK.events}}
 
@@ -74,40 +81,51 @@ class _Plugin(PluginPart):
         # Codex fills its folder at every start, so it is asked only where it has run.
         if problem := self.why_off(folder):
             return Problem(f"{problem.found}, so Codex skips them", problem.mend)
-        import trio
-
-        from node.base.agents.codex.server import ask_new_server
-
-        answer = trio.run(ask_new_server, folder, environ, "hooks/list", {"cwds": [str(folder)]}, program)
-        listed = at(answer, "data", 0, "hooks")
-        ours = [hook for hook in listed if at(hook, "pluginId") == config.PLUGIN_ID] if isinstance(listed, list) else []
-        if not ours:
-            mend = f"switch on `hooks` and `plugins` under [features] in {folder / self.settings_file}"
+        hooks = _list_hooks(folder, environ, program)
+        if not hooks:
+            mend = (
+                f"switch on `hooks` and `plugins` under [features] in {folder / self.settings_file}, "
+                "or ask your administrator whether managed settings forbid them"
+            )
             return Problem("Codex does not load the hooks", mend)
-        running = sum(one.get("enabled") is True and one.get("trustStatus") in ("trusted", "managed") for one in ours)
+        running = sum(map(_is_running, hooks))
         if running < (wanted := len(HOOK.events)):
             return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {folder}", self.trust)
         return None
 
-    def trust_version(self, folder: Path) -> object:
-        return config.hook_settings(read_file(folder / self.settings_file) or b"")
+    def trusts_any_hook(self, folder: Path, environ: Mapping[str, str], program: str) -> bool:
+        return not self.why_off(folder) and any(map(_is_running, _list_hooks(folder, environ, program)))
 
-    def outdated_files(self, starts: Starts) -> dict[str, tuple[str, str]]:
-        """Give the plugin of version 0.2.0 the approval that its tools had by their hints."""
-        change = _servers(starts, approved=False), _servers(starts)
-        return {f"{folder}/.mcp.json": change for folder in _copies(starts)}
+    def trust_version(self, folder: Path) -> object:
+        managed = [Path(MANAGED_FOLDER, name) for name in _MANAGED_FILES]
+        managed += managed_preferences("com.openai.codex")
+        return config.hook_settings(read_file(folder / self.settings_file) or b""), file_stamps(managed)
+
+
+def _list_hooks(folder: Path, environ: Mapping[str, str], program: str) -> list[Any]:
+    """Ask Codex for the plugin's hooks that it loads."""
+    import trio
+
+    from node.base.agents.codex.server import ask_new_server
+
+    answer = trio.run(ask_new_server, folder, environ, "hooks/list", {"cwds": [str(folder)]}, program)
+    listed = at(answer, "data", 0, "hooks")
+    return [hook for hook in listed if at(hook, "pluginId") == config.PLUGIN_ID] if isinstance(listed, list) else []
+
+
+def _is_running(hook: Any) -> bool:
+    return at(hook, "enabled") is True and at(hook, "trustStatus") in ("trusted", "managed")
 
 
 def _copies(starts: Starts) -> tuple[str, str]:
     return _SOURCE, _LOADED.format(version=starts.version)
 
 
-def _servers(starts: Starts, *, approved: bool = True) -> str:
+def _servers(starts: Starts) -> str:
     # Codex would give up a call after a minute, but one may queue for a claim.
     server = {**starts.server, "tool_timeout_sec": CALL_S}
     # It would also ask before mail, claims and tasks, which the node holds to the session's rights, budget and sandbox.
-    if approved:
-        server["default_tools_approval_mode"] = "approve"
+    server["default_tools_approval_mode"] = "approve"
     return json_text({"mcpServers": {"hivemesh": server}})
 
 

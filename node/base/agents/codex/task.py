@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any
 from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, SERVER, find_login
 from node.base.agents.codex.output import read_line
 from node.base.agents.credentials import Login, LoginSource
+from node.base.agents.parts.plugin import BLOCK_ON_FAILURE
 from node.base.agents.parts.task import Command, Handler, JobPart, Launch
 from node.base.agents.task_events import Event
 
@@ -105,7 +106,9 @@ def codex_hooks(handlers: Mapping[str, Handler]) -> str:
     hooks could also trust the tree's.
     """
     hooks, states = [], []
-    for event, handler in handlers.items():
+    for event, given in handlers.items():
+        # Codex 0.171 leaves this field out of its hash, and would then skip the hook without a word.
+        handler = {key: value for key, value in given.items() if key not in BLOCK_ON_FAILURE}
         name = re.sub(r"(?<=[a-z])(?=[A-Z])", "_", event).lower()
         identity = {"event_name": name, "hooks": [{**handler, "async": False}]}
         digest = hashlib.sha256(

@@ -19,6 +19,7 @@ from node.base.agents.parts.plugin import (
 )
 
 _ROOT = "extensions/hivemesh"
+MANAGED_FILES = ("/etc/gemini-cli/settings.json", "/Library/Application Support/GeminiCli/settings.json")
 
 
 class _Plugin(PluginPart):
@@ -43,8 +44,9 @@ class _Plugin(PluginPart):
         return first_command(data, OWN_EVENTS["PreToolUse"])
 
     def why_off(self, folder: Path) -> Problem | None:
-        if key := _switch_in(path := folder / self.settings_file):
-            return Problem(f"{path} switches the hooks off", f"delete {key} there")
+        for path in (folder / self.settings_file, *map(Path, MANAGED_FILES)):
+            if key := _switch_in(path):
+                return Problem(f"{path} switches the hooks off", f"delete {key} there")
         overrides = at(read_settings(path := folder / "extensions/extension-enablement.json"), "hivemesh", "overrides")
         if isinstance(overrides, list) and any(str(one).startswith("!") for one in overrides):
             return Problem(f"{path} switches the plugin off", "gemini extensions enable hivemesh")

@@ -10,7 +10,8 @@ import os
 import re
 import shlex
 from abc import ABC, abstractmethod
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
+from contextlib import suppress
 from pathlib import Path
 from typing import Any, NamedTuple, Protocol
 
@@ -21,7 +22,9 @@ from node.base.system.files import read_plain
 FILE_BYTES_MAX = 4 << 20
 """Bytes of a file in an agent's folder; a larger one is refused."""
 TIMEOUT_S = 30
-"""Seconds after which an agent ends a hook and runs the call unchecked; the hook gives up long before."""
+"""Seconds after which an agent ends a hook, and most run the call unchecked; the hook gives up long before."""
+BLOCK_ON_FAILURE = {"onFailure": "block"}
+"""Field with which Claude Code and Codex block a call if they cannot start its hook's shell, or it times out."""
 PROMPT_TIMEOUT_S = 600 + TIMEOUT_S
 """The same for a hook that holds a dialog back."""
 _START_HOOK = Path(__file__).with_name("plugin.js").read_text("utf-8")
@@ -40,6 +43,9 @@ class Starts(NamedTuple):
     Attributes:
         hook_argv: Returns the hook's arguments for the inner name of an event.
         script: The file that these arguments run.
+        probe_argv: A command that fails if HiveMesh or its Python is gone.
+        denial: The reply to a call if the hook fails although HiveMesh is there.
+        warning: The reply at the start of a session if HiveMesh is gone.
         server: ``command``, ``args`` and ``env`` of the MCP server with HiveMesh's tools.
         program: Shell words that start ``hivemesh``.
         version: The version that the plugin states.
@@ -47,6 +53,9 @@ class Starts(NamedTuple):
 
     hook_argv: Callable[[str], list[str]]
     script: str
+    probe_argv: list[str]
+    denial: str
+    warning: str
     server: Mapping[str, Any] = {}
     program: str = ""
     version: str = ""
@@ -56,7 +65,13 @@ class Starts(NamedTuple):
         # Python exits with 2 if the script is gone, and to an agent that means "block": uninstalling would break every
         # prompt.
         otherwise, code = "exit 0", WAKE_EXIT_CODE
-        if wakes or event == "Idle":
+        # Codex runs these lines in the user's shell, which may be fish, so they have no braces and no `$?`.
+        probe = shlex.join(self.probe_argv)
+        if event == "PreToolUse":
+            otherwise = f"! {probe} || echo {shlex.quote(self.denial)}"
+        elif event == "SessionStart":
+            otherwise = f"{probe} || echo {shlex.quote(self.warning)}"
+        elif wakes or event == "Idle":
             otherwise = f"{{ [ $? = {code} ] && [ -r {shlex.quote(self.script)} ] && exit {code}; exit 0; }}"
         return f"{shlex.join(self.hook_argv(event))} || {otherwise}"
 
@@ -103,6 +118,8 @@ class PluginPart(ABC):
     """:meth:`with_status_line` edits them."""
     trust = ""
     """What the user must do before the agent runs new hooks; empty if nothing."""
+    trusted_folders: tuple[str, ...] = ()
+    """With ``trust``, the folders in which any change makes the user do that again."""
 
     @abstractmethod
     def files(self, starts: Starts) -> dict[str, str]:
@@ -133,6 +150,10 @@ class PluginPart(ABC):
         """Check the same thoroughly; this may start the agent's program."""
         return self.why_off(folder)
 
+    def trusts_any_hook(self, folder: Path, environ: Mapping[str, str], program: str) -> bool:
+        """With ``trust``, ask the agent whether it runs one of the present hooks; may raise ``MeshError``."""
+        return False
+
     def trust_version(self, folder: Path) -> object:
         """With ``trust``, return a value that changes whenever the agent's trust may."""
         return None
@@ -145,9 +166,9 @@ class PluginPart(ABC):
         """Make the settings' status line save the quota in a file, or with None no longer; may raise ``Usage``."""
         return data
 
-    def outdated_files(self, starts: Starts) -> dict[str, tuple[str, str]]:
-        """List files of an older HiveMesh that are replaced unasked, each with its old and its new content."""
-        return {}
+    def needs_root(self, folder: Path) -> bool:
+        """Tell whether a running session would block every call if the plugin's first folder were deleted."""
+        return False
 
 
 def read_file(path: Path) -> bytes | None:
@@ -173,6 +194,36 @@ def parse_json(data: bytes | None) -> Any:
 def read_settings(path: Path) -> Any:
     """Read JSON settings that may have comments; None if they are missing or invalid."""
     return parse_settings(read_plain(path, FILE_BYTES_MAX, follow=True) or b"")
+
+
+def managed_preferences(domain: str) -> list[Path]:
+    """List the files in which device management on macOS sets a program's preferences."""
+    folder = Path("/Library/Managed Preferences")
+    return [folder / f"{domain}.plist", folder / Path.home().name / f"{domain}.plist"]
+
+
+def read_plist(path: Path) -> Any:
+    """Read a property list of macOS; None if it is missing or invalid."""
+    data = read_plain(path, FILE_BYTES_MAX, follow=True)
+    if not data:
+        return None
+    import plistlib
+    from xml.parsers.expat import ExpatError
+
+    try:
+        return plistlib.loads(data)
+    except (ValueError, ExpatError, RecursionError):
+        return None
+
+
+def file_stamps(paths: Iterable[str | Path]) -> list[tuple[str, int, int, int]]:
+    """Return a value that changes whenever one of some files does, or appears, or disappears."""
+    stamps = []
+    for path in paths:
+        with suppress(OSError):
+            facts = os.stat(path)
+            stamps.append((str(path), facts.st_ino, facts.st_size, facts.st_ctime_ns))
+    return sorted(stamps)
 
 
 def parse_settings(data: bytes) -> Any:

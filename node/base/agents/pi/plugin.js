@@ -54,6 +54,7 @@ export default function (pi) {
     const session = sessionOf(context);
     const reply = await hook("SessionStart", { ...session, source: SOURCES[reason] ?? "resume" });
     if (reply.act === "teach") lessons = reply.text;
+    if (reply.systemMessage && context.hasUI) context.ui.notify(printable(reply.systemMessage), "warning");
     void waitForMessage(session);
   });
 

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import re
 import shutil
 import subprocess
 import sys
@@ -132,17 +131,6 @@ def test_trust_is_in_doubt_until_codex_answers_or_calls_a_hook(tmp_path: Path):
     Path(one.home.gate_dir).mkdir()
     note_heard(one.home, "codex", "Stop")
     assert unless_heard(one, doubt) is None
-
-
-def test_codex_goes_on_using_the_tools_of_a_plugin_from_0_2_0_unasked(tmp_path: Path):
-    install(tmp_path, "codex")
-    now = files(tmp_path)
-    for path in tmp_path.rglob(".mcp.json"):
-        path.write_text(re.sub(r',\s*"default_tools_approval_mode": "approve"', "", path.read_text()))
-    assert files(tmp_path) != now
-
-    assert not mend(plugin(tmp_path, "codex"), 2), "the hooks stay, so no session needs a restart"
-    assert files(tmp_path) == now
 
 
 def test_untrusted_hooks_are_named_only_once_their_agent_has_run(tmp_path: Path):

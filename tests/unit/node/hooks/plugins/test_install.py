@@ -3,6 +3,8 @@
 from __future__ import annotations
 
 import json
+import os
+import plistlib
 import shutil
 import subprocess
 import sys
@@ -11,6 +13,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base.agents.claude import managed
 from node.base.agents.codex.registration import digest_of, has_trust, with_plugin, without_plugin
 from node.base.agents.registry import names_with
 from node.base.home.paths import find_home
@@ -142,6 +145,43 @@ def test_an_installation_that_failed_halfway_can_be_removed(tmp_path: Path):
     assert [path.name for path in (tmp_path / "codex").iterdir()] == ["plugins"]
 
 
+@pytest.mark.parametrize(
+    ("settings", "is_off"),
+    [  # As Claude Code 2.1.357 behaves.
+        ({"allowManagedHooksOnly": True, "enabledPlugins": {"hivemesh@skills-dir": True}}, True),
+        ({"strictKnownMarketplaces": []}, True),
+        ({"strictKnownMarketplaces": [{"source": "skills-dir"}]}, False),
+        ({"blockedMarketplaces": [{"source": "skills-dir"}]}, True),
+        ({"strictPluginOnlyCustomization": ["skills"]}, True),
+        ({"strictPluginOnlyCustomization": True}, True),
+        ({"disableSideloadFlags": True}, False),
+        ([1], False),
+    ],
+)
+@pytest.mark.parametrize("name", ["managed-settings.json", "managed-settings.d/10.json", "a.plist"])
+def test_managed_settings_that_switch_the_plugin_off_are_reported(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str, settings: object, is_off: bool
+):
+    monkeypatch.setattr(managed, "MANAGED_FOLDERS", (str(tmp_path),))
+    monkeypatch.setattr(managed, "managed_preferences", lambda _: [tmp_path / "a.plist"])
+    path = tmp_path / name
+    path.parent.mkdir(exist_ok=True)
+    path.write_bytes(plistlib.dumps(settings) if name == "a.plist" else json.dumps(settings).encode("utf-8-sig"))
+    assert (str(path) in str(check_consent(plugin(tmp_path, "claude"), {"PATH": ""}))) == is_off
+    path.write_bytes(path.read_bytes()[:-20])
+    assert check_consent(plugin(tmp_path, "claude"), {"PATH": ""}) is None
+
+
+def test_the_folder_that_a_running_claude_needs_stays_empty(tmp_path: Path):
+    plugin(tmp_path, "claude").install(1)
+    (tmp_path / "claude/sessions").mkdir()
+    (tmp_path / f"claude/sessions/{os.getpid()}.json").write_text("{}")
+    plugin(tmp_path, "claude").remove()
+    assert list(plugin(tmp_path, "claude").root.iterdir()) == []
+    plugin(tmp_path, "claude").install(2)
+    assert check_files(plugin(tmp_path, "claude")) is None
+
+
 @pytest.mark.parametrize("settings", [{"disableAllHooks": True}, {"enabledPlugins": {"hivemesh@skills-dir": False}}])
 def test_hooks_that_claude_has_switched_off_are_reported(tmp_path: Path, settings: dict[str, object]):
     (plugin(tmp_path, "claude").folder / "settings.json").write_text(json.dumps(settings), encoding="utf-8-sig")
@@ -154,11 +194,15 @@ def test_hooks_name_no_bare_command_and_block_nothing_once_hivemesh_is_gone(
     monkeypatch.setattr(command, "SCRIPT", str(tmp_path / "gone.py"))
     files = content.plugin_files(find_home(str(tmp_path), {}), "claude", "0.5.0")
     assert b"!`/" in files["skills/hivemesh/commands/inbox.md"]
-    for [group] in json.loads(files["skills/hivemesh/hooks/hooks.json"])["hooks"].values():
+    for event, [group] in json.loads(files["skills/hivemesh/hooks/hooks.json"])["hooks"].items():
         for hook in group["hooks"]:
             assert f"{sys.executable} -I -S /" in hook["command"]
             done = subprocess.run(["/bin/sh", "-c", hook["command"]], input=b"{}", capture_output=True, check=False)
-            assert (done.returncode, done.stdout) == (0, b"")
+            assert done.returncode == 0
+            if event == "SessionStart" and "asyncRewake" not in hook:
+                assert "undo are off" in json.loads(done.stdout)["systemMessage"]
+            else:
+                assert done.stdout == b""
 
 
 @pytest.mark.parametrize(
