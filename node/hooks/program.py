@@ -291,6 +291,8 @@ class Hook:
                 if silent_run:
                     tell_silent_run(silent_run, refusal)
                 self._reply("stop", refusal)
+        if self._event == USER_PROMPT:
+            self._check_attachments()
         # The notes of other machines must be in place before Claude Code reads them.
         more_s = GATE_S if self._event == SESSION_START and os.path.lexists(f"{gate_dir}/memory") else 0
         if more_s:
@@ -303,6 +305,26 @@ class Hook:
             meet(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"])
             lessons = f"{self._notice}\n\n{lessons}".strip()
         self._reply("teach" if lessons else "none", lessons)
+
+    def _check_attachments(self) -> None:
+        """Refuse a prompt by which the agent would send a denied file."""
+        prompt = text_of(self._fields, "prompt")  # The report has only its start.
+        if not self._part.attaches_files or not ("@" in prompt or "<file name=" in prompt):
+            return
+        from node.hooks.gate.compiled import read_compiled
+        from node.hooks.gate.mentions import attachment_refusal
+
+        gate_dir = self._home.gate_dir
+        refusal = attachment_refusal(
+            gate_dir,
+            read_compiled(gate_dir),
+            prompt,
+            agent=self._agent,
+            session=self._report["session"],
+            cwd=self._report["cwd"] or os.getcwd(),
+        )
+        if refusal and self._part.can(USER_PROMPT, "stop"):
+            self._reply("stop", refusal)
 
     def _note_provider(self) -> None:
         from node.hooks.provider import note_provider, provider_hash

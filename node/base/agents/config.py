@@ -345,6 +345,7 @@ class ConfigFormat:
         unreadable_paths: Lists the patterns of the files that some denials forbid to read. For every agent, ``//a`` is
             absolute, ``~/a`` in the home and ``/a`` in the tree.
         deny_reading: Writes denials for such patterns.
+        denied_commands: Lists the commands that some denials forbid, as the patterns of rules.
     """
 
     denials: Callable[[Collector], list[str]]
@@ -352,6 +353,7 @@ class ConfigFormat:
     install: Callable[[AgentConfig, Target], Installation]
     unreadable_paths: Callable[[Sequence[str]], list[str]]
     deny_reading: Callable[[Collector, Sequence[str]], list[str]]
+    denied_commands: Callable[[Sequence[str]], list[str]] = lambda denials: []
 
 
 def decoded(data: bytes) -> str:

@@ -11,6 +11,7 @@ from mesh.base.errors import Refused, Usage
 from node.base.features import Node
 from node.base.messages.tasks import ARGV_BYTES_MAX
 from node.base.operations.call import Call
+from node.coordination.tools.own_denials import check_own_denials
 from node.hooks.protocol import CALLER_SANDBOX
 from node.tasks.feature import TASKS
 from node.tasks.service import Tasks
@@ -23,7 +24,7 @@ OUTPUT_BYTES_MAX = 8 << 10
 """Bytes of a command's output that the tool ``run`` returns, the last ones; the others are counted."""
 
 
-async def run_command(node: Node, call: Call, folder: str) -> tuple[Task, list[str]]:
+async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[Task, list[str]]:
     """Run the command of a call on a copy of a folder's tree; returns its task, which may still run, and notes.
 
     If cancelled: so is the task, as a shell command is when a person interrupts the agent.
@@ -34,6 +35,7 @@ async def run_command(node: Node, call: Call, folder: str) -> tuple[Task, list[s
     if call.args.get(CALLER_SANDBOX) == "read-only":
         hint = "use hivemesh run in the shell, which your user can approve"
         raise Refused("this session is read-only", reason="read_only", hint=hint)
+    await trio.to_thread.run_sync(check_own_denials, tasks.context, agent, folder, command)
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
     args = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
     id_, notes, waiting = "", [], trio.CancelScope()

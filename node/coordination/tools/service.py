@@ -106,7 +106,7 @@ class Work:
         if party.kind == "task":
             raise Refused("a delegated task runs commands only where it is", reason="agent_limit", hint="use the shell")
         folder = self._folder(call, party)
-        task, notes = await run_command(self._node, call, folder)
+        task, notes = await run_command(self._node, call, party.agent, folder)
         one = Submission(task.text_id, party, call.agent, folder, target=task.text_id)
         if not task.final:
             with trio.CancelScope(shield=True):

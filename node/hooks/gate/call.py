@@ -103,6 +103,12 @@ DISCARDERS = (
 """Programs that delete files, or replace their whole content."""
 EDITORS = ("sed", "perl", "ruby", "yq")
 """Programs that change a file in place."""
+PRINTERS: dict[str, tuple[str, ...]] = {
+    "git": ("show", "diff", "log", "blame", "annotate", "cat-file", "grep"),
+    **dict.fromkeys(("pr", "fmt", "expand", "iconv", "shuf", "join", "sdiff", "batcat", "hd", "openssl"), ()),
+    **dict.fromkeys(("ag", "ack", "zgrep", "gawk", "mawk"), ("PATTERN",)),
+}
+"""Further programs that show the files which they name, each with what its first operand is if that is no file."""
 _GIT_DISCARDS_WITH = {
     "stash": ("drop", "clear"),
     "worktree": ("remove",),
@@ -154,6 +160,7 @@ class Call:
         unread: With a problem, the shell code that could not be parsed; None if the problem is of another kind.
         sql: The statements that it gives to a database's own tool.
         patches: The patches that it applies as a tool, each with its folder.
+        unknown_tools: Name, input and folder of each tool that it uses and the gate does not know.
         literal: It does what its words say, so an ``allow`` line may pass it.
         is_saved: The hook sets aside what it discards.
         agent_paths: The result of ``guarded_paths``; a hook has it from the compiled rules.
@@ -184,6 +191,7 @@ class Call:
         self.accesses: list[Access] = []
         self.urls: list[str] = []
         self.patches: list[tuple[str, str]] = []
+        self.unknown_tools: list[tuple[str, Mapping[str, Any], str]] = []
         self.problem = self.sql = ""
         self.unread: list[str] | None = []
         self.literal = True
@@ -200,6 +208,10 @@ class Call:
     def may_have_unknown_wrapper(self) -> bool:
         """Tell without loading anything whether ``node.hooks.gate.guessed`` may find a command."""
         return any(one.words[1:] and not one.wraps and not is_known_program(one.program) for one in self.commands)
+
+    def may_imply_calls(self) -> bool:
+        """Tell without loading anything whether ``node.hooks.gate.implied`` may find a call."""
+        return bool(self.unknown_tools) or any(map(_may_print_files, self.commands))
 
     def with_commands(self, commands: list[Invocation]) -> Call:
         """Copy the call for a list of its own commands and guessed ones."""
@@ -312,6 +324,8 @@ class Call:
             self.removes_work_tree = fields.get("action") == "remove" and bool(self.tree.linked)
         if name in _FILE_TOOLS:
             return self._read_files(tool, fields, folder)
+        if name not in _HARMLESS or _text(fields, "url").startswith("file:"):
+            self.unknown_tools.append((tool, fields, folder))
         for path in filter(None, [_text(fields, "file_path", "path"), *_texts(fields, "paths")]):
             self._add(NAMES, joined(folder, path), None)
         if name.startswith("mcp__") and any(word in name.rpartition("__")[2] for word in ("sql", "query", "migration")):
@@ -481,6 +495,13 @@ def plain_commands(line: str, folder: str) -> list[Invocation] | None:
         return None
     command = Invocation(words, folder)
     return None if command.program in _SHELL_WORDS or started_by(command) else [command]
+
+
+def _may_print_files(command: Invocation) -> bool:
+    if command.program != "git":
+        return command.program in PRINTERS
+    operands = command.arguments.operands
+    return len(operands) > 1 and operands[0] in PRINTERS["git"]
 
 
 def _git_may_discard(command: Invocation) -> bool:

@@ -8,7 +8,7 @@ import time
 from node.base.agents.registry import find_hook
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import read_role, read_session_facts
-from node.hooks.gate.decide import Decider, outcome
+from node.hooks.gate.decide import Decider, names_command_or_path, outcome, too_large
 from node.hooks.gate.repository import RulesInForce
 from node.hooks.gate.work_tree import TreeFinder, is_within, resolved, use_node_git
 
@@ -39,6 +39,7 @@ def check_call(
     count: Count | None = None,
     task: bool = False,
     claims: bool = False,
+    brakes: bool = True,
     on_read: Callable[[Call], None] = lambda _: None,
 ) -> dict[str, Any]:
     """Decide about a tool call; blocks while it reads files, and once per commit for git.
@@ -57,6 +58,7 @@ def check_call(
             last.
         task: The session is that of a delegated task.
         claims: Add the fields by which the node judges the call's writes, unless it is denied.
+        brakes: Apply pauses and limits too.
         on_read: Gets the call as the gate has read it, with the commands behind unknown wrappers.
 
     Returns:
@@ -85,6 +87,8 @@ def check_call(
         return {"role": role, **(read_session_facts(gate_dir, agent, session) if facts is None else facts)}
 
     decided = Decider(call, own, repositories, agent, read_facts).decide()
+    if decided["verdict"] != "deny" and call.may_imply_calls():
+        decided = _with_implied(decided, call, own, repositories, agent, read_facts)
     if compiled is None and decided["verdict"] != "deny":
         decided = outcome(
             "ask",
@@ -94,7 +98,7 @@ def check_call(
         )
     project = own["project"] or call.tree.project()
     limits = [*own.get("limits", ()), *(rule for rule in repositories.rules.values() if rule["action"] == "limit")]
-    if limits or os.path.lexists(f"{gate_dir}/pauses.json"):
+    if brakes and (limits or os.path.lexists(f"{gate_dir}/pauses.json")):
         from node.hooks.gate.pauses import clone_names, with_brakes
 
         # A session's use counts for the project in which it began, wherever its calls take place.
@@ -128,6 +132,33 @@ def check_call(
         "person": None,
         "outcome": None,
     }
+
+
+def _with_implied(
+    decided: dict[str, Any],
+    call: Call,
+    compiled: dict[str, Any],
+    repositories: RulesInForce,
+    agent: str,
+    read_facts: Callable[[], dict[str, Any]],
+) -> dict[str, Any]:
+    """Make a decision stricter by the lines that the calls match for which this one stands."""
+    lines = filter(names_command_or_path, (*repositories.rules.values(), *compiled["rules"]))
+    if not any(call.unknown_tools or "path" in line for line in lines):
+        return decided
+    from node.hooks.gate.implied import TooLarge, implied_calls
+
+    try:
+        calls = implied_calls(call, os.path.dirname(repositories.gate_dir))
+    except TooLarge:
+        return too_large()
+    for implied in calls:
+        stricter = Decider(implied, compiled, repositories, agent, read_facts).decide_by_lines()
+        if stricter and stricter["verdict"] == "deny":
+            return stricter
+        if stricter and decided["verdict"] != "ask":
+            decided = stricter
+    return decided
 
 
 def _with_claims(

@@ -38,6 +38,7 @@ WAIVER_HINT = " To waive that here: "
 _FIGURES = frozenset((*FACTS, "cost_usd_below", "recent_errors_below", "hours"))
 _SCOPES = frozenset(("project", "branch", "not_branch"))
 _ONLY_A_PERSON = "only a person may put back what was saved for undo"
+_MAY_MATCH = "a part of it is only known when it runs, and may match"
 _OPENINGS = {
     "deny": "HiveMesh denied this call",
     "ask": "HiveMesh asks about this call",
@@ -102,17 +103,38 @@ class Decider:
             return self._caution() or self._allowance() or outcome("none", None, [], "")
         except TimeoutError:
             denials = self._met.get(("deny", YES))
-            return _by_rules("deny", denials, "it matches") if denials else _unclear("it is too large to check")
+            return _by_rules("deny", denials, "it matches") if denials else too_large()
+
+    def decide_by_lines(self) -> dict[str, Any] | None:
+        """Apply only the ``deny`` and ``ask`` lines that name a command or a path; None if none matches."""
+        try:
+            self._match_lines([rule for rule in self._cautious_lines() if names_command_or_path(rule)])
+        except TimeoutError:
+            if ("deny", YES) not in self._met:
+                return too_large()
+        for action in ("deny", "ask"):
+            if rules := self._met.get((action, YES)):
+                return _by_rules(action, rules, "it matches")
+        if doubts := self._met.get(("deny", MAYBE)) or self._met.get(("ask", MAYBE)):
+            return _by_rules("ask", doubts, _MAY_MATCH)
+        return None
 
     def _check_time(self) -> None:
         if time.thread_time() > self._until:
             raise TimeoutError
 
+    def _cautious_lines(self) -> list[Rule]:
+        rules = (*self._repositories.rules.values(), *self._compiled["rules"])
+        return [rule for rule in rules if rule["action"] in ("deny", "ask")]
+
+    def _match_lines(self, rules: list[Rule]) -> None:
+        for rule in rules:
+            if result := self._match(rule):
+                self._met.setdefault((rule["action"], result), []).append(rule)
+
     def _caution(self) -> dict[str, Any] | None:
         met = self._met
-        for rule in (*self._repositories.rules.values(), *self._compiled["rules"]):
-            if rule["action"] in ("deny", "ask") and (result := self._match(rule)):
-                met.setdefault((rule["action"], result), []).append(rule)
+        self._match_lines(self._cautious_lines())
         if ("deny", YES) in met:
             return _by_rules("deny", met["deny", YES], "it matches")
         if any(map(restores_a_copy, self._call.commands)):
@@ -130,7 +152,7 @@ class Decider:
         if ("ask", YES) in met:
             return _by_rules("ask", met["ask", YES], "it matches")
         if doubts := met.get(("deny", MAYBE)) or met.get(("ask", MAYBE)):
-            return _by_rules("ask", doubts, "a part of it is only known when it runs, and may match")
+            return _by_rules("ask", doubts, _MAY_MATCH)
         if dangers:
             return self._by_danger("ask", dangers[:1], "a part of it is only known when it runs, so perhaps it")
         if self._repositories.broken and self._call.changes:
@@ -463,6 +485,16 @@ class Decider:
             if rule.get("exact") == "yes"
             else self._places.holds(rule["path"], access.real)
         )
+
+
+def names_command_or_path(rule: Rule) -> bool:
+    """Check for a ``deny`` or ``ask`` line about a command or a path."""
+    return rule["action"] in ("deny", "ask") and ("words" in rule or "command" in rule or "path" in rule)
+
+
+def too_large() -> dict[str, Any]:
+    """Build the decision about a call that exceeds a limit of the gate."""
+    return _unclear("it is too large to check")
 
 
 def _may_name_shell_call(rule: Rule) -> bool:

@@ -29,6 +29,7 @@ from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
 from node.base.storage.checksummed import with_checksum
 from node.hooks.gate.compiled import compile_rules
+from node.hooks.gate.mentions import attachment_refusal
 from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.projects.owners import is_for_another, read_names
@@ -115,11 +116,13 @@ def build_task_gate(
         start=start,
     )
     compiled = with_denied_paths(compiled, denied_paths)
+    compiled = with_present_rules(context, task, compiled)
+    _check_prompt(context, task, agent, compiled)
     script = hook_start("TaskHook", '[(*sys.argv, "PreToolUse")[2], "--agent", sys.argv[1], "--home", folder]')
     files = {
         "start.py": script.encode(),
         "modules": hook_modules(),
-        "gate/rules.json": json.dumps(with_present_rules(context, task, compiled)).encode(),
+        "gate/rules.json": json.dumps(compiled).encode(),
         "empty/.keep": b"",
     }
     # Exit code 2 blocks the call in both agents; with any other failure they would run it.
@@ -154,6 +157,17 @@ def build_task_gate(
         tools,
         {event: {"type": "command", "command": f"{hook} {event}", "timeout": 30} for event in after_call},
     )
+
+
+def _check_prompt(context: TaskContext, task: Task, agent: str, compiled: dict[str, Any]) -> None:
+    """Refuse a prompt by which the agent would send a denied file; a task has no hook for its prompt."""
+    if task.spec.agent is None or not hook_of(agent).attaches_files:
+        return
+    folder = context.folder_of(task.key)
+    cwd = os.path.join(folder, "tree", os.fsdecode(task.spec.folder))
+    gate_dir = f"{folder}/home/{GATE}/gate"
+    if refusal := attachment_refusal(gate_dir, compiled, task.spec.agent.prompt, agent=agent, session="", cwd=cwd):
+        raise Refused(refusal, reason="agent_config")
 
 
 def has_tools(context: TaskContext, task: Task) -> bool:

@@ -187,6 +187,33 @@ def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
     assert ask_machines(control_address(find_home(str(session.node.home), {}))) == ["mini"]
 
 
+def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, session: Session):
+    denials = [
+        "Read(./keys/**)",
+        "Read(*.pe?)",
+        "Bash(curl:*)",
+        "Bash(make deploy *)",
+        "Bash(odd 'quote)",
+        "Edit(a.txt)",
+    ]
+    files = {
+        ".claude/settings.json": json.dumps({"permissions": {"deny": denials}}),
+        ".codex/rules/own.rules": 'prefix_rule(pattern=["git", ["push", "gc"]], decision="forbidden")',
+        "keys/k.txt": "the key",
+    }
+    for name, content in files.items():
+        (session.folder / name).parent.mkdir(parents=True)
+        (session.folder / name).write_text(content)
+    for command in ("cat keys/k.txt", "cd keys && head k*", "cat a/b.pem", "true; curl x", "make deploy", "odd 'quote"):
+        assert "your own settings deny" in session.tool("run", command=command)["error"], command
+    assert session.tool("run", command="echo curl > a.txt; git gc -h; cat a.txt")["output"].endswith("curl\n")
+    [codex] = fleet.codex(session.node, session.folder)
+    try:
+        assert "git gc" in codex.tool("run", command="git gc --prune")["error"]
+    finally:
+        codex.kill()
+
+
 def test_a_follow_up_after_apply_gets_the_present_files(fleet: Fleet):
     laptop = fleet.nodes[0]
     shop = repository(laptop, "followed")

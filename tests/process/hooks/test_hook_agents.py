@@ -91,6 +91,20 @@ def test_an_unattended_agent_pushes_a_rewritten_side_branch(scene: Scene, agent:
     assert git(node, scene.origin, "rev-parse", "fix") == git(node, clone, "rev-parse", "HEAD")
 
 
+@needs("claude")
+def test_a_prompt_attaches_no_denied_file(scene: Scene):
+    install(scene, "claude")
+    clone = scene.clone("attached")
+    (clone / ".hivemesh/rules").write_text("deny path=.env\n")
+    (clone / ".env").write_text("text of the denied file\n")
+    (clone / "open.txt").write_text("text of the open file\n")
+    scene.agents.headless("claude", clone, "See @open.txt")
+    assert scene.agents.models.heard("text of the open file"), "the agent attaches files by itself"
+    refused = scene.agents.run("claude", "-p", cwd=clone, stdin="Why does the app not start? See @.env.")
+    assert "HiveMesh did not send this prompt" in refused.out + refused.err
+    assert not scene.agents.models.heard("text of the denied file")
+
+
 @needs("codex", "tmux")
 def test_an_own_allow_line_spares_the_prompt_of_codex(scene: Scene):
     install(scene, "codex")

@@ -93,6 +93,18 @@ def test_claude_works_there(scene: Scene):
 
 
 @needs("claude")
+def test_the_prompt_of_a_task_attaches_no_denied_file(scene: Scene):
+    shop = repository(scene.laptop, "attached")
+    (shop / ".hivemesh").mkdir()
+    (shop / ".hivemesh/rules").write_text("deny path=private/**\n")
+    (shop / "private").mkdir()
+    (shop / "private/k.txt").write_text("text of the denied file\n")
+    refused = scene.laptop.run("delegate", "mini", "--agent", "claude", "See @private/k.txt", cwd=shop, code=125)
+    assert "it would attach a file that is denied" in refused.err
+    assert not scene.models.heard("text of the denied file")
+
+
+@needs("claude")
 def test_one_goes_on_with_what_claude_did(scene: Scene):
     """What it changed comes back, and is there when it is told more."""
     first = "DO printf 'by claude\\n' > new.txt\nSAY Shall I go on?"

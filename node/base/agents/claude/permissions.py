@@ -61,6 +61,15 @@ def unreadable_paths(rules: Sequence[str]) -> list[str]:
     return list(dict.fromkeys(found))
 
 
+def denied_commands(rules: Sequence[str]) -> list[str]:
+    """List the commands that some denials forbid. A rule's pattern covers further words by itself."""
+    patterns = []
+    for rule in rules:
+        if match := re.fullmatch(r"Bash(?:\((.*)\))?", rule, re.S):
+            patterns.append((match[1] or "").removesuffix(":*").removesuffix(" *").strip() or "*")
+    return patterns
+
+
 def deny_reading(_: Collector, patterns: Sequence[str]) -> list[str]:
     """Write portable denials for some patterns."""
     return [f"Read({pattern})" for pattern in patterns]

@@ -64,7 +64,12 @@ class _Task(JobPart):
         from node.base.agents.config import ConfigFormat
 
         return ConfigFormat(
-            collect.denials, collect.collect, install.install, permissions.unreadable_paths, permissions.deny_reading
+            collect.denials,
+            collect.collect,
+            install.install,
+            permissions.unreadable_paths,
+            permissions.deny_reading,
+            permissions.denied_commands,
         )
 
     def launch(self, launch: Launch) -> Command:

@@ -28,6 +28,7 @@ class _Hook(HookPart):
     }
     answers = "before"
     takes_context_before_call = True
+    attaches_files = False
     shares_process = True
     join_command = "codex resume"
     reports_call_folder = True

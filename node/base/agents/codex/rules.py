@@ -7,13 +7,19 @@ from __future__ import annotations
 
 import ast
 import json
+import math
+import shlex
 import warnings
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
+from itertools import product
 from typing import Any
 
 ALLOW, PROMPT, FORBIDDEN = "allow", "prompt", "forbidden"
 RULES_STEPS_MAX = 200_000
 """Values and statements that are evaluated for one file; the rest counts as not understood."""
+CHOICES_MAX = 256
+"""Commands that one rule is written out to; a rule with more loses its last words, and so forbids more."""
+_RULE_START = "prefix_rule(pattern="
 
 
 def read_rules(text: str) -> tuple[dict[str, list[str]], bool]:
@@ -27,6 +33,19 @@ def read_rules(text: str) -> tuple[dict[str, list[str]], bool]:
     except (SyntaxError, ValueError, RecursionError, MemoryError):
         reader.is_complete = False
     return reader.rules, reader.is_complete
+
+
+def denied_commands(denials: Sequence[str]) -> list[str]:
+    """List the commands that the lines of :func:`read_rules` forbid, with each choice of words written out."""
+    commands = []
+    for line in denials:
+        if line.startswith(_RULE_START):
+            pattern = json.JSONDecoder().raw_decode(line, len(_RULE_START))[0]
+            choices = [[part] if isinstance(part, str) else part for part in pattern]
+            while math.prod(map(len, choices)) > CHOICES_MAX:
+                choices.pop()
+            commands += [shlex.join(words) or "*" for words in product(*choices)]
+    return commands
 
 
 class _Reader:

@@ -44,11 +44,16 @@ class _Task(JobPart):
         return read_line
 
     def config(self) -> ConfigFormat:
-        from node.base.agents.codex import collect, install, profiles
+        from node.base.agents.codex import collect, install, profiles, rules
         from node.base.agents.config import ConfigFormat
 
         return ConfigFormat(
-            collect.denials, collect.collect, install.install, profiles.unreadable_paths, profiles.deny_reading
+            collect.denials,
+            collect.collect,
+            install.install,
+            profiles.unreadable_paths,
+            profiles.deny_reading,
+            rules.denied_commands,
         )
 
     def launch(self, launch: Launch) -> Command:

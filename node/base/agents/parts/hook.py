@@ -47,6 +47,8 @@ class HookPart:
     """Despite ``beside``, the dialog of a sub-agent may appear only after the hook."""
     takes_context_before_call = False
     """A reply before a call can carry a context. If not, the hook keeps that text for its reply after the call."""
+    attaches_files = True
+    """It may send the content of a file that a prompt mentions, as ``@.env``."""
     shares_process = False
     """One process has several sessions at a time."""
     join_command = ""

@@ -11,6 +11,7 @@ from difflib import get_close_matches
 from typing import NamedTuple
 from unicodedata import category
 
+from hive.shell.file_arguments import is_known_program
 from node.base.agents.registry import NAMES, names_with, refusal
 from node.base.config.gate_rules import InvalidRule, Rule, format_rule, lacks_program, parse_rule_untrusted
 from node.hooks.gate.call import tool_name
@@ -28,6 +29,8 @@ _GROUP = (
 _WILDCARD = r"\?|\[[\w-]+\]"
 _PROSE = ("echo", "printf", "select", "insert", "update", "grant", "revoke", "alter", "drop", "truncate", "create")
 """Programs and SQL statements whose words have commas."""
+_TAKE_LISTS = ("kubectl", "oc", "chmod", "setfacl", "ansible")
+"""Programs whose operands may be lists with commas."""
 _TOOLS = ("Bash", "Read", "Edit", "Write", "Grep", "Glob", "WebFetch", "WebSearch")
 _LIST, _REGEX = "is one pattern, not a list", "knows only *, not regular expressions"
 
@@ -190,7 +193,30 @@ def _command(value: str) -> Reading:
         and (re.search(comma, bare) or ("," in words[0] and "=" not in words[0]))
     ):
         return _LIST, _pieces("," if "," in words[0] else comma, value)
+    if "_" * 2 not in bare and len(commands := _joined_commands(words)) > 1:
+        return _LIST, commands
     return _command_characters(value, bare)
+
+
+def _joined_commands(words: list[str]) -> list[str]:
+    """Split ``fly deploy,vercel deploy``, but not the lists that programs take, such as ``ps -o pid,user``."""
+    if words[0].lower() in (*_PROSE, *_TAKE_LISTS):
+        return []
+    commands = [[words[0]]]
+    for at, word in enumerate(words[1:], 1):
+        last, _, program = word.partition(",")
+        goes_on = at + 1 < len(words)
+        if words[at - 1].startswith("-"):
+            is_command = goes_on and program in WITH_SUBCOMMAND
+        else:
+            is_command = goes_on or program in WITH_SUBCOMMAND or is_known_program(program)
+        is_value = "=" in last or re.fullmatch(r"-\w|-W\w|", last)
+        if is_command and not is_value and re.fullmatch(r"(\./)?[A-Za-z][\w.-]*", program):
+            commands[-1].append(last)
+            commands.append([program])
+        else:
+            commands[-1].append(word)
+    return [" ".join(command) for command in commands]
 
 
 def _are_paths(pieces: Iterable[str], form: str) -> bool:

@@ -1,0 +1,72 @@
+"""Checks the files that an agent attaches to a prompt, as for ``@.env``. They reach the model without a tool call."""
+
+from __future__ import annotations
+
+import os
+
+from hive.shell.placeholders import is_glob
+from node.hooks.gate.check import check_call
+from node.hooks.gate.decide import quoted
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any
+
+_NAME_CHARS_MAX = 1024
+_PUNCTUATION = ",;:!?()[]{}<>\"'`#。、，；！？"
+_PATHS_AT_ONCE = 100
+
+
+def attachment_refusal(
+    gate_dir: str, compiled: dict[str, Any] | None, prompt: str, *, agent: str, session: str, cwd: str
+) -> str:
+    """Return why a prompt must not be sent, or an empty text. An ``ask`` line passes it, since a person named the file.
+
+    The arguments are those of ``check_call``.
+    """
+    paths = [path for path in mentioned_paths(prompt) if _may_exist(path, cwd)]
+    for at in range(0, len(paths), _PATHS_AT_ONCE):  # A call with too many paths would only ask.
+        decision = check_call(
+            gate_dir,
+            compiled,
+            agent=agent,
+            session=session,
+            cwd=cwd,
+            tool="Read",
+            tool_input={"paths": paths[at : at + _PATHS_AT_ONCE]},
+            remember=False,
+            brakes=False,
+        )
+        if decision["verdict"] == "deny":
+            cause = decision["because"][0]
+            return (
+                f"HiveMesh did not send this prompt: it would attach a file that is denied by {cause['id']}, "
+                f"{quoted(cause['text'])}. Name the file without @, or leave it out."
+            )
+    return ""
+
+
+def mentioned_paths(prompt: str) -> list[str]:
+    """List all that the mentions in a prompt may mean, since each agent ends a name at other characters."""
+    paths = []
+    for opening in ('@"', '<file name="'):  # The second is how pi hands on an argument `@FILE`.
+        for rest in prompt.split(opening)[1:]:
+            name = rest[:_NAME_CHARS_MAX].partition('"')[0]
+            paths += [name, name.partition("#")[0]]
+    for word in prompt.replace("\\ ", "\0").split():
+        if "@" not in word:
+            continue
+        whole = word.partition("@")[2][:_NAME_CHARS_MAX].replace("\0", " ")
+        for name in (whole, *whole.split("@")):
+            end = next((at for at, character in enumerate(name) if character in _PUNCTUATION), len(name))
+            paths += [name, name.partition("#")[0], name.rstrip(_PUNCTUATION + ".*_-"), name[:end].rstrip(".")]
+    return [path for path in dict.fromkeys(paths) if path and "\0" not in path]
+
+
+def _may_exist(path: str, cwd: str) -> bool:
+    """Tell a file from a person's name or a decorator."""
+    if is_glob(path) and path.strip("*/"):
+        from glob import iglob
+
+        return any(iglob(os.path.join(cwd, os.path.expanduser(path))))
+    return os.path.lexists(os.path.join(cwd, os.path.expanduser(path)))
