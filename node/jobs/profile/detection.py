@@ -111,7 +111,8 @@ class Detection:
         first = "no check passes" if self.tried else "no CI file or manifest names a check"
         first = "no check could run" if self._has_setup_failed() else first
         diagnoses = list(dict.fromkeys(one.diagnosis for one in self.tried.values() if one.diagnosis))[:2]
-        return ". ".join(("; ".join(filter(None, (first, self.trouble))), *diagnoses))
+        unread = [f"{part}: {why}" for part, why in self.candidates.unread[:1]]
+        return ". ".join(("; ".join(filter(None, (first, self.trouble, *unread))), *diagnoses))
 
     async def run(self, now_ms: Callable[[], int]) -> Version | None:
         """Return a version whose check has passed, or None."""
@@ -125,6 +126,8 @@ class Detection:
             return None
         for one in () if "check" in self.used.edited else self.candidates.skipped:
             self.left_out[one.command] = f"in {one.source}, but conditional, in a loop, or dependent on CI"
+        if "check" not in self.used.edited:
+            self.left_out.update(self.candidates.unread)
         kept = {key: value_of(self.used.profile, key) for key in self.used.edited}
         if found[0].command == self.used.profile.check:
             kept |= {
@@ -155,6 +158,7 @@ class Detection:
             self.prover.commands_of(self.setup),
             self.left_out,
             lost="",
+            is_read_as_yaml=True,
         )
         return await self.with_one_test(with_proof(version, "check", found[1], now_ms()), own_way)
 

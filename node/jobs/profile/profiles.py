@@ -25,7 +25,7 @@ from node.jobs.plan.profile_keys import KEYS, override, with_value
 from node.jobs.plan.profile_keys import key_of as key_named
 from node.jobs.profile.detect.candidates import Candidates, find_candidates_untrusted, one_tests_for, sample_for
 from node.jobs.profile.detect.files import Files, is_ci_file, read_files
-from node.jobs.profile.detect.lost_meaning import lost_meaning
+from node.jobs.profile.detect.lost_meaning import lost_meaning, lost_without_yaml
 from node.jobs.profile.detection import Detection
 from node.jobs.profile.proof import Prover
 from node.jobs.profile.record import (
@@ -128,9 +128,11 @@ class Profiles:
     async def _examine(self, key: str, top: Path) -> None:
         """Compare a check that an older version took from a CI file with that file, once."""
         used = self._store.read(key).used
-        if used.lost is not None or not any(map(is_ci_file, used.source.split(" and "))):
+        is_examined = used.lost or (used.lost is not None and used.is_read_as_yaml)
+        if is_examined or not any(map(is_ci_file, used.source.split(" and "))):
             return
-        lost = await trio.to_thread.run_sync(lambda: lost_meaning(used.profile.check, read_files(top)))
+        find_loss = lost_meaning if used.lost is None else lost_without_yaml
+        lost = await trio.to_thread.run_sync(lambda: find_loss(used.profile.check, read_files(top)))
         await self._change(key, partial(_with_lost, used, lost))
 
     async def find(self, cwd: Path) -> Repository:
@@ -623,7 +625,7 @@ class Profiles:
 def _with_lost(seen: Version, lost: str, record: Record) -> Record:
     if record.used.profile.check != seen.profile.check:
         return record
-    return replace(record, used=replace(record.used, lost=lost))
+    return replace(record, used=replace(record.used, lost=lost, is_read_as_yaml=True))
 
 
 def _with_models(version: Version, rows: dict[str, ModelRow]) -> Version:

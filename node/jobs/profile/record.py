@@ -59,6 +59,7 @@ class Version(Struct, frozen=True, omit_defaults=True):
         left_out: Reasons by the linters, the tests of CI, or the setup, that are no part of it.
         lost: The way in which its check differs from its lines in CI, or empty; None if an older version made it, and
             it has not been examined.
+        is_read_as_yaml: ``lost`` was decided with a YAML parser, which version 0.4.0 did not have.
     """
 
     profile: Profile = Profile()
@@ -71,6 +72,7 @@ class Version(Struct, frozen=True, omit_defaults=True):
     installs: tuple[str, ...] = ()
     left_out: dict[str, str] = {}
     lost: str | None = None
+    is_read_as_yaml: bool = False
 
 
 class Record(Struct, frozen=True, omit_defaults=True):

@@ -10,7 +10,8 @@ from typing import NamedTuple
 
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import ITEMS_MAX
-from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests, text_of
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests
+from node.jobs.profile.detect.ci_file import read_ci_file, text_of
 from node.jobs.profile.detect.files import INSTRUCTIONS, JUSTFILES, MAKEFILES, Files, is_ci_file
 from node.jobs.profile.detect.instructions import stated_tests
 from node.jobs.profile.detect.linters import find_linters, tools_of, without_venv
@@ -87,6 +88,8 @@ class Candidates(NamedTuple):
     linters: tuple[Check, ...]
     skipped: tuple[Check, ...] = ()
     """Tests of the CI files that cannot become a part of a check."""
+    unread: tuple[tuple[str, str], ...] = ()
+    """The CI files and parts of them that were not understood, each with the reason."""
 
 
 def _text(files: Files, *paths: str) -> str:
@@ -301,6 +304,7 @@ def find_candidates_untrusted(files: Files) -> Candidates:
         _paths(projects),
         _linters(files, [check for rank, check in in_ci if rank == LINT]),
         _skipped(files),
+        _unread(files),
     )
 
 
@@ -310,6 +314,19 @@ def _skipped(files: Files) -> tuple[Check, ...]:
     if len(checks) > CHECKS_MAX:
         checks[CHECKS_MAX:] = [Check(f"{len(checks) - CHECKS_MAX} more test commands", "CI")]
     return tuple(checks)
+
+
+def _unread(files: Files) -> tuple[tuple[str, str], ...]:
+    unread = []
+    for path in _ci_paths(files):
+        for part, why in read_ci_file(files.contents[path]).unread.items():
+            if part:
+                unread.append((part, f"in {path}, but {why}"))
+            else:
+                unread.insert(0, (path, why))
+    if len(unread) > CHECKS_MAX:
+        unread[CHECKS_MAX:] = [(f"{len(unread) - CHECKS_MAX} more parts of CI files", "not understood")]
+    return tuple(unread)
 
 
 def one_tests_for(check: str, candidates: Candidates) -> tuple[OneTest, ...]:

@@ -17,7 +17,7 @@ from node.base.system.files import inner_place, opened_user_folder
 from node.tasks.environment.tree_files import resolve
 
 FILE_BYTES_MAX = 256 << 10
-"""Bytes that are read of a CI file or a manifest; the rest is ignored."""
+"""Bytes that are read of a CI file or a manifest. The rest of a manifest is ignored; a larger CI file is named."""
 WORKFLOWS_MAX = 32
 """Workflows of GitHub Actions that are read, those named after tests first; further ones are ignored."""
 NAMES_MAX = 2_000

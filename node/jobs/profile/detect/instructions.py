@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, commands_of, text_of
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, commands_of
+from node.jobs.profile.detect.ci_file import text_of
 from node.jobs.profile.detect.ci_script import Shell
 
 SNIPPETS_MAX = 200

@@ -5,7 +5,8 @@ from __future__ import annotations
 import re
 from collections.abc import Iterator
 
-from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINTER, is_linter, text_of
+from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINTER, is_linter
+from node.jobs.profile.detect.ci_file import text_of
 from node.jobs.profile.detect.files import Files
 from node.tasks.environment.detect import parse_json, parse_toml, table
 
