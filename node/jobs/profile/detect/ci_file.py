@@ -21,7 +21,7 @@ SCRIPTS_MAX = 500
 SCRIPT_CHARS_MAX = 512 << 10
 """Characters of those scripts together, as they are after aliases and ``extends``; a profile names a file with more."""
 VISITS_MAX = 200_000
-"""Values that are looked at to resolve ``extends`` and ``!reference``; a profile names a file that needs more."""
+"""Steps and values that are looked at, also through ``extends``; a profile names a file that needs more."""
 _LEVELS_MAX = 32
 _VALUE_CHARS_MAX = 300
 _FOLDER_CHARS_MAX = 1_500
@@ -57,6 +57,13 @@ class CiFile:
     unread: dict[str, str] = field(default_factory=dict)
     is_plain: bool = True
     chars: int = 0
+    visits: int = 0
+
+    def visit(self, count: int) -> None:
+        """Count values that are looked at; raises Unreadable at the limit."""
+        self.visits += count
+        if self.visits > VISITS_MAX:
+            raise Unreadable("its jobs expand to too many values")
 
     def spend(self, chars: int) -> None:
         """Count text that the shell's parser will get; raises Unreadable at the limit."""
@@ -119,6 +126,7 @@ def _read_github(workflow: dict[str, Value], file: CiFile) -> None:
         if called and not called.startswith("./") and _ABOUT_TESTS.search(f"{job_name} {called}"):
             file.leave_out(f"uses {called}", "a workflow of another repository is not read")
         for step in map(mapping_of, list_of(job.get("steps"))):
+            file.visit(1)
             action = first_text("uses", step)
             if action.startswith("./") and _ABOUT_TESTS.search(f"{first_text('name', step)} {action}"):
                 file.leave_out(f"uses {action}", "the steps of an action are not read")
@@ -152,7 +160,6 @@ class _GitLab:
     def __init__(self, top: dict[str, Value], file: CiFile) -> None:
         self._top = top
         self._file = file
-        self._visits = 0
 
     def read(self) -> None:
         for included in list_of(self._top.get("include")):
@@ -232,11 +239,9 @@ class _GitLab:
             self._file.leave_out(f"job {job_name}", "a line of its script is a mapping; a line with ': ' needs quotes")
 
     def _visit(self, count: int, level: int) -> None:
-        self._visits += count
+        self._file.visit(count)
         if level > _LEVELS_MAX:
             raise Unreadable(f"extends, !reference or a script has a cycle, or more than {_LEVELS_MAX} levels")
-        if self._visits > VISITS_MAX:
-            raise Unreadable("its jobs expand to too many values")
 
 
 def _inherited(table: dict[str, Value], allowed: Value | None) -> dict[str, Value]:

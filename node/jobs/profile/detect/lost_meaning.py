@@ -13,7 +13,7 @@ from node.jobs.profile.detect.ci_file import read_ci_file
 from node.jobs.profile.detect.ci_script import Shell, nodes_of, read_script, without_comment
 from node.jobs.profile.detect.files import Files, is_ci_file
 
-_VARIABLES = re.compile(r"^(\w+=('[^']*'|\"'\"|[^\s'])*+ )++")
+_VARIABLES = re.compile(r"""^(?>\w+=(?>'[^']*'|"'"|[^\s'])*+ )++""")
 
 
 def lost_meaning(check: str, files: Files) -> str:

@@ -70,6 +70,7 @@ def test_the_values_are_those_of_pyyamls_own_loader(form):
         ("test: \x1b", GITLAB, "character"),
         (LAUGHS, GITLAB, "expand to more than"),
         (DOUBLING, GITLAB, "too many values"),
+        (f"s: &s {{steps: [{'a,' * 999}]}}\njobs: {{{''.join(f'j{n}: *s,' for n in range(300))}}}", GITLAB, "too many"),
         ("[" * 100 + "]" * 100, GITLAB, "deeper than"),
         ("[" * 100_000, GITLAB, "not read"),
         ("#" * FILE_BYTES_MAX, GITLAB, "KiB or more"),
