@@ -29,6 +29,8 @@ STEP_SOCKET = "run/step.sock"
 """The socket of a job's agent, in the folder of its gate."""
 NOTE = "Note: "
 """In a task's detail, the start of remarks on its environment, which need not be the cause of its end."""
+FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"})
+"""Final states of a task."""
 INSTALL_FAILED = "hivemesh: that install ended with"
 """In a task's output, the words that follow an automatic install that has failed."""
 TREE_QUESTIONS = {

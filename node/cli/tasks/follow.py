@@ -10,7 +10,7 @@ from shlex import quote
 from types import FrameType
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
-from node.base.operations.protocol import NOTE
+from node.base.operations.protocol import FINAL, NOTE
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.console import Console, OutputLost, counted, dollars, shown, size
 from node.cli.tasks.install_output import InstallOutput
@@ -32,8 +32,6 @@ RESTART_NOTED_S = 3.0
 RESTART_LOOK_S = 0.1
 _EXIT_OF_STATE = {"timed_out": 124, "cancelled": 130, "refused": EXIT_OF_RUN_FAULT, "lost": EXIT_OF_RUN_FAULT}
 _EXIT_OF_REASON = {"not_found": 127, "not_executable": 126}
-FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"})
-"""Final states of a task."""
 
 
 class Detached(OurFault):

@@ -7,9 +7,9 @@ from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base.operations.protocol import FINAL
 from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
-from node.cli.tasks.follow import FINAL
 
 END_WAIT_S = 0.5
 """Time in which a task may end by itself, so that nothing needs to be said about it."""

@@ -10,10 +10,11 @@ from itertools import zip_longest
 from typing import Any
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT
+from node.base.operations.protocol import FINAL
 from node.cli.console import Console, columns_of, shown
 from node.cli.table import Column, table_lines
 from node.cli.tasks import task_report
-from node.cli.tasks.follow import FINAL, TaskOutput, end, exit_of_task, print_event
+from node.cli.tasks.follow import TaskOutput, end, exit_of_task, print_event
 from node.cli.tasks.prefixed_lines import PrefixedLines
 from node.cli.text_width import width_of
 

@@ -6,12 +6,12 @@ import argparse
 from datetime import UTC, datetime
 from typing import Any
 
+from node.base.operations.protocol import FINAL
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.lists import Listing
 from node.cli.names.any_name import with_any_name
 from node.cli.table import machine, print_table
-from node.cli.tasks.follow import FINAL
 from node.cli.tasks.run import variables_of
 from node.cli.tasks.task_id import add_task_id, task_id
 from node.cli.tasks.task_report import HEADS, STATES, details, row, state, what

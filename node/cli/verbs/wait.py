@@ -9,10 +9,11 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from mesh.base.errors import NOT_FOUND, MeshError, NotRunning, Usage
+from node.base.operations.protocol import FINAL
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, prefer_own_shell, resolve
-from node.cli.tasks.follow import FINAL, RESTART_LOOK_S, RESTART_S, end, follow
+from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow
 from node.cli.tasks.run import live_argument
 from node.cli.tasks.task_id import add_task_id, task_id
 

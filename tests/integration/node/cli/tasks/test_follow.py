@@ -15,8 +15,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from node.base.home.paths import find_home
+from node.base.operations.protocol import FINAL
 from node.cli.console import Console
-from node.cli.tasks.follow import FINAL, exit_of_task, output_lines, print_event
+from node.cli.tasks.follow import exit_of_task, output_lines, print_event
 from tests.fakes.answers import TASK
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
