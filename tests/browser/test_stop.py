@@ -34,9 +34,13 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     page.browser.emulate(width, 844)
     agent = Agent(mini, "/srv/shop", f"Work at {width}").write("busy")
     page.click("a.session", f"Work at {width}")
-    for label, paused in (("Stop", True), ("Resume", False)):
-        page.click(".detail button", label)
-        expect(agent, paused=paused)
+    page.click(".detail button", "Stop")
+    page.find(".detail .badge", "stopping")
+    page.lacks(".detail .badge", "working")
+    page.lacks(".banners", "On hold")
+    expect(agent, paused=True)
+    page.click(".detail button", "Resume")
+    expect(agent, paused=False)
     page.go("sessions")
     for label, said, paused in (("Stop all", "no task starts", True), ("Resume all", "waits for your message", False)):
         page.click("button", label)

@@ -87,6 +87,8 @@ class Stopped:
         """Say what was done, and to whose work."""
         if (self.kind, self.did) == ("job", "paused"):
             return f"{self.label} on {self.machine} is paused; running turns end, and no other begins"
+        if self.ended:
+            return f"{self.label} on {self.machine} is paused"
         text = f"{self.label} on {self.machine} {_DONE[self.did]}"
         if self.requester:
             text += f"; {self.person or 'you'} sent it from {self.requester}"

@@ -186,21 +186,21 @@ def _command_children(table: ProcessTable, part: SessionsPart, session: SessionC
 
 def _is_command(table: ProcessTable, part: SessionsPart, session: SessionCalls, child: _Child) -> bool:
     pid = child.process.pid
+    if part.command_pattern:
+        return re.search(part.command_pattern, " ".join(table.command(pid)[0])) is not None
+    if session_leader(pid) != pid:
+        return False
     if part.owner_variable:
         # An agent that another agent has started passes that one's id on to all its children.
         inherited = table.variable(session.process.pid, part.owner_variable)
         thread = table.variable(pid, part.owner_variable)
         if thread not in ("", inherited):
             return thread in session.threads
-    if part.command_pattern:
-        return re.search(part.command_pattern, " ".join(table.command(pid)[0])) is not None
     # No variable tells: the agent sets none, or macOS hides those of its own shells.
-    if session_leader(pid) != pid:
-        return False
     if any(_may_have_started(call, child) for call in session.calls_of_others or () if _is_alike(call, child)):
         return False
     calls = [call for call in session.calls if _may_have_started(call, child)]
-    if part.detaches_only_commands and session.calls_of_others is None:
+    if session.calls_of_others is None and part.detaches_only_commands(table.command(session.process.pid)[0]):
         return bool(calls)
     return any(_is_alike(call, child) for call in calls)
 

@@ -65,7 +65,7 @@ function holdBanner(holds) {
   const texts = holds.filter((hold) => hold.scope !== "session").map(holdText);
   const stopping = state.sessions?.filter((row) => row.stopping && paused.has(row.session)).length ?? 0;
   const label = texts.length > 0 ? "On hold" : stopping > 0 ? "Stopping" : "Stopped";
-  if (stopping > 0) texts.push(`${counted(stopping, "session")} not yet still.`);
+  if (stopping > 0) texts.push(`${counted(stopping, "session")} still at work.`);
   if (paused.size > stopping) texts.push(`${counted(paused.size - stopping, "session")} paused.`);
   return texts.length > 0 && h("div.banner.with-button.violet", h("p", h("strong", label), texts.join(" ")), resumeAllButton());
 }

@@ -103,10 +103,12 @@ def test_codex_keeps_the_commands_of_other_sessions_and_of_earlier_turns(fleet: 
     call(session, "own")
     start(session, "foreign", "sh loop.sh foreign own && pwd -P >/dev/null", CODEX_THREAD_ID="another")
     start(session, "mcp", CODEX_THREAD_ID="")
+    session.begin(["sh", "loop.sh", "attached"])  # As Copilot CLI starts an MCP server: with the session's id.
+    until("it runs", lambda: is_alive(folder, "attached"))
     wait_doing(fleet, session, "own")
     until("the new turn is read", lambda: operate(mini, "session.show", session=session.id)["turns"] == 2)
     said = laptop.run("stop", "--all", "--now").out
-    assert [name for name in ("earlier", "own", "foreign", "mcp") if not is_alive(folder, name)] == ["own"]
+    assert [name for name in ("earlier", "own", "foreign", "mcp", "attached") if not is_alive(folder, name)] == ["own"]
     assert "on mini: ended: sh loop.sh own\n" in said
     assert "on mini: left in the background: sh loop.sh earlier\n" in said
     operate(laptop, "hold.off", sessions=True)

@@ -2,6 +2,9 @@
 
 from __future__ import annotations
 
+import os
+import signal
+import subprocess
 import sys
 from collections.abc import Iterator
 
@@ -11,7 +14,7 @@ from tests.browser.fleet import Agent, run_task, wait_task
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import World, start_fleet
 from tests.process.nodes import until
-from tests.process.prompts import verb
+from tests.process.prompts import name_answerers, verb
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -45,3 +48,34 @@ def test_any_phone_pauses_and_holds_but_cancels_and_resumes_only_with_its_consen
     assert [(row["say"], row["manage"]) for row in verb(laptop, "phone.list")] == [(True, True)]
     assert ([phone.ask(path, {})[0] for path in managing], holds()) == ([200] * 3, set())
     wait_task(laptop, task, "cancelled")
+
+
+def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(world: World) -> None:
+    laptop, phone = world.laptop, world.phone(name="writer", say=True)
+    name_answerers(world.mini, laptop)
+    agent = Agent(world.mini, "/srv/shop", "Build")
+    stop, say = (f"/api/sessions/{agent.id}/{act}" for act in ("stop", "say"))
+    # The agent's process. After a line of input, it starts the shell of a call as Claude Code does.
+    shell = 'read line; sh -c "sleep 600 && pwd -P >/dev/null"; echo ended; exec sleep 600'
+    pipe = subprocess.PIPE
+    with subprocess.Popen(["sh", "-c", shell], stdin=pipe, stdout=pipe, text=True, start_new_session=True) as process:
+        try:
+            agent.write("busy", process)
+            agent.event("PreToolUse", tool_name="Bash", tool_input={"command": "sleep 600"}).communicate()
+            print(file=process.stdin, flush=True)
+            until("it is listed", lambda: "Bash sleep 600" in [row["doing"] for row in verb(laptop, "fleet")])
+            reply = phone.ask(stop, {"now": True})[1]
+            assert (reply["stopped"][0]["ended"], reply["stopped"][0]["running"]) == ([], ["Bash sleep 600"])
+            assert "--manage" in reply["warnings"][-1]
+            assert not phone.ask(say, {"text": "go", "resume": True})[1].get("resumed")
+
+            laptop.run("dashboard", "phone", "set", "writer", "--manage", "yes")
+            assert phone.ask(stop, {})[1]["stopped"][0]["ended"] == []
+            assert phone.ask(stop, {"now": True})[1]["stopped"][0]["ended"] == ["sleep 600"]
+            assert process.stdout.readline() == "ended\n"
+            assert phone.ask(say, {"text": "go"})[1]["state"] == "queued"
+            assert verb(laptop, "hold.status", brief=True)["holds"]
+            assert phone.ask(say, {"text": "go", "resume": True})[1]["resumed"]
+            assert not verb(laptop, "hold.status", brief=True)["holds"]
+        finally:
+            os.killpg(process.pid, signal.SIGKILL)

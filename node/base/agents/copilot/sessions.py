@@ -18,7 +18,7 @@ class _Sessions(SessionsPart):
     starts_with_prompt = True
     keeps_open = True
     process_prefix = "copilot"
-    owner_variable = "COPILOT_AGENT_SESSION_ID"
+    owner_variable = "COPILOT_AGENT_SESSION_ID"  # MCP servers have it too, but lead no session.
     commands_outlast_calls = True
 
     def owner_of(self, parts: Sequence[str]) -> Owner | None:

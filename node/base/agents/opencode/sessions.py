@@ -18,7 +18,6 @@ class _Sessions(SessionsPart):
     by_folder = True
     process_prefix = "opencode"
     owner_variable = "OPENCODE_SESSION_ID"  # Version 1 does not set it.
-    detaches_only_commands = True
 
     def database(self) -> SessionDatabase:
         from node.base.agents.opencode import database
@@ -30,6 +29,9 @@ class _Sessions(SessionsPart):
 
     def is_hooked(self, tool: str) -> bool:
         return tool in _HOOKED
+
+    def detaches_only_commands(self, arguments: Sequence[str]) -> bool:
+        return "serve" not in arguments  # The server of version 2 also detaches MCP servers.
 
     def has_started(self, table: ProcessTable, pid: int, threads: Collection[str], agent_pid: int) -> bool:
         return super().has_started(table, pid, threads, agent_pid) or (

@@ -222,13 +222,17 @@ class SessionsPart:
     helper_prefix = ""
     """Start of the names of child processes that are part of the agent, and not commands."""
     owner_variable = ""
-    """Like ``command_variable``, but only read to end or name commands. Hooks and MCP servers must not have it."""
+    """Like ``command_variable``, but only read to end or name commands. Of the children that lead a session of the
+    kernel, only commands may have it.
+    """
     command_pattern = ""
     """Regular expression for the arguments of the shell in which the agent runs a command, if it has no variable."""
-    detaches_only_commands = False
-    """Of its children, only commands lead a session of the kernel."""
     commands_outlast_calls = False
     """The agent stops waiting for a command after some seconds, and asks for its output with further calls."""
+
+    def detaches_only_commands(self, arguments: Sequence[str]) -> bool:
+        """Tell whether commands are the only children of a process of the agent that lead a session of the kernel."""
+        return False
 
     def has_started(self, table: ProcessTable, pid: int, threads: Collection[str], agent_pid: int) -> bool:
         """Tell whether a process that has left the agent came of a command of a session or its sub-agents."""

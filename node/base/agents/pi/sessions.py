@@ -16,7 +16,6 @@ class _Sessions(SessionsPart):
     by_folder = True
     process_name = "pi"
     owner_variable = "PI_SESSION_ID"
-    detaches_only_commands = True
 
     def owner_of(self, parts: Sequence[str]) -> Owner | None:
         return Owner(parts[-1].removesuffix(".jsonl").rpartition("_")[2])
