@@ -102,9 +102,10 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class EndCommands:
-    """Order to end the running commands of the paused session ``AGENT:SESSION``."""
+    """Order to end the running commands of the session ``AGENT:SESSION``, or with ``only_list`` to name them."""
 
     target: Annotated[str, Size(1, TARGET_BYTES_MAX)]
+    only_list: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,4 +1,4 @@
-"""Ends the running commands of this machine's paused sessions, for ``stop --now``."""
+"""Ends the running commands of this machine's paused sessions for ``stop --now``, or names them for ``stop``."""
 
 from __future__ import annotations
 
@@ -8,7 +8,7 @@ from dataclasses import dataclass
 import trio
 
 from node.base.agents.transcript import one_line
-from node.base.messages.hold import COMMAND_BYTES_MAX, COMMANDS_MAX, CommandsEnded
+from node.base.messages.hold import COMMAND_BYTES_MAX, COMMANDS_MAX, CommandsEnded, EndCommands
 from node.base.system.process_family import ProcessFamily
 from node.base.system.process_table import process_table
 from node.limits.hold.service import Holds
@@ -29,49 +29,43 @@ class CommandEnder:
     watcher: Watcher
     holds: Holds
 
-    async def end(self, target: str, by: str) -> CommandsEnded:
-        """End the running commands of the session ``AGENT:SESSION``, for the machine named ``by``."""
-        # A caller that leaves must not keep SIGKILL from a command that ignores SIGTERM. All waits are bounded.
-        with trio.CancelScope(shield=True):
-            report = await self._end(target, by)
-        return report
-
-    async def _end(self, target: str, by: str) -> CommandsEnded:
-        agent, _, session = target.partition(":")
-        # The pause comes first, or the agent would answer the end of its command with the next one.
-        with trio.move_on_after(PAUSE_S):
-            while not self.holds.pauses.of(agent, session):
-                await self.holds.synced().wait()
-        commands = await self._wait_commands(agent, session)
-        ended: list[str] = []
-        running: list[str] = []
-
-        async def end_command(command: Command) -> None:
-            is_gone = await ProcessFamily(command.process).end(command.wrappers)
-            (ended if is_gone else running).append(command.text)
-
-        async with trio.open_nursery() as nursery:
-            for command in commands:
-                if not command.is_background:
-                    nursery.start_soon(end_command, command)
+    async def obey(self, order: EndCommands, by: str) -> CommandsEnded:
+        """Carry out the order of the machine named ``by``."""
+        agent, _, session = order.target.partition(":")
+        ended: list[Command] = []
+        if order.only_list:
+            commands = await self._find_commands(agent, session)
+        else:
+            # The pause comes first, or the agent would answer the end of its command with the next one.
+            with trio.move_on_after(PAUSE_S):
+                while not self.holds.pauses.of(agent, session):
+                    await self.holds.synced().wait()
+            commands = await self._wait_commands(agent, session)
+            # A caller that leaves must not keep SIGKILL from a command that ignores SIGTERM.
+            with trio.CancelScope(shield=True):
+                ended = await _end_all([command for command in commands if not command.is_background])
         if ended:
             self.holds.journal.record("session.commands_ended", agent=agent, session=session, by=by, count=len(ended))
-        elif not running:
+        running = [command.text for command in commands if not command.is_background and command not in ended]
+        if not (ended or running):
             running = self._doing(agent, session)
         background = [command.text for command in commands if command.is_background]
         if calls := self.watcher.calls_of(agent, session):
             background += await trio.to_thread.run_sync(find_detached, process_table(), calls)
-        return CommandsEnded(_named(ended), _named(running), _named(background))
+        return CommandsEnded(_named([command.text for command in ended]), _named(running), _named(background))
+
+    async def _find_commands(self, agent: str, session: str) -> list[Command]:
+        calls = self.watcher.calls_of(agent, session)
+        return await trio.to_thread.run_sync(find_commands, process_table(), calls) if calls else []
 
     async def _wait_commands(self, agent: str, session: str) -> list[Command]:
         give_up_s = trio.current_time() + START_S
-        while calls := self.watcher.calls_of(agent, session):
-            commands = await trio.to_thread.run_sync(find_commands, process_table(), calls)
+        while True:
+            commands = await self._find_commands(agent, session)
             is_found = any(not command.is_background for command in commands)
             if is_found or not self._doing(agent, session) or trio.current_time() >= give_up_s:
                 return commands
             await trio.sleep(LOOK_S)
-        return []
 
     def _doing(self, agent: str, session: str) -> list[str]:
         """Name the call that a session is in, as a list of at most one."""
@@ -80,6 +74,20 @@ class CommandEnder:
             if (body.agent, body.session) == (agent, session) and body.doing and not body.background:
                 return [body.doing]
         return []
+
+
+async def _end_all(commands: Sequence[Command]) -> list[Command]:
+    """End commands at the same time; returns those that are gone."""
+    gone: set[Command] = set()
+
+    async def end(command: Command) -> None:
+        if await ProcessFamily(command.process).end(command.wrappers):
+            gone.add(command)
+
+    async with trio.open_nursery() as nursery:
+        for command in commands:
+            nursery.start_soon(end, command)
+    return [command for command in commands if command in gone]
 
 
 def _named(commands: Sequence[str]) -> tuple[str, ...]:

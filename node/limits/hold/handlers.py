@@ -23,6 +23,7 @@ from node.base.messages.hold import (
     REASON_BYTES_MAX,
     SESSION,
     TARGET_BYTES_MAX,
+    EndCommands,
     Hold,
     HoldEnd,
 )
@@ -62,7 +63,7 @@ class HoldHandlers:
 
     async def on(self, call: Call) -> object:
         """Set a hold, with ``sessions`` also one of each session; returns the status once the live machines have
-        confirmed it. With ``now``, the running commands of these sessions are ended, as ``commands`` reports.
+        confirmed it. With ``commands``, the result names the commands of these sessions; ``now`` also ends them.
         """
         scope, target = self._scope(call)
         if scope != MACHINE and self.holds.context.directory.me.roles.isdisjoint(roles_for(BRAKE)):
@@ -80,17 +81,20 @@ class HoldHandlers:
                 for session in self._pausable_sessions():
                     await self.holds.add(SESSION, session, reason, by_agent=False)
         commands: dict[str, object] = {}
+        # An agent may not read the commands of every session that it may pause.
+        wants_commands = call.flag("now") or (call.flag("commands") and call.agent is None)
         # At the same time, so that a machine that is slow to confirm does not keep a command on another one running.
         async with trio.open_nursery() as nursery:
-            if call.flag("now"):
+            if wants_commands:
                 for row in self._held_sessions(None if call.flag("sessions") else target):
-                    nursery.start_soon(self._end_commands, row, commands)
+                    order = EndCommands(_target_of(row), only_list=not call.flag("now"))
+                    nursery.start_soon(self._end_commands, row, order, commands)
             if scope != MACHINE:
                 await self._wait_confirmed()
         status = await self._status(call, scope, target)
         if call.flag("sessions"):
             status["sessions"] = True
-        if call.flag("now"):
+        if wants_commands:
             status["commands"] = commands
         return status
 
@@ -101,11 +105,11 @@ class HoldHandlers:
             held &= {only}
         return [row for row in self.sessions() if _target_of(row) in held and row["status"] != "ended"]
 
-    async def _end_commands(self, row: FleetRow, reports: dict[str, object]) -> None:
+    async def _end_commands(self, row: FleetRow, order: EndCommands, reports: dict[str, object]) -> None:
         machine = self.holds.context.directory.member(NodeId(unbase32(row["node"])))
         if machine is None:
             return
-        report = await end_commands(self.holds, self.ender, machine, _target_of(row))
+        report = await end_commands(self.holds, self.ender, machine, order)
         reports[row["session"]] = {
             "ended": [plain(command, COMMAND_BYTES_MAX) for command in report.ended],
             "running": [plain(command, COMMAND_BYTES_MAX) for command in report.running],

@@ -20,7 +20,7 @@ from node.base.messages.hold import (
 )
 from node.base.peers.asking import ask, ask_all, open_request, why_missing
 from node.base.peers.purposes import PURPOSE_END_COMMANDS, PURPOSE_HOLD
-from node.base.peers.rights import SPEAK, may
+from node.base.peers.rights import READ, SPEAK, may
 from node.base.peers.serving import request_of
 from node.limits.hold.end_commands import CommandEnder
 from node.limits.hold.service import Holds
@@ -65,19 +65,19 @@ async def answer_request(holds: Holds, incoming: Incoming) -> None:
     await incoming.channel.send(HOLD_MESSAGES.encode(Waiting(waiting.tasks, waiting.freed, resumed, refused)))
 
 
-async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, target: str) -> CommandsEnded:
-    """Have a session's machine end its running commands; any failure is the result's ``refused``."""
+async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, order: EndCommands) -> CommandsEnded:
+    """Have a session's machine end or name its running commands; any failure is the result's ``refused``."""
     me = holds.context.directory.me
     if machine.node == me.node:
-        return await ender.end(target, me.name)
+        return await ender.obey(order, me.name)
     try:
         async with open_request(
             holds.context.channels,
             machine,
             PURPOSE_END_COMMANDS,
             HOLD_MESSAGES,
-            EndCommands(target),
-            wait_s=END_S,
+            order,
+            wait_s=ASK_S if order.only_list else END_S,
             lack="that can only pause; update hivemesh there",
             bytes_max=MESSAGE_BYTES_MAX,
         ) as conversation:
@@ -92,13 +92,13 @@ async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, targe
 
 
 async def answer_end_commands(holds: Holds, ender: CommandEnder, incoming: Incoming) -> None:
-    """End a session's commands for another machine, if that may control the sessions here."""
+    """End a session's commands for a machine that may control the sessions here, or name them."""
     order = request_of(incoming, HOLD_MESSAGES, EndCommands, bytes_max=MESSAGE_BYTES_MAX)
     directory = holds.context.directory
     sender = directory.member(incoming.channel.peer)
-    right = may(SPEAK, directory.me, sender, holds.rights())
+    right = may(READ if order.only_list else SPEAK, directory.me, sender, holds.rights())
     if right and sender is not None:
-        reply = await ender.end(order.target, sender.name)
+        reply = await ender.obey(order, sender.name)
     else:
         reply = CommandsEnded(refused=truncate(right.message, 512))
     await incoming.channel.send(HOLD_MESSAGES.encode(reply))

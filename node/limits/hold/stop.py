@@ -126,35 +126,34 @@ class Outcome:
 
 async def pause_session(ask: Ask, row: Row, reason: str | None = None, *, now: bool = False) -> Outcome:
     """Pause the session of a row of ``fleet`` at its next tool call; with ``now``, also end its running command."""
-    held = await ask("hold.on", {"session": row["session"], "reason": reason} | _now(now))
+    held = await ask("hold.on", {"session": row["session"], "reason": reason} | _about_commands(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
     back = f"hivemesh session resume {quote(row['session'][:13])}"
     outcome = Outcome([_paused(row, back)], warnings + await _without_hooks(ask, [row]))
-    return _with_commands(outcome, held) if now else outcome
+    return _with_commands(outcome, held, now=now)
 
 
 async def end_commands(ask: Ask, paused: Stopped) -> Outcome:
     """End the running command of a session that has just been paused."""
     held = await ask("hold.on", {"session": paused.session, "now": True})
-    return _with_commands(Outcome([paused]), held)
+    return _with_commands(Outcome([paused]), held, now=True)
 
 
-def _now(now: bool) -> dict[str, object]:
-    return {"now": True} if now else {}
+def _about_commands(now: bool) -> dict[str, object]:
+    return {"now": True} if now else {"commands": True}
 
 
-def _with_commands(outcome: Outcome, held: Row) -> Outcome:
-    """Add the reports of ``hold.on`` with ``now``; without a report, what the session's row showed still runs."""
-    if "commands" not in held:
+def _with_commands(outcome: Outcome, held: Row, *, now: bool) -> Outcome:
+    """Add the reports of ``hold.on``; without a report, what the session's row showed still runs."""
+    if now and "commands" not in held:
         outcome.warnings.append("the running node can only pause; restart it: hivemesh down, then hivemesh up -d")
-        return outcome
     for at, stopped in enumerate(outcome.stopped):
-        report = held["commands"].get(stopped.session)
+        report = held.get("commands", {}).get(stopped.session)
         if report is None:
             continue
-        if report["refused"]:
+        if report["refused"] and now:
             outcome.warnings.append(f"no command was seen to end on {stopped.machine}: {report['refused']}")
-        else:
+        elif not report["refused"]:
             outcome.stopped[at] = replace(
                 stopped, ended=report["ended"], running=report["running"], background=report["background"]
             )
@@ -191,7 +190,7 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     Raises:
         Refused: The running node cannot pause all sessions.
     """
-    held = await ask("hold.on", {"sessions": True, "reason": reason} | _now(now))
+    held = await ask("hold.on", {"sessions": True, "reason": reason} | _about_commands(now))
     require_sessions(held)
     listed = await ask("fleet", {"own": True, "without_git": True})
     running = [row for row in listed if row["session"] and row["status"] != "ended"]
@@ -209,7 +208,7 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     outcome.stopped += [_paused(row, RESUME_ALL) for row in paused]
     outcome.warnings += _unheard(held["machines"]) + await _without_hooks(ask, paused)
     outcome.summary = f"{_sessions(len(paused))} paused, and no task starts on any of your machines"
-    return _with_commands(outcome, held) if now else outcome
+    return _with_commands(outcome, held, now=now)
 
 
 def require_sessions(held: dict[str, Any]) -> None:

@@ -22,6 +22,7 @@ from node.base.system.processes import parents, start_time
 from node.sessions.status.fold import open_calls
 from node.sessions.status.hook_state import HookCall
 from node.sessions.status.session_list import Listing
+from node.sessions.status.status_rules import is_mid_turn
 from node.sessions.transcripts.store import Key
 
 TICK_MS = 10
@@ -86,12 +87,14 @@ def collect_calls(key: Key, listing: Listing) -> SessionCalls | None:
     process = log.process if log and log.process else ProcessKey(own.pid, start_time(own.pid))
     neighbours = [session.key for session in running if session.pid == own.pid and session.key != key]
     calls_of_others = [call for neighbour in neighbours for call in _shell_calls(neighbour, listing)]
+    # The transcript also counts, because the hook of an interruption comes before its line.
+    is_unfinished = own.in_turn or is_mid_turn(evidence.seen) or evidence.seen.event == Kind.INTERRUPTED.value
     return SessionCalls(
         key[0],
         process,
         {key[1], *own.threads},
         _shell_calls(key, listing),
-        (evidence.seen.turn_ms or 0) if own.in_turn or evidence.seen.event == Kind.INTERRUPTED.value else None,
+        (evidence.seen.turn_ms or 0) if is_unfinished else None,
         calls_of_others if neighbours or evidence.life.children_shared else None,
     )
 

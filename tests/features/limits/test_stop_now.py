@@ -76,7 +76,7 @@ def test_only_the_running_command_ends_with_all_that_it_started(fleet: Fleet, fo
     wait_doing(fleet, session, "deaf")
 
     [paused] = laptop.ask("stop", session.id)
-    assert (paused["ended"], paused["running"]) == ([], [f"Bash {command}"])
+    assert (paused["ended"], paused["running"]) == ([], [command])
     assert is_alive(folder, "deaf")
     until("it is stopping", lambda: row_of(laptop, session).get("stopping"))
     with open_window(laptop.words("fleet"), laptop.environ) as window:

@@ -10,11 +10,13 @@ from collections.abc import Iterator
 
 import pytest
 
+from node.base.system.processes import descendants
 from tests.browser.fleet import Agent, run_task, wait_task
 from tests.features.fleet import open_network
 from tests.features.web.test_phone import World, start_fleet
 from tests.process.nodes import until
 from tests.process.prompts import name_answerers, verb
+from tests.process.terminals import needs_tmux, power_off
 
 pytestmark = pytest.mark.skipif(sys.platform != "linux", reason="agents are recognised by /proc")
 
@@ -64,8 +66,9 @@ def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(w
             agent.event("PreToolUse", tool_name="Bash", tool_input={"command": "sleep 600"}).communicate()
             print(file=process.stdin, flush=True)
             until("it is listed", lambda: "Bash sleep 600" in [row["doing"] for row in verb(laptop, "fleet")])
+            until("it runs", lambda: descendants(process.pid)[1:])
             reply = phone.ask(stop, {"now": True})[1]
-            assert (reply["stopped"][0]["ended"], reply["stopped"][0]["running"]) == ([], ["Bash sleep 600"])
+            assert (reply["stopped"][0]["ended"], reply["stopped"][0]["running"]) == ([], ["sleep 600"])
             assert "--manage" in reply["warnings"][-1]
             assert not phone.ask(say, {"text": "go", "resume": True})[1].get("resumed")
 
@@ -79,3 +82,15 @@ def test_a_phone_ends_a_command_and_resumes_by_a_message_only_with_its_consent(w
             assert not verb(laptop, "hold.status", brief=True)["holds"]
         finally:
             os.killpg(process.pid, signal.SIGKILL)
+
+
+@needs_tmux
+def test_the_stop_of_a_task_leaves_a_terminal_running(world: World) -> None:
+    laptop, phone = world.laptop, world.phone(name="manager", manage=True)
+    try:
+        terminal = verb(laptop, "terminal.new", agent="shell", cwd=str(laptop.user), cols=80, rows=24)["terminal"]
+        status, reply = phone.ask(f"/api/tasks/{terminal}/stop", {})
+        assert (status, reply["error"]["message"]) == (400, "this is a terminal, not a task")
+        assert verb(laptop, "task", task=terminal)["ended_at"] is None
+    finally:
+        power_off(laptop)
