@@ -73,6 +73,12 @@ def test_changed_rooms_take_turns_and_begin_with_their_quick_folders():
     assert queue.files[:3] == [JOB_UNIT, PAGE, JOB]
 
 
+def test_a_room_begins_with_the_tests_that_are_named_like_its_change():
+    near = "tests/process/jobs/test_job_history.py"
+    queue = make_queue([*FILES, near], ["node/jobs/history_handlers.py"], Memory(), "")
+    assert queue.files[:3] == [near, JOB_UNIT, JOB]
+
+
 def test_without_a_memory_any_file_can_be_the_first():
     orders = [make_queue(FILES, [], Memory(), f"{number:040x}").files for number in range(100)]
     assert all(sorted(order) == sorted(FILES) for order in orders)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import hashlib
+import re
 import zlib
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
@@ -35,10 +36,26 @@ def shard_of(file: str) -> int:
     return zlib.crc32(file.encode()) % SHARDS + 1
 
 
+def _words(path: str) -> set[str]:
+    return set(re.split(r"[/_.]", path)) - {"node", "py"}
+
+
+def _nearest_first(room: str, files: Sequence[str], changed: Sequence[str]) -> list[str]:
+    """List a room's files, first those whose paths share the most words with one that changed there."""
+    changed_words = [_words(path) for path in changed if room in rooms_of(path)]
+
+    def shared_words(file: str) -> int:
+        words = _words(file) - {room, "tests"}
+        return max(len(words & other) for other in changed_words)
+
+    return sorted((file for file in files if room in rooms_of(file)), key=shared_words, reverse=True)
+
+
 def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, commit: str) -> Queue:
     """Order the files: last failures, changed files, those of changed rooms, and then by the age of their last pass."""
     changed = set(changed)
-    rooms = sorted({room for path in changed if not is_test_file(path) for room in rooms_of(path)})
+    sources = [path for path in changed if not is_test_file(path)]
+    rooms = sorted({room for path in sources for room in rooms_of(path)})
 
     def oldest_then_quickest(file: str) -> tuple[float, float, int]:
         record = memory.of(file)
@@ -51,7 +68,7 @@ def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, com
     ranked = sorted(files, key=oldest_then_quickest)
     failed = [file for file in ranked if memory.of(file).has_failed]
     edited = [file for file in ranked if file in changed]
-    by_room = [[file for file in ranked if room in rooms_of(file)] for room in rooms]
+    by_room = [_nearest_first(room, ranked, sources) for room in rooms]
     # The rooms take turns, so that a large one does not use up the time of the others.
     of_rooms = [file for turn in zip_longest(*by_room) for file in turn if file]
     rest = sorted(files, key=oldest_then_by_lot)
