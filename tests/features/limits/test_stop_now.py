@@ -105,10 +105,13 @@ def test_codex_keeps_the_commands_of_other_sessions_and_of_earlier_turns(fleet: 
     start(session, "mcp", CODEX_THREAD_ID="")
     session.begin(["sh", "loop.sh", "attached"])  # As Copilot CLI starts an MCP server: with the session's id.
     until("it runs", lambda: is_alive(folder, "attached"))
-    wait_doing(fleet, session, "own")
+    session.hook("PreToolUse", tool_name="Bash", tool_input={"command": "sh loop.sh hidden"}, tool_use_id="hidden")
+    start(session, "hidden", CODEX_THREAD_ID="")  # As on macOS, which can hide the variables of a shell.
+    wait_doing(fleet, session, "hidden")
     until("the new turn is read", lambda: operate(mini, "session.show", session=session.id)["turns"] == 2)
     said = laptop.run("stop", "--all", "--now").out
-    assert [name for name in ("earlier", "own", "foreign", "mcp", "attached") if not is_alive(folder, name)] == ["own"]
+    names = ("earlier", "own", "foreign", "mcp", "attached", "hidden")
+    assert [name for name in names if not is_alive(folder, name)] == ["own", "hidden"]
     assert "on mini: ended: sh loop.sh own\n" in said
     assert "on mini: left in the background: sh loop.sh earlier\n" in said
     operate(laptop, "hold.off", sessions=True)

@@ -214,7 +214,7 @@ def test_every_field_of_a_body_is_shown():
         "last_active_ms",
     }
     shown |= set(row(body(background=True, opened=True)))
-    assert names <= shown | {"source", "overdue", "findings", "role", "claimed", "repository"}
+    assert names <= shown | {"source", "overdue", "findings", "role", "claimed", "repository", "cut_off"}
 
 
 def states(count, **more):
