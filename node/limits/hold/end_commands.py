@@ -9,10 +9,10 @@ import trio
 
 from node.base.agents.transcript import one_line
 from node.base.messages.hold import COMMAND_BYTES_MAX, COMMANDS_MAX, CommandsEnded, EndCommands
-from node.base.system.process_family import ProcessFamily
 from node.base.system.process_table import process_table
 from node.limits.hold.service import Holds
 from node.sessions.processes.commands import Command, find_commands, find_detached
+from node.sessions.processes.family import ProcessFamily
 from node.sessions.watcher import Watcher
 
 PAUSE_S = 2.0

@@ -16,9 +16,9 @@ from node.base.agents.formats import sessions_of
 from node.base.agents.parts.sessions import SessionsPart
 from node.base.agents.transcript import Kind
 from node.base.operations.caller import ProcessKey
-from node.base.system.process_family import session_leader
 from node.base.system.process_table import ProcessTable
 from node.base.system.processes import parents, start_time
+from node.sessions.processes.family import session_leader
 from node.sessions.status.fold import open_calls
 from node.sessions.status.hook_state import HookCall
 from node.sessions.status.session_list import Listing
