@@ -27,7 +27,7 @@ from tests.process import preloaded
 from tests.queue.durations import read_slow_tests
 from tests.queue.plugin import record
 from tests.queue.result import file_of
-from tests.queue.rooms import ROOT, rooms_of
+from tests.queue.rooms import ROOMS, ROOT, rooms_of
 from tests.queue.runs import FOLDERS, RUNS, folder_of, list_files
 
 pytest_plugins = ["tests.queue.plugin", "tests.queue.durations"]
@@ -118,11 +118,9 @@ def pytest_addoption(parser: pytest.Parser) -> None:
     parser.addoption("--soak", action="store_true", help="as --full, with tests/soak and more examples and seeds")
     parser.addoption("--rest", action="store_true", help="with --full or --soak: leave out the quick run's tests")
     parser.addoption("--all-releases", action="store_true", help="not only the oldest and the newest released version")
-    parser.addoption("--room", help="only the tests of one room of node/, or of mesh, hive or query")
+    parser.addoption("--room", choices=sorted(ROOMS), help="only the tests of one folder of node/, or of a package")
     parser.addoption(
-        "--agents",
-        choices=tuple(AGENTS),
-        help="install other versions of the agents with npm, and test with them",
+        "--agents", choices=tuple(AGENTS), help="install other versions of the agents with npm, and test with them"
     )
 
 

@@ -39,6 +39,7 @@ def test_workers_take_the_files_in_their_order_and_stop_when_the_time_is_over():
         "import pytest\n@pytest.fixture(scope='module')\ndef shared(): yield; open('closed', 'x').close()\n"
         "def test_one(shared, request): request.config.option.stop_at = 0\ndef test_two(shared): pass\n"
     )
+    Path("conftest.py").write_text("def pytest_sessionfinish(session): session.exitstatus |= session.exitstatus > 0\n")
     files = ["test_c.py", "test_a.py", "test_d.py", "test_late.py", "test_b.py"]
     result = result_of("-p", "tests.conftest", "-n1", "--dist=loadfile", "--no-loadscope-reorder", *files)
     assert (list(result.files_s), result.complete_files()) == (files[:4], set(files[:3]))
@@ -68,6 +69,7 @@ def test_errors_in_fixtures_count_as_failed_tests():
     )
     result = result_of("-n1", "--dist=loadfile")
     assert result.failed == [f"test_a.py::test_{name}" for name in ("early", "late", "twice")]
+    assert "ZeroDivisionError" in result.tracebacks["test_a.py::test_early"]
     assert (result.problems, result.complete_files()) == ([], {"test_a.py"})
 
 

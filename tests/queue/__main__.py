@@ -5,7 +5,9 @@ from __future__ import annotations
 import argparse
 import math
 import os
+import signal
 import sys
+import textwrap
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -30,18 +32,33 @@ RERUN_S = 6 * 60
 
 def parse_options() -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="python -m tests.queue", description=__doc__)
-    parser.add_argument("--limit", type=float, default=math.inf, metavar="S", help="end within S seconds")
+    parser.add_argument(
+        "--limit",
+        type=float,
+        default=math.inf,
+        metavar="S",
+        help="end within S seconds; no test begins in the last 540",
+    )
     parser.add_argument("--all-releases", action="store_true", help="test against every released version")
-    parser.add_argument("--agents", metavar="newest", help="passed on to pytest, which installs these versions")
+    parser.add_argument(
+        "--agents", choices=("older", "newest"), help="passed on to pytest, which installs these versions"
+    )
     parser.add_argument("--since", metavar="COMMIT", help="what differs from it has changed (default: last green run)")
-    parser.add_argument("--shards", nargs="+", type=int, choices=range(1, SHARDS + 1), metavar="K", help="only these")
+    parser.add_argument(
+        "--shards",
+        nargs="+",
+        type=int,
+        choices=range(1, SHARDS + 1),
+        metavar="K",
+        help=f"only these parts, of {SHARDS}",
+    )
     parser.add_argument("--list", action="store_true", help="print the files in their order, and run nothing")
     parser.add_argument("--memory", type=Path, default=memory.default_path(), help="the file with the earlier passes")
     parser.add_argument("--out", type=Path, default=ROOT / "build/queue", help="folder for logs and report.txt")
     options = parser.parse_args()
     if options.since and not changes.find_commit(ROOT, options.since):
         parser.error(f"there is no commit {options.since}")
-    if options.limit <= FINISH_S + RERUN_S:
+    if not options.limit > FINISH_S + RERUN_S:
         parser.error(f"the limit must be over {FINISH_S + RERUN_S} s, in which no test begins")
     return options
 
@@ -65,7 +82,8 @@ def follow(run: Run, save: Callable[[], None]) -> None:
         time.sleep(1)
         is_over = run.poll()
         for test in run.result.failed[named:]:
-            print(f"after {(time.monotonic() - begun_s) / 60:.1f} min: FAILED {test}", flush=True)
+            print(f"after {(time.monotonic() - begun_s) / 60:.1f} min: FAILED {test}")
+            print(textwrap.indent(run.result.tracebacks[test], "    "), flush=True)
         named = len(run.result.failed)
         complete = len(run.result.complete_files())
         if complete > saved:
@@ -88,6 +106,8 @@ def main() -> int:
     os.chdir(ROOT)
     print(f"{len(queue.files)} files; changed rooms: {', '.join(queue.rooms) or 'none'}; logs in {out}", flush=True)
 
+    # Ctrl-C also reaches pytest, which ends its nodes. This process stays to report that.
+    signal.signal(signal.SIGINT, lambda *_: None)
     begun_at = time.time()
     end_at = begun_at + options.limit
     flags = ["--full"]

@@ -26,6 +26,7 @@ SPREAD = (
     "tests/released/test_update.py",
 )
 """Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
+TRACEBACK_CHARS_MAX = 3000
 OUT_OF_TIME = "no time is left for further tests"
 
 
@@ -81,7 +82,8 @@ class _Events:
         record(self._config, "begun", test=nodeid)
 
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
-        record(self._config, report.outcome, test=report.nodeid, when=report.when, time_s=report.duration)
+        text = report.longreprtext[-TRACEBACK_CHARS_MAX:] if report.failed else ""
+        record(self._config, report.outcome, test=report.nodeid, when=report.when, time_s=report.duration, text=text)
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         record(self._config, "ended", test=nodeid)

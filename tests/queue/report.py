@@ -26,7 +26,9 @@ class Report:
         return bool(self.result.failed or self.result.problems or not self.result.passed)
 
     def tests_to_rerun(self) -> list[str]:
-        return list(self.result.failed) if len(self.result.failed) <= RERUNS_MAX else []
+        if self.result.problems or len(self.result.failed) > RERUNS_MAX:
+            return []
+        return list(self.result.failed)
 
     def add_rerun(self, test: str, rerun: Result) -> None:
         """Excuse a failed test if it passed cleanly when it ran alone."""

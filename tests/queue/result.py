@@ -18,6 +18,7 @@ class Result:
 
     Attributes:
         failed: Ids of tests.
+        tracebacks: The end of each failed test's traceback. A pytest that is killed prints none.
         problems: All other reasons to be red.
         running: The tests that have begun and not ended, each with the time of its start.
         tests_left: By file, the number of collected tests that have not ended.
@@ -27,6 +28,7 @@ class Result:
 
     passed: int = 0
     failed: list[str] = field(default_factory=list)
+    tracebacks: dict[str, str] = field(default_factory=dict)
     problems: list[str] = field(default_factory=list)
     files_s: Counter[str] = field(default_factory=Counter)
     running: dict[str, float] = field(default_factory=dict)
@@ -48,8 +50,9 @@ class Result:
                 self.tests_left[file_of(test)] -= 1
             case {"event": "passed", "when": "call"}:
                 self.passed += 1
-            case {"event": "failed", "test": test} if test not in self.failed:
+            case {"event": "failed", "test": test, "text": text} if test not in self.failed:
                 self.failed.append(test)
+                self.tracebacks[test] = text
             case {"event": "problem", "text": text}:
                 self.problems.append(text)
             case {"event": "end", "is_cut": is_cut}:

@@ -71,10 +71,11 @@ class Run:
             self.result.add(json.loads(line), now_s)
 
     def _check_exit(self, code: int) -> None:
-        expected = pytest.ExitCode.OK
         if self.result.is_cut:
-            expected = pytest.ExitCode.INTERRUPTED
-        elif self.result.failed or self.result.problems:
+            # The code says nothing then: the snapshot plugin adds a failure for the tests that found no time.
+            return
+        expected = pytest.ExitCode.OK
+        if self.result.failed or self.result.problems:
             expected = pytest.ExitCode.TESTS_FAILED
         if code != expected or not self.result.has_ended:
             self.result.problems.append(f"pytest ended abnormally, with exit code {code}")
