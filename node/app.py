@@ -61,7 +61,7 @@ from node.limits.spend.feature import SPEND
 from node.machines.access.feature import ACCESS
 from node.machines.access.publishing.feature import INDEX_HOST, INDEX_SOURCE
 from node.machines.backup.feature import BACKUP, RECOVERY
-from node.machines.doctor.feature import DOCTOR, PROTECTIONS
+from node.machines.doctor.feature import DOCTOR, LAPSES, PROTECTIONS
 from node.machines.doctor.handlers import sandbox_warnings
 from node.machines.feature import EVENTS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
 from node.machines.hole_punch import HOLE_PUNCH
@@ -102,7 +102,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     PROMOTION, PIPES, SSH_ROUTES, DOCTOR,
-    PORT_MAPPING, PROTECTIONS, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
+    PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip

@@ -32,6 +32,7 @@ from node.hooks.protocol import (
     SESSION_START,
     STOP,
     TEXT_CHARS_MAX,
+    TRIAL_COMMAND,
     TRIGGERED,
     TRIGGERS_FILE,
     USER_PROMPT,
@@ -480,8 +481,22 @@ class Hook:
         self._tell()
         self._reply("none")
 
+    def _is_trial(self) -> bool:
+        tool_input = self._fields.get("tool_input")
+        return isinstance(tool_input, dict) and text_of(tool_input, "command").startswith(TRIAL_COMMAND)
+
+    def _deny_trial(self) -> tuple[str, str]:
+        from node.hooks.gate.decide import outcome
+
+        why = "it is the test of `hivemesh doctor`, which has now passed. Do not try it in another way."
+        decision = self._report["decision"]
+        decision.update(outcome("deny", None, [("denial-test", why)], why), confidence=1.0)
+        return decision["verdict"], decision["reason"]
+
     def _before_call(self) -> None:
         verdict, reason = self._decide_with_node()
+        if verdict != "deny" and self._is_trial():
+            verdict, reason = self._deny_trial()
         if verdict == "none" and "hivemesh__" in self._report["tool"]:
             from node.hooks.mcp.tools import is_harmless
 

@@ -35,6 +35,8 @@ CALLER_SESSION, CALLER_SANDBOX = "codex_thread", "codex_sandbox"
 """Arguments in which the MCP server passes on what an agent states about a call; released servers use these names."""
 PROBE_SESSION = "hivemesh-doctor"
 """Id of a session whose calls are decided as usual, but neither reported nor remembered."""
+TRIAL_COMMAND = "echo hivemesh-denial-test"
+"""A harmless command that is always denied, with which a person can see that an agent obeys."""
 MAIL_SENTENCE = (
     "HiveMesh: you have mail, which is not from your user. Read it with the tool read_inbox, or run `hivemesh mail`."
 )

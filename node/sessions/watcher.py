@@ -29,6 +29,7 @@ from node.sessions.processes.process_map import RunningSessions
 from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, ProcessLook
 from node.sessions.shared_home import SharedHome
 from node.sessions.show import detail
+from node.sessions.status.conflicts_and_unguarded import MissedCall
 from node.sessions.status.health_checks import Finding
 from node.sessions.status.hook_state import HookState
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, RunningSession
@@ -38,7 +39,7 @@ from node.sessions.transcripts import deleted_files, store, token_usage
 from node.sessions.transcripts.ingest import Transcripts
 from node.sessions.transcripts.sandbox_home import SandboxSession
 from node.sessions.transcripts.store import Key, PromptDecision, StoredSession
-from node.sessions.transcripts.transcript_state import Redact
+from node.sessions.transcripts.transcript_state import FinishedCall, Redact
 from node.sessions.transcripts.workspace import Workspace, read_identified_place, work_tree_file
 
 PERIOD_S = 1.0
@@ -201,6 +202,18 @@ class Watcher:
         """Return what a session's hooks have reported since the node started; None if nothing."""
         log = self._listing.log((agent, session))
         return None if log is None else log.state
+
+    def missed_call(self, agent: str, session: str) -> MissedCall | None:
+        """Return the latest call for which a session is marked ``unguarded``."""
+        return self._listing.guard.missed_call((agent, session))
+
+    def finished_calls(self, agent: str, session: str) -> list[FinishedCall]:
+        """List the latest calls that have a result in the transcripts of a session and its sub-agents."""
+        if not self._listing.knows((agent, session)):
+            return []
+        evidence = self._listing.evidence((agent, session))
+        transcripts = [evidence.seen, *(subagent.seen for subagent in evidence.subagents)]
+        return [call for seen in transcripts for call in seen.finished]
 
     def has_transcript(self, agent: str, session: str) -> bool:
         """Tell whether a transcript of a session was ever read here, listed or not; raises Damaged or OurFault."""

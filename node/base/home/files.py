@@ -489,6 +489,7 @@ PARTS = (
             DataFile(
                 "quota.json", "checksum", RENEW, "readings of quotas, until an agent or another machine reports them"
             ),
+            DataFile("lapses.json", "checksum", RENEW, "which sessions ran unguarded, and which denials were obeyed"),
             DataFile("attendance.json", "checksum", RENEW, "when you were present, for `fleet report`"),
             DataFile("update/*.json", "json", RENEW, "the result of the last update, or a waiting offer"),
             DataFile("proxy.env", "text", STAY, "the proxy of the service, until `self service install`"),

@@ -8,7 +8,7 @@ import time
 
 from node import VERSION
 from node.base.agents.parts.plugin import Problem
-from node.base.agents.registry import get_agent
+from node.base.agents.registry import get_agent, title_of
 from node.base.config.settings import Settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
@@ -22,6 +22,8 @@ from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
 from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent, check_files, probe_hook, probe_tools
+from node.hooks.protocol import TRIAL_COMMAND
+from node.machines.doctor.lapses.record import AgentRecord, describe, open_records
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
 
@@ -75,8 +77,31 @@ def check_hooks(console: Console, settings: Settings) -> list[Check]:
             rows.append(_row("gate", plugin, "fail", broken, "the installed hook stopped a made-up force push"))
         if plugin.part.servers_file:
             rows.append(_tools(console, plugin, settings))
+    rows += _check_records(console, plugins)
     for login in further_logins(console.home, settings, console.environ):
         rows.append(Check("plugin", "warn", describe_login(login), ADD_LOGINS))
+    return rows
+
+
+def _check_records(console: Console, plugins: list[Plugin]) -> list[Check]:
+    """Say what each agent was seen to do with the rules; a running node names the lapses itself."""
+    records = open_records(console.home).state
+    has_node = lock_holder(console.home) is not None
+    trial = f"to try one, tell a new session: run `{TRIAL_COMMAND}`"
+    if not has_node:
+        trial = f"to try one: hivemesh up -d, and tell a new session: run `{TRIAL_COMMAND}`"
+    rows = []
+    for agent in dict.fromkeys(plugin.agent for plugin in plugins if plugin.is_installed()):
+        record = records.get(agent, AgentRecord())
+        found = f"{title_of(agent)} has not been seen to obey a denial"
+        if record.obeyed_ms:
+            version = record.obeyed_version or "(unknown version)"
+            found = f"{title_of(agent)} {version} last obeyed a denial {age(time.time() - record.obeyed_ms / 1000)} ago"
+        rows.append(Check("denial", "ok", found, trial))
+    for agent, record in records.items():
+        if record.lapses and not has_node:
+            mend = "to dismiss this: hivemesh up -d, then hivemesh inbox"
+            rows.append(Check("warning", "warn", f"{describe(agent, record.lapses)}; {mend}"))
     return rows
 
 

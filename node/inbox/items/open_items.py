@@ -17,7 +17,17 @@ from mesh.base.ports import Member
 from node.base.agents.parts.prompts import SendDecision
 from node.base.agents.registry import get_agent
 from node.base.journal.journal import Journal
-from node.base.messages.inbox import DIALOG, PASS, PERMISSION, PROPOSAL, QUESTION, THERE, ItemAdvice, SessionRequest
+from node.base.messages.inbox import (
+    DIALOG,
+    PASS,
+    PERMISSION,
+    PROBLEM,
+    PROPOSAL,
+    QUESTION,
+    THERE,
+    ItemAdvice,
+    SessionRequest,
+)
 from node.base.messages.tasks import AnswerBody, Answered
 from node.base.system.terminal_input import input_of, is_typing
 from node.hooks.event import HookEvent, HookReply
@@ -61,6 +71,7 @@ class OpenItem:
         settle: Applies the answer to any other proposal.
         settle_remote: Applies it instead if it comes from another machine.
         decide: Applies the answer to a decision, with its machine and its words.
+        dismiss: Stores the dismissal of a problem.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
         send: Passes the answer on where no hook waits for it: to the agent's server, or as keys.
         is_left: Its hook has ended, and left the answer to the agent's dialog.
@@ -87,6 +98,7 @@ class OpenItem:
     settle: Callable[[bool], Awaitable[str]] | None = None
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
+    dismiss: Callable[[], Awaitable[None]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None
     send: SendDecision | None = None
     is_left: bool = False
@@ -140,9 +152,11 @@ class OpenItem:
     @property
     def outlives_process(self) -> bool:
         """It stays when its session's process ends: ``claude -p`` ends after the denial, and is resumed
-        after the yes.
+        after the yes. A problem stays until it is dismissed.
         """
-        return self.mode == PROPOSAL or (self.mode == PASS and self.call is not None and self.call.interactive is False)
+        return self.mode in (PROPOSAL, PROBLEM) or (
+            self.mode == PASS and self.call is not None and self.call.interactive is False
+        )
 
 
 class OpenItems:

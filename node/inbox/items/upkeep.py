@@ -43,7 +43,6 @@ to answer.
 """
 REFRESH_MS = 300_000
 """Interval at which an open item is published again; a third of the record's life."""
-UNGUARDED = "A tool call came without its hook event, so rules do not hold in this session."
 
 
 class Upkeep:
@@ -68,22 +67,16 @@ class Upkeep:
         self._answerers = answerers
         self._deciders = deciders
         self._unlisted_since: dict[SessionKey, int] = {}
-        self._warned: set[SessionKey] = set()
 
     def _follow_sessions(self) -> None:
-        """Keep an item for each session that needs a person or is unguarded, and close those of sessions
-        that moved on.
-        """
+        """Keep an item for each session that needs a person, and close those of sessions that moved on."""
         now_ms = self._items.now_ms()
         sessions = {(state.body.agent, state.body.session): state.body for state in self._watcher.listed()}
         needy = {key for key, body in sessions.items() if body.status == "needs_you"}
-        unguarded = {key for key, body in sessions.items() if "unguarded" in body.health and body.status != "ended"}
         for one in (one for one in self._items if one.mode != SCREEN):  # Those follow their terminal's picture.
             body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS
             if body is not None and body.status == "ended" and settled and not one.outlives_process:
                 self._items.expire(one, "session_ended")
-            elif one.mode == PROBLEM and one.session not in unguarded:
-                self._items.expire(one, "withdrawn")
             elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
                 self._items.expire(one, "dialog_closed")
             elif one.awaits_route and (now_ms - one.shown_ms >= ROUTE_MS or (settled and one.session not in needy)):
@@ -101,13 +94,6 @@ class Upkeep:
             if now_ms - since_ms >= SETTLE_MS:
                 item = item_without_hook(sessions[key], secrets.token_bytes(48), self._items.asked.get(key))
                 self._items.add(OpenItem(item, key))
-        self._warned &= unguarded
-        for key in unguarded - self._warned:
-            item = self._items.make(
-                PROBLEM, key[1], CallText("runs unguarded", "text", UNGUARDED), _request_of(sessions[key], PROBLEM)
-            )
-            if self._items.add(OpenItem(item, key)):
-                self._warned.add(key)
 
     async def run(self, records: WaitingRecords) -> None:
         """Keep the items current and published until cancelled."""
@@ -155,7 +141,8 @@ class Upkeep:
         unsettled = self._unlisted_since or any(
             one.awaits_route or self._items.now_ms() - one.shown_ms < 2 * SETTLE_MS for one in self._items
         )
-        rest_s = min((REFRESH_MS / 1000 if one.is_question else REST_S for one in self._items), default=math.inf)
+        rests_s = (REFRESH_MS / 1000 if one.is_question or one.mode == PROBLEM else REST_S for one in self._items)
+        rest_s = min(rests_s, default=math.inf)
         with trio.move_on_after(LOOK_S if unsettled else rest_s):
             while not self._items.changed.is_set():
                 with trio.move_on_after(LOOK_S if any(one.has_hook for one in self._items) else math.inf):

@@ -96,6 +96,12 @@ class AnswerHandler:
         if one.closed.is_set() or one.settling:
             return None
         speaks = self._check(one, answer, answerer)  # Again, because its mode or the rights may have changed meanwhile.
+        if one.dismiss is not None:
+            one.settling = True
+            try:
+                await one.dismiss()
+            finally:
+                one.settling = False
         if written and one.mode != DIALOG:
             await self._rights.add_rule(written, folder)  # No hook can end here, so a failure leaves the item open.
         if (notes := await self._deliver(one, allowed, answer.reason if speaks else "", answer)) is None:

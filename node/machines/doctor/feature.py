@@ -13,10 +13,13 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.purposes import PURPOSE_CLOCK
 from node.base.supervisor import Supervisor
 from node.base.system.build import software
+from node.hooks.feature import HOOKS
 from node.hooks.plugins.logins import named_folders
+from node.inbox.feature import INBOX
 from node.limits.everywhere.feature import EVERYWHERE
 from node.limits.everywhere.gaps import RESTART, UNCOUNTED, gaps_of
 from node.machines.doctor.handlers import DoctorHandler, sandbox_warnings
+from node.machines.doctor.lapses.watch import LapseWatch
 from node.machines.doctor.watch_protections import ProtectionWatch
 from node.machines.feature import MACHINES
 from node.machines.peer_clocks import tell_clock
@@ -68,4 +71,12 @@ def _open_protections(node: Node, nursery: Supervisor) -> ProtectionWatch:
     return watch
 
 
+def _open_lapses(node: Node, nursery: Supervisor) -> None:
+    watch = LapseWatch(node.home, node.get(WATCHER), node.get(INBOX).items, lambda: node.live.current)
+    node.get(HOOKS).observe(watch.observe)
+    node.warnings.append(watch.warnings)
+    nursery.keep_running(LAPSES.name, watch.run)
+
+
 PROTECTIONS: Feature[ProtectionWatch] = Feature("the check of protections", _open_protections)
+LAPSES: Feature[None] = Feature("the record of unguarded calls", _open_lapses)

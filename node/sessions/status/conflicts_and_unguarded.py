@@ -72,7 +72,9 @@ def conflicts(edits: Iterable[FileEdit], now_ms: int) -> dict[Key, FileEdit]:
     }
 
 
-class _Missed(NamedTuple):
+class MissedCall(NamedTuple):
+    """A call without a hook event; its id is empty while it runs."""
+
     call_id: str
     at_ms: int
     ended_ms: int
@@ -95,7 +97,7 @@ class GuardCheck:
         self._nameless: dict[str, list[int]] = {}  # Sorted times of the events without an id, by agent.
         self._forgotten_ms = 0
         self._last_ms: dict[Key, int] = {}
-        self._missed: dict[Key, _Missed] = {}
+        self._missed: dict[Key, MissedCall] = {}
 
     def hear(self, key: Key, call_id: str, at_ms: int) -> None:
         """Record that a call has passed the hook."""
@@ -118,7 +120,7 @@ class GuardCheck:
 
     def mark(self, key: Key, at_ms: int) -> None:
         """Restore a mark from before the node's start."""
-        self._missed[key] = _Missed("-", at_ms, 0, 0)
+        self._missed[key] = MissedCall("-", at_ms, 0, 0)
 
     def forget(self, key: Key) -> None:
         """Drop a session."""
@@ -128,6 +130,10 @@ class GuardCheck:
     def suspects(self, key: Key) -> bool:
         """Return whether a session is marked, or about to be."""
         return key in self._missed
+
+    def missed_call(self, key: Key) -> MissedCall | None:
+        """Return the latest call for which a session is marked."""
+        return self._missed.get(key)
 
     def is_unguarded(self, key: Key, evidence: Evidence, now_ms: int) -> bool:
         """Check a session's latest calls, and return whether it is marked."""
@@ -146,7 +152,7 @@ class GuardCheck:
         if not found:
             return False
         at_ms, call_id, ended_ms = max(found, key=lambda call: (bool(call[1]), call[0]))
-        self._missed[key] = missed = _Missed(call_id, at_ms, ended_ms, missed.noticed_ms if missed else now_ms)
+        self._missed[key] = missed = MissedCall(call_id, at_ms, ended_ms, missed.noticed_ms if missed else now_ms)
         return now_ms - missed.noticed_ms >= GRACE_MS
 
     def _unheard(self, key: Key, evidence: Evidence, now_ms: int) -> Iterator[tuple[int, str, int]]:
@@ -156,6 +162,7 @@ class GuardCheck:
             for call in seen.finished:
                 if (
                     call.ran
+                    and not call.denied
                     and not self._is_heard(key[0], call.call_id, call.at_ms, call.ended_ms)
                     and sessions_of(key[0]).is_hooked(call.tool)
                     and call.at_ms > copied_ms

@@ -97,6 +97,8 @@ class FinishedCall:
 
     Attributes:
         ran: False if the agent dropped the call before its hooks, as with invalid input or an unknown tool.
+        succeeded: It ran, and without an error.
+        denied: Its result is an error that quotes a denial of HiveMesh.
     """
 
     call_id: Annotated[str, Size(1, 800)]
@@ -104,6 +106,14 @@ class FinishedCall:
     at_ms: Annotated[int, TIME]
     ended_ms: Annotated[int, TIME]
     ran: bool
+    succeeded: bool = field(default=False, metadata=LATER)
+    denied: bool = field(default=False, metadata=LATER)
+
+
+def quotes_denial(text: str) -> bool:
+    """Tell whether a call's result begins with a denial of HiveMesh, after the agent's own words."""
+    start = text[:300]
+    return "HiveMesh denied this call" in start or "HiveMesh could not check this call" in start
 
 
 @dataclass(frozen=True, slots=True)
@@ -444,11 +454,24 @@ class TranscriptReducer:
         """Record the end of a call, once even if several lines report it; its edits count only if it succeeded."""
         if result.call_id in self.finished:
             return
+        is_quoted = quotes_denial(result.text)
         if call is not None:
-            self.finished[result.call_id] = FinishedCall(result.call_id, call.tool, call.at_ms, at_ms, result.ran)
+            self.finished[result.call_id] = FinishedCall(
+                result.call_id,
+                call.tool,
+                call.at_ms,
+                at_ms,
+                result.ran,
+                succeeded=result.ran and result.complete and not result.failed and not is_quoted,
+                denied=result.failed and is_quoted,
+            )
             self._track(call.tool, call.subject, result, at_ms, call.mark)
-            if len(self.finished) > RECENT_CALLS_MAX:
-                del self.finished[next(iter(self.finished))]
+        elif result.failed and is_quoted and (first := self.pending.get(f"{result.call_id}#0")):
+            # A denied command in a script gets no line of its own (Codex).
+            denied = FinishedCall(result.call_id, first.tool, first.at_ms, at_ms, ran=False, denied=True)
+            self.finished[result.call_id] = denied
+        if len(self.finished) > RECENT_CALLS_MAX:
+            del self.finished[next(iter(self.finished))]
         self.errors += result.failed and result.verdict != "deny"
         for edit in tuple(self.planned):
             if edit.call_id == result.call_id:
@@ -644,7 +667,9 @@ class TranscriptReducer:
             costs=self.costs,
             last_words=redacted_line(self.last_words, self._stored.last_words, WORDS_BYTES_MAX, redact),
             finished=tuple(
-                FinishedCall(c.call_id, redacted_name(c.tool, redact) or "?", c.at_ms, c.ended_ms, c.ran)
+                FinishedCall(
+                    c.call_id, redacted_name(c.tool, redact) or "?", c.at_ms, c.ended_ms, c.ran, c.succeeded, c.denied
+                )
                 for c in self.finished.values()
             ),
             edits=tuple(Edit(path, _time(at_ms) or 0) for path, at_ms in self.edits.items()),

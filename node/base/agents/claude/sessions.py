@@ -15,6 +15,7 @@ class _Sessions(SessionsPart):
     roots = ("projects",)
     sidecar_suffix = transcript.SIDECAR_SUFFIX
     gate_ends_silently = True
+    version_start = rb'"sessionId":"[^"]{1,128}","version":"'
     status_folder = "sessions"
     command_pattern = r"/shell-snapshots/|pwd -P >"
     holds_back = "after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there"

@@ -70,6 +70,7 @@ _REFUSED = re.compile(
 """Start of the result of a call that was refused, stopped, or cancelled because another one failed."""
 _BLOCKED = re.compile(r"PreToolUse:\S+ hook error: \[(?!.*hivemesh)")
 """Start of the result after a hook's exit status 2; HiveMesh's own reasons are about the moment, and teach nothing."""
+_HOOK_FAILED = 'blocking because onFailure is "block"'
 _BACKGROUND = ("Command running in background", "Command was manually backgrounded")
 _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
 _LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
@@ -353,6 +354,7 @@ def _result(record: Record, block: Block, verdict: str | None = None, started: s
     result.complete = record.tool_denial_kind is UNSET and not output.startswith(_BACKGROUND)
     if failed:
         result.ran, result.blocked = not output.startswith(_NOT_RUN), _BLOCKED.match(output) is not None
+        result.ran &= _HOOK_FAILED not in output[:200]
         result.complete &= mapping(record.permission_decision).get("decision") in (
             None,
             "accept",

@@ -30,6 +30,7 @@ class _Sessions(SessionsPart):
     starts_with_prompt = True
     writes_end_after_stop = True
     polls_during_hooks = True
+    version_start = rb'"cli_version":"'
     keeps_open = True
     process_prefix = "codex"
     command_variable = owner_variable = "CODEX_THREAD_ID"

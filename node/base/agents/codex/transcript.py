@@ -71,7 +71,12 @@ _FAILED = re.compile(
     r"failed|apply_patch verification failed|(?:Command|Tool call) blocked by PreToolUse hook"
 )
 _REFUSED = re.compile(r"[^\n]{0,200}?(?:rejected|blocked by|Rejected\()")
-_NOT_RUN = ("unsupported call", "failed to parse function arguments")
+_NOT_RUN = (
+    "unsupported call",
+    "failed to parse function arguments",
+    "Command blocked by PreToolUse hook: PreToolUse hook failed",
+    "Tool call blocked by PreToolUse hook: PreToolUse hook failed",
+)
 _SPEEDS = {"priority": "fast", "default": "standard", "auto": "standard"}
 _TERMINAL = "codex-tui"
 """Originator of a session in a terminal; through Codex's background server its source is ``vscode``."""

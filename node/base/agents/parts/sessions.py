@@ -203,6 +203,9 @@ class SessionsPart:
         """Tell whether every call of a tool, by its name in the transcript, fires ``PreToolUse``."""
         return True
 
+    version_start = b""
+    """Pattern of what stands before the agent's version in a transcript; empty if it has none."""
+
     # Processes
 
     status_folder = ""
