@@ -1,4 +1,4 @@
-"""Plugins that 0.4.0 installed, and the real Claude Code and Codex: no step of an update turns the rules off in silence."""
+"""Plugins that 0.4.0 installed, with the real agents: no step of an update turns the rules off in silence."""
 
 from __future__ import annotations
 

@@ -77,6 +77,18 @@ def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     assert tree(node.user) == before
 
 
+def test_managed_settings_that_switch_the_plugin_off_reach_binds_at_once(node: Node):
+    node.run("init", "--yes", "--agent", "claude")
+    node.up()
+    ran = node.run("rule", "add", "deny tool=A")
+    assert "do not work" not in ran.out + ran.err
+    (node.user / ".claude/remote-settings.json").write_text('{"allowManagedHooksOnly": true}')
+    for words in (("rule", "add", "deny tool=B"), ("spend", "limit", "5", "--per", "day")):
+        ran = node.run(*words)
+        assert "the hooks of Claude Code do not work" in ran.out + ran.err
+    assert "allowManagedHooksOnly" in str(node.ask("status")["warnings"])
+
+
 def test_no_change_of_rules_rewrites_a_plugin(node: Node, tmp_path: Path):
     (programs := tmp_path / "programs").mkdir()
     for name in names_with("plugin"):
