@@ -99,7 +99,7 @@ class Plugin:
         return self.folder / name.format(version=self.version())
 
     def is_trusted_file(self, path: Path) -> bool:
-        """Tell whether the agent must trust the plugin again after a change of a file."""
+        """Tell whether the agent's trust covers a file, or a copy of it."""
         return any(path.is_relative_to(self.folder / name) for name in self.part.trusted_folders)
 
     def changed_file(self) -> Path | None:

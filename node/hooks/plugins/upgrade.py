@@ -23,7 +23,10 @@ def would_lose_trust(plugin: Plugin, environ: Mapping[str, str], program: str) -
     Raises:
         MeshError: The installation cannot be planned.
     """
-    if not any(plugin.is_trusted_file(change.path) for change in plugin.plan_install()):
+    if not plugin.part.trusted_folders:
+        return False
+    loaded = plugin.folder / plugin.part.trusted_folders[0]
+    if not any(change.path.is_relative_to(loaded) for change in plugin.plan_install()):
         return False
     try:
         return plugin.part.trusts_any_hook(plugin.folder, environ, program)

@@ -49,7 +49,7 @@ class _Plugin(PluginPart):
     settings_file = "config.toml"
     registration = config
     trust = "in Codex, run /hooks once and trust them"
-    trusted_folders = (_SOURCE, "plugins/cache/hivemesh")
+    trusted_folders = ("plugins/cache/hivemesh", _SOURCE)
 
     def files(self, starts: Starts) -> dict[str, str]:
         plugin = {

@@ -119,7 +119,7 @@ class PluginPart(ABC):
     trust = ""
     """What the user must do before the agent runs new hooks; empty if nothing."""
     trusted_folders: tuple[str, ...] = ()
-    """With ``trust``, the folders in which any change makes the user do that again."""
+    """With ``trust``, the folder in which any change makes the user do that again, then those it is copied from."""
 
     @abstractmethod
     def files(self, starts: Starts) -> dict[str, str]:

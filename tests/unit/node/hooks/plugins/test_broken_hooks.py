@@ -20,6 +20,7 @@ from node.hooks.last_event import note_heard
 from node.hooks.plugins import broken_hooks
 from node.hooks.plugins.broken_hooks import ask_trust, check_reach, mend, trust_version, unless_heard
 from node.hooks.plugins.install import Plugin, find_plugins
+from node.hooks.plugins.upgrade import would_lose_trust
 from node.hooks.plugins.verify import check_files, probe_tools
 from node.machines.doctor import watch_protections
 
@@ -131,6 +132,17 @@ def test_trust_is_in_doubt_until_codex_answers_or_calls_a_hook(tmp_path: Path):
     Path(one.home.gate_dir).mkdir()
     note_heard(one.home, "codex", "Stop")
     assert unless_heard(one, doubt) is None
+
+
+def test_only_a_change_of_the_copy_that_codex_loads_needs_consent(tmp_path: Path):
+    install(tmp_path, "codex")
+    one = plugin(tmp_path, "codex")
+    (one.root / "plugin/.mcp.json").write_text("{}")
+    assert not would_lose_trust(one, {"PATH": ""}, "codex")
+    before = trust_version(one)
+    one.installed_path(one.part.servers_file).write_text("{}")
+    assert trust_version(one) != before
+    assert would_lose_trust(one, {"PATH": ""}, "codex"), "a Codex that does not answer may still run the hooks"
 
 
 def test_untrusted_hooks_are_named_only_once_their_agent_has_run(tmp_path: Path):
