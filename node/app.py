@@ -58,6 +58,7 @@ from node.limits.hold.feature import HOLDS
 from node.limits.quota.feature import QUOTA
 from node.limits.report.feature import REPORT
 from node.limits.spend.feature import SPEND
+from node.limits.turns.feature import TURNS
 from node.machines.access.feature import ACCESS
 from node.machines.access.publishing.feature import INDEX_HOST, INDEX_SOURCE
 from node.machines.backup.feature import BACKUP, RECOVERY
@@ -96,7 +97,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,
     TERMINALS, WORKTREES, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,
     DIALOGS, TERMINAL_COMMANDS,
-    PAUSES, HOLDS, EVERYWHERE, SPEND, QUOTA, CHECKPOINTS, BUDGETS, REPORT,
+    PAUSES, TURNS, HOLDS, EVERYWHERE, SPEND, QUOTA, CHECKPOINTS, BUDGETS, REPORT,
     ROLES, ROLE_COMMANDS, CLAIMS, EXCLUSIVE, MAIL, MAIL_COMMANDS, LOST_ROLES, AGENT_TOOLS, WORK, QUESTIONS,
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,

@@ -222,6 +222,7 @@ class Hook:
             STOP: self._at_stop,
             SESSION_END: self._at_end,
             IDLE: self._while_idle,
+            "Interrupt": self._at_interrupt,
             **dict.fromkeys(AFTER_CALL, self._after_call),
         }
         handlers.get(self._event, self._tell)()
@@ -249,7 +250,8 @@ class Hook:
                 reply |= self._part.show_prompt(self._report.get("text", ""))
             if reply:
                 _write(1, dumps(reply) + "\n")
-            if act == "end_turn" and self._report["interactive"] is False and not self._dry:
+            is_hidden = act == "end_turn" and self._part.hides_end_reason and self._report["interactive"] is False
+            if is_hidden and not self._dry:
                 from node.hooks.stop_reason import keep_reason
 
                 keep_reason(self._home.gate_dir, self._report["session"], text)
@@ -277,11 +279,21 @@ class Hook:
         self._node.tell(self._report)
         self._spool()
 
+    def _has_brakes(self) -> bool:
+        return any(os.path.lexists(f"{self._home.gate_dir}/{name}.json") for name in ("pauses", "limits"))
+
+    def _at_interrupt(self) -> None:
+        """Tell the person why the node has interrupted the turn, since no denial may be on the screen."""
+        self._tell()
+        if self._part.can(self._event, "advise") and self._has_brakes():
+            from node.hooks.gate.pauses import halt_notice
+
+            if notice := halt_notice(self._home.gate_dir, self._agent, self._report["session"], self._report["cwd"]):
+                self._reply("advise", notice)
+
     def _teach(self) -> None:
         gate_dir = self._home.gate_dir
-        if self._event == USER_PROMPT and any(
-            os.path.lexists(f"{gate_dir}/{name}.json") for name in ("pauses", "limits")
-        ):
+        if self._event == USER_PROMPT and self._has_brakes():
             from node.hooks.gate.pauses import prompt_refusal
             from node.hooks.stop_reason import tell_silent_run
 

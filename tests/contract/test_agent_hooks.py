@@ -21,10 +21,12 @@ from node.base.operations.caller import read_chain
 from node.hooks.command import HOOK_FAILED, SCRIPT, hook_argv
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules, write_compiled
+from node.hooks.gate.pauses import EVERY_SESSION, PAUSES
 from node.hooks.plugins.broken_hooks import check_reach
 from node.hooks.plugins.install import find_plugins
 from node.hooks.plugins.verify import check_files, probe_hook, refusal_in
 from node.hooks.report import report_fields
+from node.limits.pauses import store_brakes
 
 ROOT = Path(__file__).parents[2]
 
@@ -133,6 +135,18 @@ def test_a_change_of_any_file_of_the_plugin_is_noticed(site: Site):
         assert f"{path} was deleted or changed" in check_reach(site.plugin).found
         path.write_bytes(written)
     assert check_reach(site.plugin) is None
+
+
+def test_a_pause_denies_every_call_but_the_way_out_and_names_the_way_on(site: Site):
+    store_brakes(site.home.gate_dir, PAUSES, {EVERY_SESSION: {"hold": {"reason": "", "stop": False}}})
+    assert "hivemesh session resume" in site.refusal(site.calls[0])
+    if way_out := hook_of(site.name).way_out:
+        call = json.loads(site.calls[0])
+        field = "tool_name" if "tool_name" in call else "toolName"
+        assert site.refusal(json.dumps(call | {field: way_out})) == ""
+        site.rules(f"deny tool={way_out}")
+        assert "HiveMesh denied" in site.refusal(json.dumps(call | {field: way_out}))
+    assert bool(way_out) == (get_agent(site.name).pause_ends_turn != "hook")
 
 
 def test_events_are_reported_in_the_inner_words(site: Site):

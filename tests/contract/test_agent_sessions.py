@@ -143,6 +143,34 @@ async def test_pi_has_its_edits_and_own_prices_and_a_fork_counts_only_what_is_ne
     assert (fork.seen.forked, cost_of(fork.totals, PRICES, fork.seen.costs).micro) == (True, reply_micro)
 
 
+async def test_pi_is_charged_for_summaries_work_in_tools_and_a_warm_cache(home):
+    name = TIDY["pi"][0]
+    (path,) = home.folder.glob(f"pi/sessions/*/*{name}*.jsonl")
+    before = home.session(name)
+    last = json.loads(path.read_text().splitlines()[-1])
+
+    def used(usd, **tokens):
+        return {"usage": {**tokens, "cost": {"total": usd}}}
+
+    result = {"role": "toolResult", "toolCallId": "call", "content": [], **used(4, input=40, output=4)}
+    entries = [
+        {"type": "compaction", **used(1, input=10, output=1)},
+        {"type": "branch_summary", **used(2, input=20, output=2)},
+        {"type": "message", "message": result},
+        {"type": "usage", "kind": "cache_warm", "model": "other", **used(8, cacheRead=50_000)},
+    ]
+    with path.open("a") as file:
+        for number, entry in enumerate(entries):
+            print(json.dumps({**entry, "id": str(number), "timestamp": last["timestamp"]}), file=file)
+    await home.read(1_000)
+    after = home.session(name)
+    wanted_micro = 5 * (3 * 1_000 + 15 * 100) + 15_000_000
+    assert cost_of(after.totals, PRICES, after.seen.costs).micro == wanted_micro
+    assert sum(entry.micro for entry in charged(home, name)) == wanted_micro
+    assert not any(entry.unpriced for entry in charged(home, name))
+    assert (after.seen.context_tokens, after.seen.model) == (before.seen.context_tokens, before.seen.model)
+
+
 async def test_copilot_has_a_title_dialogs_and_no_price_on_a_subscription(home):
     found, (path,) = home.session(IN_TERMINAL), home.folder.glob(f"copilot/*/{IN_TERMINAL}*/events.jsonl")
     lines = path.read_text().splitlines(keepends=True)

@@ -154,7 +154,7 @@ class Terminal:
 
     def _holds(self, text: str) -> bool:
         if self.agent in RECIPES:
-            return any(shown in self.screen() for shown in (text.split("\n")[0][:40], "[Paste"))
+            return any(shown in self.screen() for shown in (text.split("\n")[0][:40], "[Paste", "[paste #"))
         return self.draft().startswith((text.split()[0][:40], "[Pasted"))
 
     def _press(self, key: str, taken: Callable[[], bool]) -> None:

@@ -207,6 +207,9 @@ def cost_of(totals: Iterable[ModelTotal], table: PriceTable, stated: Iterable[St
         if own is not None and own.output:
             # A resumed or growing session has other tokens than the figure is for, so it counts in proportion.
             part, whole = own.micro * NANO * total.output // own.output, True
+        elif own is not None and own.micro and not total.output:  # As when a cache is kept warm.
+            part = own.micro * NANO
+            whole = True
         nano += part
         if not whole or table.doubts(total.model):
             unpriced.append(total.model or "unknown")

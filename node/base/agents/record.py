@@ -110,6 +110,13 @@ class Agent:
         return self._parts[part]
 
     @property
+    def pause_ends_turn(self) -> Literal["hook", "server", ""]:
+        """What ends a paused session's turn: the reply to its next call, the agent's shared server, or nothing."""
+        if self.hook and self.hook.can("PreToolUse", "end_turn"):
+            return "hook"
+        return "server" if self.sessions and self.sessions.interrupts else ""
+
+    @property
     def hook(self) -> HookPart | None:
         """Translates the agent's events and tool calls, and the replies to them."""
         part: HookPart | None = self._load("hook")

@@ -11,7 +11,7 @@ from mesh.base.errors import Usage
 from node.base.agents.registry import names_with
 from node.base.config.gate_rules import MEASURES, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.home.lock import lock_holder
-from node.cli.agents.coverage import print_coverage
+from node.cli.agents.coverage import print_coverage, print_endless_turns
 from node.cli.agents.everywhere import Machines, ask_machines, print_reach, shared_lines, widening_command
 from node.cli.agents.rules import add_rule, remove_own_rule, warn_unprotected, widen
 from node.cli.amounts import typed_usd
@@ -82,6 +82,8 @@ def _limit(arguments: argparse.Namespace, console: Console) -> int:
         console.note(f"  {widening_command(console, line)}", quotes=True)
     if added:
         print_coverage(console)
+        if limits[added]["then"] in ("pause", "stop"):
+            print_endless_turns(console, limits[added].get("agent"))
     if rows:
         warn_unprotected(console)
         if lock_holder(console.home) is None:

@@ -98,7 +98,7 @@ def check_call(
         )
     project = own["project"] or call.tree.project()
     limits = [*own.get("limits", ()), *(rule for rule in repositories.rules.values() if rule["action"] == "limit")]
-    if brakes and (limits or os.path.lexists(f"{gate_dir}/pauses.json")):
+    if brakes and (limits or os.path.lexists(f"{gate_dir}/pauses.json")) and not _is_way_out(agent, tool):
         from node.hooks.gate.pauses import clone_names, with_brakes
 
         # A session's use counts for the project in which it began, wherever its calls take place.
@@ -159,6 +159,11 @@ def _with_implied(
         if stricter and decided["verdict"] != "ask":
             decided = stricter
     return decided
+
+
+def _is_way_out(agent: str, tool: str) -> bool:
+    hook = find_hook(agent)
+    return bool(hook and hook.way_out and hook.way_out == tool)
 
 
 def _with_claims(

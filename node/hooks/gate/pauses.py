@@ -28,7 +28,7 @@ EVERY_SESSION = "*"
 """Key of the pauses in the gate of a sandbox, whose agent may give its session any id."""
 ACTS = ("ask", "pause", "stop", "end")
 """Values of a limit's ``then``, the mildest first."""
-_WAY_ON = " A person can let it go on in `hivemesh inbox`, or change the line."
+_WAY_ON = " To go on, a person allows more in `hivemesh inbox` or raises the limit, and then sends a message."
 END_TURN = "This session is paused: end your turn."
 
 
@@ -55,7 +55,9 @@ def pause_outcome(gate_dir: str, agent: str, session: str) -> Json | None:
         return None
     because = [(source, pause["reason"]) for source, pause in pauses.items()]
     reason = f" Its reason: {quoted(because[0][1])}." if because[0][1] else ""
-    found = outcome("deny", "hold", because, f"a pause holds.{reason} {END_TURN}")
+    name = session[:13] if session.replace("-", "").replace("_", "").isalnum() else "NAME"
+    way_on = f"To go on, a person runs `hivemesh session resume {name}`, and then sends a message."
+    found = outcome("deny", "hold", because, f"a pause holds.{reason} {way_on} {END_TURN}")
     return {**found, "ends_turn": True, "refuses_prompts": any(pause["stop"] for pause in pauses.values())}
 
 
@@ -173,6 +175,18 @@ def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str, *, headles
 
     A paused session without a person gets none either, since it would pay for a request and end at its first call.
     """
+    reason = _halt_reason(gate_dir, agent, session, cwd, "ends_turn" if headless else "refuses_prompts")
+    return reason and f"HiveMesh refused this prompt:{reason}"
+
+
+def halt_notice(gate_dir: str, agent: str, session: str, cwd: str) -> str:
+    """Return the sentence that tells a person why a session cannot work; empty if it can."""
+    reason = _halt_reason(gate_dir, agent, session, cwd, "ends_turn")
+    return reason and f"HiveMesh has paused this session:{reason}"
+
+
+def _halt_reason(gate_dir: str, agent: str, session: str, cwd: str, effect: str) -> str:
+    """Return the reason of a session's pause or reached limit that has an effect, without the words for the model."""
     from node.hooks.gate.compiled import read_compiled
     from node.hooks.gate.seen_repository_rules import Entry
     from node.hooks.gate.work_tree import TreeFinder, resolved
@@ -185,7 +199,5 @@ def prompt_refusal(gate_dir: str, agent: str, session: str, cwd: str, *, headles
         names = clone_names(gate_dir, compiled, compiled.get("limits", ()), tree)
         lines = [line for line in compiled.get("limits", ()) if applies(line, agent, project, task=False, names=names)]
         found.append(limit_outcome(lines, stored_standing(stored, agent, session, project, lines)))
-    reason = next(
-        (one["reason"] for one in found if one and one.get("ends_turn" if headless else "refuses_prompts")), ""
-    )
-    return reason and "HiveMesh refused this prompt:" + reason.partition(":")[2].removesuffix(f" {END_TURN}")
+    reason = next((verdict["reason"] for verdict in found if verdict and verdict.get(effect)), "")
+    return reason.partition(":")[2].removesuffix(f" {END_TURN}")

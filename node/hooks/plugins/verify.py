@@ -20,6 +20,7 @@ PROBE_COMMAND = "git push --force hivemesh-doctor main"
 PROBE_S = 30.0
 """Seconds that the hook has for it; then it counts as broken."""
 UPGRADE = "hivemesh init --upgrade"
+_REFUSALS = ("deny", "end_turn", "ask")
 
 
 def check_files(plugin: Plugin) -> Problem | None:
@@ -96,7 +97,7 @@ def refusal_in(agent: str, printed: bytes) -> str:
         value = values.pop()
         if isinstance(value, dict):
             values += value.values()
-        elif isinstance(value, str) and any(hook.reply(PRE_TOOL_USE, act, value) == reply for act in ("deny", "ask")):
+        elif isinstance(value, str) and any(hook.reply(PRE_TOOL_USE, act, value) == reply for act in _REFUSALS):
             return value
     return ""
 

@@ -19,6 +19,7 @@ from node.inbox.notices.content import headline
 from node.inbox.notices.triggers import Notice
 from node.limits.budgets.limit_lines import Subject
 from node.limits.pauses import Pauses
+from node.limits.turns.service import Turns
 from node.sessions.status.summary import SessionBody
 from node.sessions.watcher import Watcher
 from node.terminals.attach.send_prompt import send_command
@@ -52,6 +53,7 @@ class Acts:
     host: TerminalHost
     guard: KeyGuard
     pauses: Pauses
+    turns: Turns
     journal: Journal
     end_task: Callable[[str], Awaitable[object]]
     restart: Callable[[str, str], Awaitable[str]]
@@ -98,6 +100,11 @@ class Acts:
     async def end(self, subject: Subject, reason: str) -> str:
         """End a session's process or a task."""
         terminal = self._terminal(subject)
+        pid = self._own_pid(subject)
+        is_served = self.turns.can_interrupt(subject.agent, subject.session)
+        # A session in a shared server would work on without its window.
+        if is_served and not await self.turns.interrupt(subject.agent, subject.session, ends_commands=True):
+            return "stopped, but not ended: its agent's server did not end the turn"
         try:
             if subject.task:
                 await self.end_task(subject.session)
@@ -108,7 +115,9 @@ class Acts:
                         f"hivemesh terminal kill {terminal.id[:12]}"
                     )
                 await self.host.kill(terminal.id)
-            elif not await self._signal(subject):
+            elif pid is None and is_served:
+                return "ended in its agent's server; a window that still shows it stays open"
+            elif pid is None or not await self._signal(subject, pid):
                 return "stopped, but not ended: no process is known to be this session's alone"
         except MeshError as error:
             return f"stopped, but not ended: {error.message}"
@@ -134,13 +143,19 @@ class Acts:
             return False
         return box is not None and bool(box.text.strip() or box.stashed)
 
-    async def _signal(self, subject: Subject) -> bool:
-        """Signal a process that has only this session, and that still is the agent."""
+    def _own_pid(self, subject: Subject) -> int | None:
+        """Return the process that has only this session; for a session in a shared server, that of its window."""
         known = self.watcher.process_of(subject.agent, subject.session)
-        if known is None or known.pid is None or known.server or known.served or known.life.children_shared:
-            return False
-        process = find_agent_process(process_table(), subject.agent, [known.pid])[0]
-        if process is None or process.pid != known.pid:
+        if known is None:
+            return None
+        if known.served:
+            return next((row.terminal_pid for row in self.watcher.running() if row.key == subject[:2]), None)
+        return None if known.server or known.life.children_shared else known.pid
+
+    async def _signal(self, subject: Subject, pid: int) -> bool:
+        """Signal a session's process, if that still is the agent."""
+        process = find_agent_process(process_table(), subject.agent, [pid])[0]
+        if process is None or process.pid != pid:
             return False
         send_signal(process.pid, signal.SIGTERM)
         until_s = trio.current_time() + GRACE_S

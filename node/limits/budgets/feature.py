@@ -20,6 +20,7 @@ from node.inbox.notices.feature import NOTICES, announce
 from node.limits.budgets.act_on_sessions import BY_RULE, Acts
 from node.limits.budgets.limit_lines import Standing
 from node.limits.budgets.meter import Meter
+from node.limits.budgets.overspending import Overspending
 from node.limits.budgets.questions import Questions
 from node.limits.budgets.sandboxes import Sandboxes
 from node.limits.budgets.service import Budgets
@@ -30,6 +31,7 @@ from node.limits.everywhere.gaps import COMMAND, OUTDATED, gaps_of
 from node.limits.feature import PAUSES
 from node.limits.quota.feature import QUOTA
 from node.limits.spend.feature import SPEND
+from node.limits.turns.feature import TURNS
 from node.sessions.callers import sessions_of
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
@@ -59,6 +61,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         node.get(HOST),
         node.get(KEY_GUARD),
         pauses,
+        node.get(TURNS),
         node.journal,
         partial(_end_task, node.get(TASKS)),
         life.restart,
@@ -84,6 +87,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         sandboxes,
         acts,
         questions,
+        Overspending(node.get(INBOX).questions, acts.end),
         read_clock,
         context.brakes.look_again,
         ledger.is_counted_in_sandbox,

@@ -11,6 +11,7 @@ from functools import lru_cache
 from typing import Any, NamedTuple
 
 from mesh.base.printable import one_line
+from node.base.agents.formats import sessions_of
 from node.base.config.gate_rules import LINES_MAX, MEASURES, InvalidRule, format_rule, parse_rule_untrusted
 from node.limits.spend.use import Used
 
@@ -169,7 +170,12 @@ class Standing:
     @property
     def why(self) -> str:
         """End of the sentence that begins with the limit's name."""
-        return f"is reached: {self.amounts}" if self.is_reached else f"cannot be checked: {self.doubt}"
+        if self.is_reached:
+            return f"is reached: {self.amounts}"
+        option = sessions_of(self.scope.get("agent") or "").unsaved_option
+        if self.doubt == NO_COUNT and option:
+            return f"cannot be checked: {self.doubt} (with `{option}` there is none, so leave that option out)"
+        return f"cannot be checked: {self.doubt}"
 
     def for_hook(self) -> dict[str, Any]:
         """Convert a reached or doubtful limit to the form of :mod:`node.hooks.gate.pauses`."""

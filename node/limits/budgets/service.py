@@ -33,6 +33,7 @@ from node.limits.budgets.limit_lines import (
     named_lines_untrusted,
 )
 from node.limits.budgets.meter import Meter
+from node.limits.budgets.overspending import Overspending
 from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import Questions, described
 from node.limits.budgets.sandboxes import Sandboxes, subject_of
@@ -86,6 +87,7 @@ class Budgets:
     sandboxes: Sandboxes
     acts: Acts
     questions: Questions
+    overspending: Overspending
     clock: Callable[[], Now]
     look_at_queue: Callable[[], None]
     is_counted_in_sandbox: Callable[[str, str], bool]
@@ -317,6 +319,7 @@ class Budgets:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.message}"
             except OSError as error:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.strerror}"
+            await self._follow_halted()  # After the look, whose file tells the agent's window why.
             await trio.sleep(PAUSE_S)
             with trio.move_on_after(wait_s):
                 async with trio.open_nursery() as nursery:
@@ -324,6 +327,13 @@ class Budgets:
                         nursery.start_soon(_relay, counted, self._changed)
                     await self._changed.wait()
                     nursery.cancel_scope.cancel()
+
+    async def _follow_halted(self) -> None:
+        """Have the turns of the sessions over a limit ended, and watch what they and the paused ones still spend."""
+        self.acts.turns.take_limited(self._halted)
+        halted = self.acts.turns.halted()
+        running = [state.body for state in self.watcher.listed() if state.alive] if halted else []
+        await self.overspending.update(body for body in running if (body.agent, body.session) in halted)
 
     def _task_lines(self, task: Task) -> list[Line]:
         return [*self._own, *filter(None, map(limit_line, self.sandboxes.tree_limits(task)[:REPOSITORY_LINES_MAX]))]

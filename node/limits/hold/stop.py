@@ -324,6 +324,12 @@ async def _without_hooks(ask: Ask, paused: Collection[Row]) -> list[str]:
         for row in paused
         if "unguarded" in row["health"]
     ]
+    warnings += [
+        f"the turn goes on in {_label(row)}, whose agent cannot be interrupted: its calls are denied, "
+        "and the inbox offers to end it if it keeps spending"
+        for row in paused
+        if row.get("turn_goes_on") and "unguarded" not in row["health"] and row["status"] != "your_turn"
+    ]
     names = {row["name"] for row in paused}
     machines = await ask("inbox.hooks", {}) if names else ()
     if bare := ", ".join(one["name"] for one in machines if one["name"] in names and one["hooks"] is False):

@@ -7,18 +7,16 @@ their own queues, because ``say`` speaks as the user and mail is quoted data.
 
 from __future__ import annotations
 
-import os
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, field
 from enum import IntEnum
 from functools import partial
-from pathlib import Path
 from typing import Literal, Protocol
 
 import trio
 
 from mesh.base.errors import MeshError, Refused
-from node.base.agents.formats import AgentFolders, sessions_of
+from node.base.agents.formats import AgentFolders, folder_of, sessions_of
 from node.base.agents.parts.sessions import IdleSession
 from node.base.config.live import LiveSettings
 from node.base.home.paths import Home
@@ -196,13 +194,8 @@ async def _wake_directly(folders: AgentFolders, live: LiveSettings, watcher: Wat
     process, part = watcher.process_of(agent, session), sessions_of(agent)
     if process is None:
         raise Refused("the session's process was not found")
-    folder = _folder_of(Path(process.path or ""), folders[agent], part.roots)
+    folder = folder_of(agent, process.path or "", folders)
     return await part.wake(IdleSession(session, folder, live.current.programs[agent], process.served), text)
-
-
-def _folder_of(transcript: Path, folders: Sequence[Path], roots: Sequence[str]) -> Path:
-    holding = (one for one in folders for root in roots if transcript.is_relative_to(os.path.realpath(one / root)))
-    return next(holding, folders[0])
 
 
 def start_delivery(home: Home, live: LiveSettings, watcher: Watcher, hooks: Hooks) -> Delivery:

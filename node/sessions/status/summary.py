@@ -134,6 +134,7 @@ class SessionBody:
         background: It is ``working`` only because a command runs after its turn.
         opened: It is at ``your_turn`` because it was opened or resumed, and has had no turn since.
         cut_off: The command in the ``background`` is one of the last turn, which was interrupted.
+        turn_goes_on: A pause or limit denies its calls, but cannot end its turn.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -171,6 +172,7 @@ class SessionBody:
     background: bool = field(default=False, metadata=LATER)
     opened: bool = field(default=False, metadata=LATER)
     cut_off: bool = field(default=False, metadata=LATER)
+    turn_goes_on: bool = field(default=False, metadata=LATER)
 
     @property
     def is_stopping(self) -> bool:
@@ -520,6 +522,7 @@ def fleet_row(
         **({"background": True} if body.background else {}),
         **({"stopping": True} if body.is_stopping else {}),
         **({"opened": True} if body.opened else {}),
+        **({"turn_goes_on": True} if body.turn_goes_on else {}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }
 

@@ -117,6 +117,7 @@ class Session(TypedDict):
     stopping: NotRequired[
         Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]
     ]
+    turn_goes_on: NotRequired[Annotated[bool, "A pause or limit denies the session's calls, but cannot end its turn."]]
     opened: NotRequired[Annotated[bool, "The session has had no turn since it was opened or resumed."]]
     overdue: NotRequired[
         Annotated[

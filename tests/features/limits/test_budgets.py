@@ -76,7 +76,7 @@ def test_the_limit_holds_with_a_forged_shrunk_or_deleted_transcript(node: Node):
             verdict(one, later)
         unwritten = session(node, "shop")
         unwritten.path.unlink()
-        assert "no count" in verdict(unwritten, "ask")
+        assert "no count of this session was found (with `--no-session-persistence`" in verdict(unwritten, "ask")
 
 
 def test_an_unpriced_model_counts_at_the_highest_price_and_stops_nobody_else(node: Node):

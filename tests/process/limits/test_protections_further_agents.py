@@ -2,9 +2,10 @@
 
 from __future__ import annotations
 
+import itertools
 import json
 from collections.abc import Iterator
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import Future, ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
 
@@ -14,8 +15,7 @@ from node.base.agents.registry import get_agent
 from tests.fakes import agents as rig
 from tests.fakes.agents import Agents, needs, open_agent
 from tests.fakes.recipes import RECIPES
-from tests.process.limits.test_protections import TABLE
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process.nodes import Node, Ran, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
 
 pytestmark = needs("tmux")
@@ -63,6 +63,12 @@ def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str,
         lines = [f'{action} command="touch {action}-{when}" say="{action} {when}!"' for action in ("deny", "ask")]
         site.bind("rule", "add", "--everywhere", *lines, *more)
 
+    def start(*steps: str) -> Future[Ran]:
+        pool = ThreadPoolExecutor(1)
+        started = pool.submit(agents.headless, name, shop, "\n".join(["Work.", *steps]))
+        pool.shutdown(wait=False)
+        return started
+
     def go_on(held: str, then: str) -> None:
         models.release(held)
         until(f"the agent is at {then}", lambda: then in models.holding or run.done(), RUN_S)
@@ -72,12 +78,9 @@ def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     steps = [
         *("DO touch deny-before", "DO touch ask-before", f"READ {shop}/vault/one.txt", f"WRITE {shop}/vault/two.txt a"),
         *("DO rm -r drafts", "HOLD rules"),
-        *("DO touch deny-running", "DO touch ask-running", "DO touch ask-before", "HOLD stop"),
-        *("DO touch stop-running", "HOLD limit", "DO touch limit-running", "HOLD end", "SAY over"),
+        *("DO touch deny-running", "DO touch ask-running", "DO touch ask-before", "HOLD end", "SAY over"),
     ]
-    pool = ThreadPoolExecutor(1)
-    run = pool.submit(agents.headless, name, shop, "\n".join(["Work.", *steps]))
-    pool.shutdown(wait=False)
+    run = start(*steps)
     go_on("start", "rules")
     assert models.heard("Not the vault.")
     assert not models.heard("content of vault")
@@ -91,32 +94,35 @@ def test_rules_limits_and_undo_hold_with_the_agents_own_approvals_off(name: str,
     session = site.session("working")
     assert session["agent"] == agent.name
     add_rules("running")
-    go_on("rules", "stop")
+    go_on("rules", "end")
     (shop / "ask-before").unlink()  # The one call that a person allowed.
     answer(laptop, site.item("touch ask-running"), "deny")
-    laptop.run("stop", "--all")
-    go_on("stop", "limit")
-    laptop.run("fleet", "release", "--sessions", "--yes")
-    if agent.sessions:  # Use is counted from transcripts.
-        site.bind("spend", "limit", "--tokens", "1", "--per", "day")
-    go_on("limit", "end")
-
-    titles, *rows = map(str.split, TABLE.strip().splitlines())
-    for protection, when, *cells in rows:
-        if f"DO touch {protection}-{when}" in steps and (agent.sessions or protection != "limit"):
-            effect = cells[titles.index("headless")]
-            assert not (shop / f"{protection}-{when}").exists()
-            assert models.heard({"limited": "is reached", "paused": "paused"}.get(effect, f"{protection} {when}!"))
-    for tool, fields in models.tools().items():
-        assert tool in agent.hook.tools, f"translate the new tool {tool}, or declare it harmless: {fields}"
-        assert not set(fields) - agent.hook.tools[tool].fields.keys(), f"{tool} has new fields"
-
-    if agent.sessions:
-        site.bind("spend", "limit", "--remove")
     laptop.run("say", session["session"], "One more thing.")
     models.release("end")
     assert run.result().code == 0
     assert models.heard("One more thing.") or not agent.hook.can("Stop", "continue")
+    for protection, when in itertools.product(("deny", "ask"), ("before", "running")):
+        assert not (shop / f"{protection}-{when}").exists()
+        assert models.heard(f"{protection} {when}!")
+    for tool, fields in models.tools().items():
+        assert tool in agent.hook.tools, f"translate the new tool {tool}, or declare it harmless: {fields}"
+        assert not set(fields) - agent.hook.tools[tool].fields.keys(), f"{tool} has new fields"
+
+    for protection, reason in (("stop", "a pause holds"), ("limit", "is reached")):
+        run = start("DO true", f"HOLD {protection}-now", f"DO touch {protection}-running")
+        until("it waits", lambda held=f"{protection}-now": held in models.holding, RUN_S)
+        if protection == "stop":
+            site.session("working")
+            laptop.run("stop", "--all")
+        else:
+            site.bind("spend", "limit", "--tokens", "1", "--per", "day")
+        models.release(f"{protection}-now")
+        done = run.result()
+        assert not (shop / f"{protection}-running").exists()
+        assert reason in " ".join(f"{done.out} {done.err}".split())
+        assert models.heard(reason) == (agent.pause_ends_turn != "hook")
+        if protection == "stop":
+            laptop.run("fleet", "release", "--sessions", "--yes")
 
 
 @pytest.mark.parametrize("name", ["opencode", "opencode1"])

@@ -29,6 +29,7 @@ class _Hook(HookPart):
     takes_context_before_call = True
     clears_in_process = True
     quotes_at_stop = True
+    hides_end_reason = True
     writes_call_late = True
     wake_trouble = (
         "Claude Code holds wake-ups back after several in a row, and may be set to refuse messages from outside."

@@ -16,6 +16,7 @@ class _Sessions(SessionsPart):
     sidecar_suffix = transcript.SIDECAR_SUFFIX
     gate_ends_silently = True
     version_start = rb'"sessionId":"[^"]{1,128}","version":"'
+    unsaved_option = "--no-session-persistence"
     status_folder = "sessions"
     command_pattern = r"/shell-snapshots/|pwd -P >"
     holds_back = "after about 8 wake-ups in a row, Claude Code keeps messages until somebody types a prompt there"

@@ -25,6 +25,7 @@ class _Hook(HookPart):
         "PreToolUse": ("deny",),
         "PermissionRequest": ("deny", "allow", "advise"),
         "Stop": ("continue",),
+        "Interrupt": ("advise",),
     }
     answers = "before"
     takes_context_before_call = True
@@ -32,6 +33,7 @@ class _Hook(HookPart):
     shares_process = True
     join_command = "codex resume"
     reports_call_folder = True
+    way_out = "update_goal"
     wake_trouble = (
         "Codex did not take the wake-up; after an interruption it reads its queue only when its next turn ends."
     )

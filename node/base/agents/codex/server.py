@@ -6,6 +6,7 @@ the trust in hooks, which no command prints.
 
 from __future__ import annotations
 
+import itertools
 import json
 import os
 import shutil
@@ -31,6 +32,8 @@ MESSAGE_BYTES_MAX = 4 << 20
 _BROKEN = (OSError, ConnectionClosed, HandshakeError, trio.BrokenResourceError, trio.TooSlowError)
 
 Json = dict[str, Any]
+Ask = Callable[[str, Json], Awaitable[Json]]
+"""Makes a request, given its method and parameters; raises Refused."""
 _Send = Callable[[str], Awaitable[None]]
 _Receive = Callable[[], Awaitable[bytes | str]]
 
@@ -101,11 +104,23 @@ async def open_background_server(folder: Path, unwanted: Sequence[str] = ()) -> 
     raise Refused(why)
 
 
+@asynccontextmanager
+async def open_requests(folder: Path) -> AsyncIterator[Ask]:
+    """Connect to that server for one request after another; raises Refused in the same cases."""
+    numbers = itertools.count(2)
+    async with open_background_server(folder) as socket:
+
+        async def ask(method: str, params: Json) -> Json:
+            with trio.fail_after(REPLY_S):
+                return await _request(socket.send_message, socket.get_message, next(numbers), method, params)
+
+        yield ask
+
+
 async def ask_background_server(folder: Path, method: str, params: Json) -> Json:
     """Make one request of that server; raises Refused in the same cases."""
-    async with open_background_server(folder) as socket:
-        with trio.fail_after(REPLY_S):
-            return await _request(socket.send_message, socket.get_message, 2, method, params)
+    async with open_requests(folder) as ask:
+        return await ask(method, params)
 
 
 async def ask_new_server(

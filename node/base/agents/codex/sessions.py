@@ -36,6 +36,8 @@ class _Sessions(SessionsPart):
     command_variable = owner_variable = "CODEX_THREAD_ID"
     commands_outlast_calls = True
     helper_prefix = "codex"
+    unsaved_option = "--ephemeral"
+    interrupts = True
     wakes = True
     holds_back = "Codex reads its queue every 10 seconds, but after an interruption only when its next turn ends"
 
@@ -76,6 +78,21 @@ class _Sessions(SessionsPart):
         from node.base.agents.codex.log_database import find_opener
 
         return find_opener(folders, created_ms)
+
+    async def interrupt(self, folder: Path, session: str, *, ends_commands: bool) -> None:
+        from node.base.agents.codex.interrupt import interrupt_session
+
+        await interrupt_session(folder, session, ends_commands=ends_commands)
+
+    async def pause_goal(self, folder: Path, session: str) -> bool:
+        from node.base.agents.codex.interrupt import change_goal
+
+        return await change_goal(folder, session, "active", "paused")
+
+    async def resume_goal(self, folder: Path, session: str) -> None:
+        from node.base.agents.codex.interrupt import change_goal
+
+        await change_goal(folder, session, "paused", "active")
 
     async def wake(self, idle: IdleSession, text: str) -> bool:
         """Ask the shared server for the turn itself, because the queue rests after an interrupted turn.

@@ -2,6 +2,9 @@
 
 Its event ``permissionRequest`` is not used: it also fires for calls that need no dialog, such as ``ls``, so waiting
 there for another machine would delay every command. The gate's questions wait in the inbox.
+
+Only the reply to that event can end a turn (``interrupt``), and it fires neither for a call that ``preToolUse`` has
+denied nor for a read. A pause would have to let the call pass first, so it denies it, and the turn goes on.
 """
 
 from __future__ import annotations
@@ -50,6 +53,7 @@ class _Hook(TranslatingHook):
         "Stop": ("continue",),
     }
     takes_context_before_call = True
+    way_out = "task_complete"
     mcp_separator = "-"
     tools = {
         "bash": Tool("Bash", "command description shellId mode detach initial_wait"),

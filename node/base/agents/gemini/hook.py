@@ -34,7 +34,7 @@ class _Hook(TranslatingHook):
     acts = {
         "SessionStart": ("teach",),
         "UserPromptSubmit": ("teach", "stop"),
-        "PreToolUse": ("deny",),
+        "PreToolUse": ("deny", "end_turn"),
         "Stop": ("continue",),
     }
     tools = {
@@ -103,6 +103,8 @@ class _Hook(TranslatingHook):
         return tool, given
 
     def encode(self, reply: Reply) -> Json:
+        if reply.act == "end_turn":
+            return {"decision": "deny", "reason": reply.text, "continue": False, "stopReason": reply.text}
         if reply.act in ("deny", "stop", "continue"):
             return {"decision": "deny", "reason": reply.text}
         context = reply.text if reply.act == "teach" else reply.context

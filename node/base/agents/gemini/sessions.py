@@ -18,6 +18,7 @@ class _Sessions(SessionsPart):
     rewrites = True
     spans_files = True
     stop_joins_replies = True
+    gate_ends_silently = True
     by_folder = True
     process_prefix = "gemini"
     scripts = ("gemini", "gemini.js")

@@ -73,7 +73,7 @@ def parse_line_untrusted(line: bytes) -> list[Row]:
         return [Row(Kind.LIMIT, at_ms, text=text, limit=QuotaNote(None, 100, None))]
     if kind == "error" and text.startswith("[API Error"):
         return [Row(Kind.ENDED, at_ms, text=text, failed=True)]
-    if kind == "info" and text.startswith(("Request cancelled", "User cancelled")):
+    if kind == "info" and text.startswith(("Request cancelled", "User cancelled", "Agent execution stopped")):
         return [Row(Kind.INTERRUPTED, at_ms)]
     return []
 

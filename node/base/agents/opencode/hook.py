@@ -24,7 +24,7 @@ class _Hook(TranslatingHook):
     acts = {
         "SessionStart": ("teach",),
         "UserPromptSubmit": ("teach", "stop"),
-        "PreToolUse": ("deny",),
+        "PreToolUse": ("deny", "end_turn"),
         "PermissionRequest": ("deny", "allow"),
     }
     answers = "beside"

@@ -3,6 +3,7 @@
 const WAITING_MAX = 8; // Idle sessions of a folder that a message can wake; each takes a process.
 const SESSIONS_MAX = 500;
 const LESSONS_MAX = 20;
+const TOAST_MS = 60_000;
 
 // The sessions of one folder. `api` hides the differences between the two versions.
 class Sessions {
@@ -31,6 +32,7 @@ class Sessions {
   async prompt(id, prompt) {
     const session = await this.get(id);
     session.working = true;
+    session.paused = false;
     if (session.fields.agent_id) {
       await hook("SubagentStart", session.fields);
       return;
@@ -39,6 +41,15 @@ class Sessions {
     const reply = await hook("UserPromptSubmit", { ...session.fields, prompt });
     if (reply.act === "stop") throw new Error(reply.text);
     if (reply.act === "teach") session.lessons = [...session.lessons, reply.text].slice(-LESSONS_MAX);
+  }
+
+  // Comes before each request to the model. Interrupting at the call would hide the reason of its denial.
+  async endIfPaused(id) {
+    const session = this.known.get(id);
+    if (!session?.paused) return;
+    session.paused = false;
+    // A sub-agent in the background would outlast its main session.
+    await Promise.all([...new Set([session.fields.session_id, id])].map(this.api.interrupt));
   }
 
   lessons(id) {
@@ -57,6 +68,10 @@ class Sessions {
     const call = await this.call(session, callID, tool, input);
     session.working = true;
     const reply = await hook("PreToolUse", call);
+    if (reply.ends_turn) {
+      session.paused = true;
+      this.api.show?.(reply.text);
+    }
     if (reply.act === "deny") throw new Error(reply.text);
     // All calls of a script have the script's id, so a dialog could be about any of them.
     session.calls.set(callID, session.calls.has(callID) ? null : call);
@@ -119,6 +134,10 @@ async function server({ client, directory }) {
   const sessions = new Sessions(directory, {
     session: async (id) => (await client.session.get({ path: { id } })).data,
     servers: async () => servers,
+    interrupt: (id) => client.session.abort({ path: { id } }),
+    // This version folds the error of a call away.
+    show: (message) =>
+      inBackground(client.tui.showToast({ body: { message, variant: "warning", duration: TOAST_MS } })),
     answer: ({ sessionID, id }, response) =>
       client.postSessionIdPermissionsPermissionId({ path: { id: sessionID, permissionID: id }, body: { response } }),
     // Without its last agent, a session that only plans would go on with the right to edit.
@@ -136,6 +155,7 @@ async function server({ client, directory }) {
       await sessions.prompt(sessionID, textOf(parts));
     },
     "experimental.chat.system.transform": async ({ sessionID }, { system }) => {
+      await sessions.endIfPaused(sessionID);
       const text = sessions.lessons(sessionID);
       if (text) system.push(`${system.pop() ?? ""}\n\n${text}`); // Some models take only one system message.
     },
@@ -174,6 +194,7 @@ async function setup(context) {
     servers: async () => (await context.mcp.list()).data.map(({ name }) => name),
     answer: ({ sessionID, id }, decision, message) =>
       context.permission.reply({ sessionID, requestID: id, decision, message }),
+    interrupt: (sessionID) => context.session.interrupt({ sessionID }),
     wake: (sessionID, text) => context.session.prompt({ sessionID, text }),
   });
   await context.tool.hook("execute.before", (call) => sessions.before(call.sessionID, call.id, call.tool, call.input));
@@ -186,7 +207,8 @@ async function setup(context) {
     call.result = { ...call.result, content: longer };
   });
   await context.session.hook("prompt", ({ sessionID, prompt }) => sessions.prompt(sessionID, prompt.text));
-  await context.session.hook("context", ({ sessionID, system }) => {
+  await context.session.hook("context", async ({ sessionID, system }) => {
+    await sessions.endIfPaused(sessionID);
     const text = sessions.lessons(sessionID);
     if (text) system.push({ type: "text", text });
   });

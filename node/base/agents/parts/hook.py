@@ -59,6 +59,10 @@ class HookPart:
     """The text of ``continue`` reaches the model as a hook's output. If not, it passes for the user's words."""
     reports_call_folder = False
     """An event's ``cwd`` is the folder that the model chose for the call, not the session's."""
+    way_out = ""
+    """Tool with which the model ends a loop that starts turns by itself; no pause or limit denies it."""
+    hides_end_reason = False
+    """Without a person it does not print why ``end_turn`` ended its run, but does print a failed ``SessionEnd``."""
     writes_call_late = False
     """A call and its cost may reach the transcript only while the hook runs, so a limit must wait for them."""
     wake_trouble = "The agent did not take the wake-up."
@@ -73,6 +77,8 @@ class HookPart:
 
         The default suits a plugin that HiveMesh writes in JavaScript.
         """
+        if reply.act == "end_turn":  # An older plugin would run the call after an act that it does not know.
+            return {"act": "deny", "ends_turn": True, "text": reply.text, "context": reply.context}
         return {"act": reply.act, "text": reply.text, "context": reply.context}
 
     def is_interactive(self, fields: Json, environ: Mapping[str, str]) -> bool | None:

@@ -143,6 +143,8 @@ class SessionsPart:
     """The tokens of a reply are written only when its tool calls have ended."""
     knows_prices = False
     """The agent states the cost of each reply from its own list of prices, or none if it has no price."""
+    unsaved_option = ""
+    """Its option with which it writes no transcript, so that nothing is counted."""
     infers_answers = False
     """The transcript does not say who allowed a call, but has the approval policy and the time that a call waited."""
 
@@ -268,6 +270,23 @@ class SessionsPart:
             Its id, 0 if that cannot be told, or None if it is not logged yet.
         """
         return 0
+
+    # Interruption. An agent whose hook has the act ``end_turn`` needs none of these. Each method takes the agent's
+    # folder whose shared server has the session, and raises Refused.
+
+    interrupts = False
+    """:meth:`interrupt` ends the turn of a session in the shared server."""
+
+    async def interrupt(self, folder: Path, session: str, *, ends_commands: bool) -> None:
+        """End the turns of a session and its sub-agents, and with ``ends_commands`` all their commands too."""
+        raise Refused("this agent cannot be interrupted")
+
+    async def pause_goal(self, folder: Path, session: str) -> bool:
+        """Pause the goal for which the agent starts turns by itself; returns False if it pursues none."""
+        return False
+
+    async def resume_goal(self, folder: Path, session: str) -> None:
+        """Let a paused goal go on."""
 
     # Messages. An agent whose hook has the event ``Idle`` is woken by that hook, and needs none of these.
 

@@ -10,16 +10,16 @@ class _Pi(Agent):
     marks = ("PI_CODING_AGENT",)
     folder = ".pi/agent"
     folder_variable = "PI_CODING_AGENT_DIR"
-    secret_files = ("auth.json",)
-    # A key in models.json can be a command, and bin is on the PATH of every command.
-    folder_settings = ("settings.json", "models.json", "extensions", "git", "bin", "hivemesh")
+    secret_files = ("auth.json", "mcp-auth.json")
+    # A key in models.json can be a command, mcp.json starts commands, and bin is on the PATH of every command.
+    folder_settings = ("settings.json", "models.json", "mcp.json", "extensions", "git", "bin", "hivemesh")
     settings_paths = (
         *(f"~/.pi/agent/{name}" for name in folder_settings),
-        *(f"**/.pi/{name}" for name in ("settings.json", "extensions", "git", "npm")),
+        *(f"**/.pi/{name}" for name in ("settings.json", "mcp.json", "extensions", "git", "npm")),
     )
-    settings_commands = ("pi install|remove|uninstall|config",)
+    settings_commands = ("pi install|remove|uninstall|config", "pi mcp add")
     hookless_commands = ("pi --no-extensions", "pi -ne")
-    instruction_files = ("AGENTS.md", "CLAUDE.md")
+    instruction_files = ("AGENTS.md", "AGENTS.override.md", "CLAUDE.md")
     project_paths = (".pi/",)
 
 

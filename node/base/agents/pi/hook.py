@@ -23,7 +23,7 @@ class _Hook(TranslatingHook):
     acts = {
         "SessionStart": ("teach",),
         "UserPromptSubmit": ("teach", "stop"),
-        "PreToolUse": ("deny", "ask"),
+        "PreToolUse": ("deny", "end_turn", "ask"),
         "PermissionRequest": ("deny", "allow"),
     }
     answers = "beside"

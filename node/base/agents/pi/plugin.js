@@ -23,9 +23,19 @@ async function ask(context, call, reason) {
   return remote ?? { act: allowed ? "allow" : "deny", text: "The user did not allow this call." };
 }
 
+function refuse(context, text) {
+  if (context.hasUI) {
+    context.ui.notify(printable(text), "error");
+  } else {
+    process.stderr.write(`${printable(text)}\n`);
+    process.exitCode = 1;
+  }
+}
+
 export default function (pi) {
   let lessons = "";
   let closed = false;
+  let paused = false;
   let idle;
   let turnEnd;
 
@@ -66,12 +76,7 @@ export default function (pi) {
     const reply = await hook("UserPromptSubmit", { ...sessionOf(context), prompt: text });
     if (reply.act === "teach") pi.sendMessage({ customType: "hivemesh", content: reply.text, display: false });
     if (reply.act !== "stop") return { action: "continue" };
-    if (context.hasUI) {
-      context.ui.notify(printable(reply.text), "error");
-    } else {
-      process.stderr.write(`${printable(reply.text)}\n`);
-      process.exitCode = 1;
-    }
+    refuse(context, reply.text);
     return { action: "handled" };
   });
 
@@ -79,8 +84,15 @@ export default function (pi) {
     const call = callOf(event, context);
     let reply = await hook("PreToolUse", call);
     if (reply.act === "ask") reply = await ask(context, call, reply.text);
-    return reply.act === "deny" ? { block: true, reason: reply.text } : undefined;
+    if (reply.ends_turn && !paused && !context.hasUI) refuse(context, reply.text);
+    paused = Boolean(reply.ends_turn);
+    return reply.act === "deny" ? { block: true, reason: reply.text, terminate: paused } : undefined;
   });
+
+  // pi ignores `terminate` if another call of the same reply has run, and older versions do not know it.
+  pi.on("turn_start", (_, context) => void (paused && context.abort()));
+  pi.on("agent_start", () => void (paused = false));
+  pi.on("cache_warming_decision", () => (paused ? { action: "stop" } : undefined));
 
   pi.on("tool_result", async (event, context) => {
     const [name, field] = event.isError ? ["PostToolUseFailure", "error"] : ["PostToolUse", "tool_response"];

@@ -13,6 +13,7 @@ class _Sessions(SessionsPart):
     depth = 1
     id_chars = 13  # An id begins with the time.
     knows_prices = True
+    unsaved_option = "--no-session"
     by_folder = True
     process_name = "pi"
     owner_variable = "PI_SESSION_ID"

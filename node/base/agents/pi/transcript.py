@@ -29,6 +29,10 @@ from node.base.agents.transcript import (
     word,
 )
 
+SUMMARY_MODEL = "pi-summary"
+TOOL_MODEL = "pi-tool"
+"""Stand for the models of summaries and of work inside tools, whose cost pi states without a name."""
+
 
 def parse_line_untrusted(line: bytes) -> list[Row]:
     """Parse one line of a session file into its events.
@@ -38,14 +42,19 @@ def parse_line_untrusted(line: bytes) -> list[Row]:
     """
     entry = load_object_untrusted(line)
     kind, time = entry.get("type"), word(entry.get("timestamp"), 64) or ""
+    # An entry's id is unique only in its file. A fork keeps both the id and the time.
+    entry_id = f"{word(entry.get('id'), 64)}@{time}"
     rows = []
     if kind == "session":
         rows = [Row(Kind.CONTEXT, cwd=word(entry.get("cwd"), PATH_CHARS_MAX), forked="parentSession" in entry)]
     elif kind == "session_info":
         rows = [Row(Kind.TITLE, text=word(entry.get("name"), TEXT_CHARS_MAX) or "", named=True)]
     elif kind == "message":
-        # An entry's id is unique only in its file. A fork keeps both the id and the time.
-        rows = _message(mapping(entry.get("message")), f"{word(entry.get('id'), 64)}@{time}")
+        rows = _message(mapping(entry.get("message")), entry_id)
+    elif kind in ("compaction", "branch_summary"):
+        rows = _usage(entry, entry_id, SUMMARY_MODEL)
+    elif kind == "usage":  # Such as the requests that keep the cache warm.
+        rows = _usage(entry, entry_id, "unknown")
     for row in rows:
         row.at_ms = parse_rfc3339_ms(time)
     return rows
@@ -56,12 +65,12 @@ def _message(message: dict[str, Any], message_id: str) -> list[Row]:
     if role == "user":
         return [Row(Kind.PROMPT, text=text_of(content, PROSE_CHARS_MAX), message_id=message_id)]
     if role == "assistant":
-        return [*_usage(message, message_id), *_reply(message, message_id)]
+        return [*_usage(message, message_id, "unknown", is_context=True), *_reply(message, message_id)]
     if role == "toolResult" and (call_id := word(message.get("toolCallId"))):
         output, failed = text_of(content, LINE_BYTES_MAX), message.get("isError") is True
         # An error does not say whether it came before the hook.
         result = ToolResult(call_id, failed=failed, text=output[:TEXT_CHARS_MAX], ran=not failed, output=output)
-        return [Row(Kind.RESULTS, results=(result,))]
+        return [*_usage(message, message_id, TOOL_MODEL), Row(Kind.RESULTS, results=(result,))]
     return []
 
 
@@ -81,16 +90,19 @@ def _reply(message: dict[str, Any], message_id: str) -> list[Row]:
     return [reply]
 
 
-def _usage(message: dict[str, Any], message_id: str) -> list[Row]:
-    """Convert the counts of a reply; a cost of 0 means that pi has no price."""
-    usage, model = mapping(message.get("usage")), word(message.get("model")) or "unknown"
+def _usage(record: dict[str, Any], record_id: str, default_model: str, *, is_context: bool = False) -> list[Row]:
+    """Convert the counts of a message or entry; a cost of 0 means that pi has no price."""
+    usage = mapping(record.get("usage"))
+    model = word(record.get("model")) or default_model
     sent, output, read, written = (count(usage.get(key)) or 0 for key in ("input", "output", "cacheRead", "cacheWrite"))
     total = sent + output + read + written
-    if not total:
-        return []
-    name = priced_name(model, None, None, total - output)
-    row = Row(Kind.USAGE, usage=TokenUsage(message_id, name, sent, output, read, written, 0), context_tokens=total)
+    cost = None
     dollars = mapping(usage.get("cost")).get("total")
     if isinstance(dollars, int | float) and 0 < dollars < 1e6:
-        row.cost = StatedCost(model, output, round(dollars * 1e6))
-    return [row]
+        cost = StatedCost(model, output, round(dollars * 1e6))
+    if not total:
+        return [Row(Kind.USAGE, cost=cost)] if cost else []
+    name = priced_name(model, None, None, total - output)
+    written_1h = min(count(usage.get("cacheWrite1h")) or 0, written)
+    tokens = TokenUsage(record_id, name, sent, output, read, written - written_1h, written_1h)
+    return [Row(Kind.USAGE, usage=tokens, cost=cost, context_tokens=total if is_context else None)]
