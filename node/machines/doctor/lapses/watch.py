@@ -167,8 +167,8 @@ class LapseWatch:
         self._shown = {agent: record for agent, record in records.items() if record.lapses}
         wanted = {agent: worst(record.lapses) for agent, record in self._shown.items()}
         for agent, (subject, item) in list(self._open.items()):
-            lapse = wanted.get(agent)
-            if not item.settling and (lapse is None or subject != (lapse.kind, lapse.session)):
+            is_current = agent in wanted and subject == (wanted[agent].kind, wanted[agent].session)
+            if not is_current and not item.settling:
                 self._items.expire(item, "withdrawn")
             if item.closed.is_set():
                 del self._open[agent]
