@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 
     _Result = TypeVar("_Result")
 
-_KINDS = {"env": "ignored", "dependency": "path dependency", "data": "ignored data"}
+_KEPT = "the answer is kept for this clone; to change it: --ask-setup"
 
 
 def add_setup_options(parser: argparse.ArgumentParser) -> None:
@@ -61,6 +61,8 @@ def with_questions(
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
     if may_ask and (arguments.ask_setup or console.is_typed()):
         args["may_ask"] = True
+        if "argv" in args:
+            args["may_offer"] = True
     return ask_until_started(start, args, console)
 
 
@@ -72,7 +74,11 @@ def ask_until_started(start: Callable[[], _Result], args: dict[str, object], con
             return start()
         except NodeError as refusal:
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
+                args.pop("ask_setup", None)  # The old answers are forgotten by now.
                 args |= _ask_for_clone(refusal.message, args["cwd"], console)
+                continue
+            if refusal.reason == "ignored" and args.pop("may_offer", False):
+                _ask_for_files({"cwd": args["cwd"], "with": args.get("with", [])}, console)
                 continue
             agreed, question = TREE_QUESTIONS.get(str(refusal.reason), ("", ""))
             if (
@@ -90,10 +96,10 @@ def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, obj
     offers: Any = call(console.home, "run.offers", {"cwd": cwd})
     text, ports = shown(message), [str(port) for port in offers["ports"]]
     console.warn(f"{text[:1].upper()}{text[1:]}.")
-    if offers["paths"] or ports:
+    listed = [offer for offer in offers["paths"] if offer["kind"] != "secret"]
+    if listed or ports:
         console.warn("Commands and agents that you start on your own machines also get:")
-    for one in offers["paths"]:
-        console.warn(f"  {shown(one['path'])} ({_KINDS[one['kind']]}, {size(one['bytes'])}B)", quotes=True)
+    _print_offers(listed, console)
     for port in ports:
         console.warn(f"  port {port} of that machine")
     console.warn("In a sandbox, your agents run commands without prompts, with your permissions")
@@ -105,13 +111,54 @@ def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, obj
     console.warn("  p  as y, but agents keep their prompts: no --auto")
     console.warn("  n  no")
     answer = console.read_answer("Do that from now on? [y/m/p/N]").strip().lower()
-    console.note("the answer is kept for this clone; to change it: --ask-setup")
-    if answer not in ("y", "yes", "m", "me", "p"):
+    is_yes = answer in ("y", "yes", "m", "me", "p")
+    secrets = _ask_for_secrets(offers["paths"], console) if is_yes else []
+    if any(offer["kind"] in ("ignored", "secret") for offer in offers["paths"]):
+        call(console.home, "run.answer", {"cwd": cwd})
+    console.note(_KEPT)
+    if not is_yes:
         return {"must_not_install": True}
     return {
         "may_install": True,
         "always_as_me": answer in ("m", "me"),
         "always_auto": answer != "p",
-        "always_with": [one["path"] for one in offers["paths"]],
+        "always_with": [*(offer["path"] for offer in listed), *secrets],
         "always_reach": ports,
     }
+
+
+def _ask_for_files(where: dict[str, object], console: Console) -> None:
+    """Ask about the ignored files that are new in a clone, and store the answers."""
+    offers: Any = call(console.home, "run.offers", where | {"later": True})
+    listed = [offer for offer in offers["paths"] if offer["kind"] != "secret"]
+    agreed = []
+    if listed:
+        console.warn("Git ignores these, so they stay here, and the command may miss them:")
+        _print_offers(listed, console)
+        if console.ask("Send them to your own machines from now on?"):
+            agreed = [offer["path"] for offer in listed]
+    agreed += _ask_for_secrets(offers["paths"], console)
+    call(console.home, "run.answer", where | {"send": agreed})
+    console.note(_KEPT)
+
+
+def _ask_for_secrets(offers: list[Any], console: Console) -> list[str]:
+    """Ask about each offered path that looks secret, and return those that got a yes."""
+    agreed = []
+    for offer in offers:
+        if offer["kind"] != "secret":
+            continue
+        console.warn(f"{_described(offer)} looks like a secret, which tasks could read.", quotes=True)
+        if console.ask("Send it to your own machines from now on?"):
+            agreed.append(offer["path"])
+    return agreed
+
+
+def _print_offers(offers: list[Any], console: Console) -> None:
+    for offer in offers:
+        console.warn(f"  {_described(offer)}", quotes=True)
+
+
+def _described(offer: Any) -> str:
+    kind = "path dependency" if offer["kind"] == "dependency" else "ignored"
+    return f"{shown(offer['path'])} ({kind}, {size(offer['bytes'])}B)"

@@ -123,6 +123,7 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
         Operation("run.revision", "revision", agents="unchecked"),
         Operation("run.machines", "machines", agents="unchecked"),
         Operation("run.offers", "offers", agents="refused"),
+        Operation("run.answer", "answer", agents="refused"),
         Operation("input", "input", agents="allowed"),
         Operation("delegate", "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True),
         Operation("say", "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),

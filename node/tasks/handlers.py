@@ -31,10 +31,13 @@ from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PATHS_MAX, CloneOptions
+from node.tasks.requester.clone_question import offers_json, store_sent
 from node.tasks.requester.notifier import Notifier
 from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement, read_requirements
 from node.tasks.requester.resume import FollowUp
+from node.tasks.requester.run_notes import RunNotes
 from node.tasks.requester.submit import RunRequest, SubmittedTask
+from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
@@ -69,6 +72,7 @@ class TaskHandlers:
         sessions: Returns this machine's agent sessions.
         gate: Checks the files that an agent applies; without it agents apply nothing.
         named: Untracked files that were already reported to the user.
+        told: The notes that the users of workspaces have seen.
     """
 
     replica: Replica
@@ -77,6 +81,11 @@ class TaskHandlers:
     sessions: Callable[[], Iterable[SessionState]] = tuple
     gate: EditGate | None = None
     named: ReportedFiles = field(default_factory=ReportedFiles)
+    told: ToldNotes = field(default_factory=ToldNotes)
+
+    def notes(self, call: Call) -> RunNotes:
+        """Return the notes for a caller."""
+        return RunNotes(self.tasks.context, self.told, call)
 
     async def run(self, call: Call) -> object:
         """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
@@ -105,9 +114,13 @@ class TaskHandlers:
 
     async def offers(self, call: Call) -> object:
         """List the files and ports that the question for a clone names."""
-        from node.tasks.requester.clone_question import offers_json
+        cwd = Path(call.text("cwd", bytes_max=8192))
+        return await offers_json(self.tasks.context, cwd, _with_paths(call), is_first=not call.flag("later"))
 
-        return await offers_json(self.tasks.context.own_git, Path(call.text("cwd", bytes_max=8192)))
+    async def answer(self, call: Call) -> None:
+        """Store which of the offered files a person has agreed to send."""
+        agreed = call.texts("send", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
+        await store_sent(self.tasks.context, Path(call.text("cwd", bytes_max=8192)), _with_paths(call), agreed)
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
@@ -210,7 +223,7 @@ class TaskHandlers:
                     "bytes": sum(one.size_bytes for one in begun.untracked),
                 }
             )
-        for note in (*begun.notes, *begun.left_out):
+        for note in self.notes(call).at_start(begun.task, begun.unsent, (*begun.notes, *begun.left_out)):
             await call.event({"kind": "note", "text": note})
 
     async def _tell_task(self, call: Call, task: Task) -> None:
@@ -292,12 +305,13 @@ class TaskHandlers:
             task = await self.tasks.wait_final(key)
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
+        shown = await self.notes(call).at_end(task, self.tasks.json(task))
         if task.state != "failed" or call.agent is not None:
-            return self.tasks.json(task)
+            return shown
         from node.tasks.requester.unsent_hints import unsent_hint
 
         hint = await unsent_hint(self.tasks.context, task, with_tip=call.flag("live"))
-        return self.tasks.json(task) | {"hint": hint or None}
+        return shown | {"hint": hint or None}
 
     async def _tell_terms(self, call: Call, task: Task) -> None:
         """Send notes about what a task gets less than it asked for, by its worker's first reply."""
@@ -305,10 +319,14 @@ class TaskHandlers:
         if 0 < task.caps.timeout_s < task.spec.timeout_s:
             limit, asked = duration_text(task.caps.timeout_s), duration_text(task.spec.timeout_s)
             text = f"{name} ends this task after {limit}, not {asked}"
-            await call.event({"kind": "note", "text": text, "hint": "tasks.timeout_s or the policy there sets that"})
+            await self._tell_note(call, task, text, "tasks.timeout_s or the policy there sets that")
         where = read_requirements(call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256))
         if task.caps.sandbox and not access.gpu and Requirement("gpu") in where:
-            await call.event({"kind": "note", "text": f"the sandbox on {name} hides the GPU", "hint": "--gpu shows it"})
+            await self._tell_note(call, task, f"the sandbox on {name} hides the GPU", "--gpu shows it")
+
+    async def _tell_note(self, call: Call, task: Task, text: str, hint: str) -> None:
+        if self.notes(call).is_due(task, f"{text}; {hint}"):
+            await call.event({"kind": "note", "text": text, "hint": hint})
 
     async def _tell_approval(self, call: Call, key: Key, wait_s: float) -> None:
         """Wait shortly for the worker's reply to a detached task, and send an event if the task needs approval there or
@@ -334,11 +352,16 @@ class TaskHandlers:
 
     async def _tell_states(self, call: Call, key: Key) -> None:
         has_reply = False
+        has_run = False
         async with aclosing(self.tasks.watch(key)) as states:
             async for task in states:
                 if not has_reply and task.state not in ("queued", "offered") and not task.final:
                     has_reply = True
                     await self._tell_terms(call, task)
+                if task.state == "running" and call.operation == "run.watch" and not has_run:
+                    has_run = True
+                    for note in await self.notes(call).while_running(task):
+                        await call.event({"kind": "note", "text": note})
                 member = self.replica.member(task.worker)
                 linked = member is not None and member.linked
                 shown = self.tasks.json(task)
@@ -535,10 +558,16 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         workspace=_workspace(call),
         history=checked_history(call.optional_text("history")),
         access=_access(call),
-        with_paths=tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)),
+        with_paths=_with_paths(call),
         keep_dirty=call.flag("keep_dirty"),
         shard=(1, 1) if call.flag("split") else None,
+        compares=call.flag("compare") and agent is None,
+        may_offer=call.flag("may_offer") and agent is None,
     )
+
+
+def _with_paths(call: Call) -> tuple[str, ...]:
+    return tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX))
 
 
 def _cwd(call: Call) -> Path | None:

@@ -5,10 +5,10 @@ from __future__ import annotations
 import os
 import re
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Size
+from mesh.base.codec import LATER, Count, Range, Size
 from mesh.base.printable import escaped_exactly
 
 EXTRA_PATHS_MAX = 32
@@ -38,17 +38,27 @@ class ExtraFiles:
         source: Stands for the requester's work tree; tasks with the same one share received objects.
         commit: Commit without parents that holds the files; empty if the tree has them all.
         is_plain_folder: The tree itself comes from a folder without git.
+        lasting: Positions of the paths that the clone's answer sends. In a kept workspace, a task's changes to them
+            stay until another version is sent. Version 0.4.0 ignores this, and says that it takes the changes away.
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
     source: Annotated[bytes, Size(16, 16)]
     commit: Annotated[str, Size(0, 40)] = ""
     is_plain_folder: bool = False
+    lasting: Annotated[tuple[Annotated[int, Range(0, EXTRA_PATHS_MAX - 1)], ...], Count(EXTRA_PATHS_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
     @property
     def names(self) -> list[str]:
         """The paths as text."""
         return [os.fsdecode(path) for path in self.paths]
+
+    @property
+    def lasting_names(self) -> list[str]:
+        """The paths that ``lasting`` means, as text."""
+        return [name for number, name in enumerate(self.names) if number in self.lasting]
 
     @property
     def siblings(self) -> list[str]:

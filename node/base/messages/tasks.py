@@ -18,6 +18,7 @@ from node.base.messages.agents import AgentReport, AgentSpec, LoginName
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.empty_folders import EMPTY_FOLDERS_BYTES_MAX
 from node.base.messages.extra_files import ExtraFiles
+from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.inbox import ItemAdvice, Picks, QuestionSpans, SessionRequest
 from node.base.messages.output import LeftOutput
 from node.base.messages.spend import FleetUse
@@ -347,6 +348,7 @@ class TaskReport:
         limit_s: The task's time limit if the worker has shortened it; else 0.
         is_sandboxed: The task runs in a sandbox.
         left: Files of the finished task that are not in its result, or None.
+        ignored: The ignored files with which it started; None without a workspace, and from version 0.4.0.
     """
 
     task: Id
@@ -368,6 +370,7 @@ class TaskReport:
     limit_s: Annotated[int, Range(0, TIMEOUT_S_MAX)] = field(default=0, metadata=LATER)
     is_sandboxed: bool = field(default=False, metadata=LATER)
     left: LeftOutput | None = field(default=None, metadata=LATER)
+    ignored: IgnoredFiles | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -61,6 +61,15 @@ def exit_of_task(task: Mapping[str, Any]) -> int:
     return _EXIT_OF_REASON.get(str(task.get("reason")), EXIT_OF_RUN_FAULT)
 
 
+def note_arguments(console: Console) -> dict[str, object]:
+    """Return the arguments that tell the node which notes of a command's run this console shows."""
+    if console.as_json:
+        return {"compare": True}
+    if console.quiet:
+        return {}
+    return {"compare": True, "in_words": True, "once": not console.verbose}
+
+
 def output_lines(stream: str, offset: int, data: bytes) -> list[dict[str, object]]:
     """Convert a piece of output to JSON lines; bytes that are not UTF-8 are encoded as base64.
 
@@ -349,6 +358,7 @@ def resume(
     operation, args = (
         ("logs", {"task": task, "since": since, "follow": True}) if show_output else ("wait", {"task": task})
     )
+    args |= note_arguments(console)
     if conversation := reconnect(console, operation, args | ({"live": True} if live else {}), quiet=quiet):
         return conversation
     named = shown(task)
@@ -594,6 +604,8 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
     if console.as_json:
         console.json(task)
         return code
+    for note in task.get("notes") or ():
+        console.note(shown(note))
     detail, has_remarks, remarks = str(task.get("detail") or "").partition(NOTE)
     if has_remarks:
         console.note(f"note: {shown(remarks)}")

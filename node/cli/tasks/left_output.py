@@ -16,6 +16,7 @@ _CAUSES = {
     "returned": "from the last run",
     "fresh": "because of --fresh",
     "changed": "since it does not fit the sent files or their .gitignore",
+    "replaced": "since a run changed it there, and now your copy has changed or is not sent",
     "unusable": "since the workspace was replaced",
     "killed": "since a killed task may leave half-written files",
     "evicted": "since the workspace was old or space was short",

@@ -58,7 +58,7 @@ class PartsView:
         elif kind == "part":
             self._current = event["part"]
         elif kind in ("note", "untracked") or self._current is None:
-            if event not in self._said:  # Each part and each run would repeat it.
+            if event not in self._said:  # Each part would repeat it.
                 self._said.append(event)
                 print_event(self._console, event, {})
         elif kind == "output":
@@ -101,6 +101,7 @@ class PartsView:
             if held := output.installs.finish(task or {}):
                 console.output("stderr", held if self._is_plain else lines["stderr"].take(held))
         self.flush()
+        self._said.clear()  # The node knows which notes the next run repeats.
         if self._is_plain:
             return end(tasks[0], console, tree=tree)
         for part, task in zip_longest(self.parts, tasks):

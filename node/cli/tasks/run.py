@@ -10,7 +10,7 @@ from mesh.base.errors import Usage
 from node.cli.client import call, stream
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
-from node.cli.tasks.follow import end, follow
+from node.cli.tasks.follow import end, follow, note_arguments
 from node.cli.tasks.status_line import LiveLine
 from node.cli.tree_questions import add_setup_options, with_questions
 
@@ -260,6 +260,7 @@ def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, cons
         "tree": not arguments.no_tree,
         "detach": arguments.detach,
         "yes": console.yes,
+        **note_arguments(console),
     }
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")

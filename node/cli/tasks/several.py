@@ -8,12 +8,12 @@ from typing import Any, NoReturn
 
 from node.cli.client import NodeGone, stream
 from node.cli.console import Console, OutputLost, shown
-from node.cli.tasks.follow import handling_interrupts, reconnect
+from node.cli.tasks.follow import handling_interrupts, note_arguments, reconnect
 from node.cli.tasks.lost_reader import leave_tasks
 from node.cli.tasks.parts_view import PartsView
 from node.cli.tasks.status_line import LiveLine
 
-_FOR_ONE_RUN = ("may_send", "may_set_up", "may_install", "must_not_install", "ask_setup", "fresh")
+_FOR_ONE_RUN = ("may_send", "may_set_up", "may_install", "must_not_install", "ask_setup", "may_offer", "fresh")
 """Arguments that must not count again when a watch is resumed after a question."""
 
 
@@ -36,7 +36,8 @@ def run_several(console: Console, args: dict[str, object]) -> int:
             except NodeGone as gone:
                 if not view.parts or args["detach"]:
                     raise
-                again = {"tasks": list(view.offsets), "since": list(map(str, view.offsets.values()))}
+                again: dict[str, object] = {"tasks": list(view.offsets), "since": list(map(str, view.offsets.values()))}
+                again |= {"split": args.get("split", False), **note_arguments(console)}
                 if (resumed := reconnect(console, "run.follow", again)) is None:
                     message = "this machine's node stopped; the tasks continue on their machines"
                     raise NodeGone(message, hint="hivemesh up -d, then hivemesh task list") from gone

@@ -9,7 +9,7 @@ from node.cli.client import stream
 from node.cli.console import Console
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
-from node.cli.tasks.follow import end, follow
+from node.cli.tasks.follow import end, follow, note_arguments
 from node.cli.tasks.run import live_argument
 from node.cli.tasks.task_id import add_task_id, task_id
 
@@ -37,7 +37,7 @@ def _logs(arguments: argparse.Namespace, console: Console) -> int:
         check_known_here(target, "logs")
         task_named = target.id
     args = {"task": task_named, "since": arguments.since, "follow": arguments.follow} | (
-        live_argument(console) if arguments.follow else {}
+        live_argument(console) | note_arguments(console) if arguments.follow else {}
     )
     with stream(console.home, "logs", args) as conversation:
         task = follow(conversation, console, task=task_named, since=arguments.since)

@@ -13,7 +13,7 @@ from node.base.operations.protocol import FINAL
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, prefer_own_shell, resolve
-from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow
+from node.cli.tasks.follow import RESTART_LOOK_S, RESTART_S, end, follow, note_arguments
 from node.cli.tasks.run import live_argument
 from node.cli.tasks.task_id import add_task_id, task_id
 
@@ -99,7 +99,8 @@ def _wait_for_any(named: str, console: Console) -> int:
         return wait_job(console, target.id)
     if _means_exit(target, named):
         try:
-            with stream(console.home, "wait", {"task": target.id} | live_argument(console)) as conversation:
+            args = {"task": target.id} | live_argument(console) | note_arguments(console)
+            with stream(console.home, "wait", args) as conversation:
                 return end(follow(conversation, console, task=target.id, show_output=False), console)
         except NodeError as error:
             # Only a terminal's own machine sees its exit code; the others see its row.

@@ -38,6 +38,7 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     await trio.to_thread.run_sync(check_own_denials, tasks.context, agent, folder, command)
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
     args = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
+    args |= {"compare": True, "in_words": True, "once": True}
     id_, notes, waiting = "", [], trio.CancelScope()
 
     def take(event: Mapping[str, Any]) -> None:
@@ -54,7 +55,8 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     has_returned = False
     try:
         with waiting:
-            await node.handlers["run"](Call("run", args, agent=call.agent, on_event=take))
+            ended: Any = await node.handlers["run"](Call("run", args, agent=call.agent, on_event=take))
+            notes += ended.get("notes", ())
         has_returned = True
     except Refused as refused:
         if refused.reason not in ("untracked", "setup", "needs_yes"):

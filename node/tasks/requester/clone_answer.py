@@ -7,6 +7,7 @@ author.
 from __future__ import annotations
 
 import os
+from collections.abc import Collection, Iterable
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated
@@ -23,6 +24,8 @@ ANSWER_PATHS_MAX = 32
 """Paths in an answer, which is more than the question offers."""
 ANSWER_PATHS_BYTES_MAX = 16 << 10
 """Bytes of these paths together; more are a usage error."""
+ASKED_MAX = 2_000
+"""Ignored paths of a clone whose question is remembered; beyond that, new ones are only named."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,27 +43,28 @@ class CloneOptions:
     ports: Ports = ()
     auto: bool = field(default=False, metadata=LATER)
 
-    def usable_paths(self, top: Path) -> tuple[list[str], tuple[str, ...]]:
-        """List the paths that a work tree has now, as absolute ones, with a note about those that became links.
-
-        An agent or a branch can put a link to any file in the place of one that the person agreed to.
-        """
-        usable, linked = [], []
-        for name in map(os.fsdecode, self.paths):
-            if not os.path.exists(path := os.path.normpath(top / name)):
-                continue
-            real = Path(os.path.realpath(path))
-            if real == Path(path) or (real.is_relative_to(top) and real.name.startswith(".env")):
-                usable.append(path)
-            else:
-                linked.append(name)
-        return usable, (f"links are sent only if --with names them: {some_paths(linked)}",) if linked else ()
-
     def flags(self) -> list[str]:
         """Name the options as they would be typed."""
         given = {"--as-me": self.as_me, "--keep-dirty": self.keep_dirty, "--with": self.paths, "--reach": self.ports}
         given["--auto"] = self.auto
         return [flag for flag, value in given.items() if value]
+
+
+def usable_paths(top: Path, names: Iterable[str]) -> tuple[list[str], tuple[str, ...]]:
+    """List the agreed paths that a work tree has now, as absolute ones, with a note about those that became links.
+
+    An agent or a branch can put a link to any file in the place of one that the person agreed to.
+    """
+    usable, linked = [], []
+    for name in names:
+        if not os.path.exists(path := os.path.normpath(top / name)):
+            continue
+        real = Path(os.path.realpath(path))
+        if real == Path(path) or (real.is_relative_to(top) and real.name.startswith(".env")):
+            usable.append(path)
+        else:
+            linked.append(name)
+    return usable, (f"links are sent only if --with names them: {some_paths(linked)}",) if linked else ()
 
 
 def stored_answer(store: TaskStore, repository: Repository) -> bool | None:
@@ -84,6 +88,41 @@ async def store_answer(store: TaskStore, repository: Repository, answer: bool | 
     yes, no, start = (_id(word, repository) for word in (b"yes", b"no", b"options"))
     new = {True: [yes, start + encode(options)], False: [no], None: []}[answer]
     await store.replace_agreed_setups([yes, no, *store.agreed_setups(start)], new)
+
+
+def agreed_paths(store: TaskStore, repository: Repository) -> list[str]:
+    """List the paths that a person has agreed to send, in the clone's question or in a later one."""
+    start = _id(b"send", repository)
+    later = [row.removeprefix(start + b":") for row in store.agreed_setups(start)]
+    return [os.fsdecode(path) for path in dict.fromkeys((*stored_options(store, repository).paths, *later))]
+
+
+def unasked(store: TaskStore, repository: Repository, paths: Collection[str]) -> list[str]:
+    """Return those of some ignored paths that no question was about."""
+    if not paths:
+        return []
+    start = _id(b"asked", repository)
+    asked = set(store.agreed_setups(start))
+    return [path for path in paths if _asked_row(start, path) not in asked] if len(asked) < ASKED_MAX else []
+
+
+async def store_file_answer(
+    store: TaskStore, repository: Repository, agreed: Iterable[str], asked: Collection[str]
+) -> None:
+    """Add the answer about some ignored paths. Each has a row of its own, which 0.4.0 ignores."""
+    asked_start, send_start = _id(b"asked", repository), _id(b"send", repository)
+    rows = [_asked_row(asked_start, path) for path in unasked(store, repository, asked)[:ASKED_MAX]]
+    await store.replace_agreed_setups([], [*rows, *(send_start + b":" + os.fsencode(path) for path in agreed)])
+
+
+async def forget_file_answers(store: TaskStore, repository: Repository) -> None:
+    """Forget all answers about a clone's ignored paths."""
+    rows = [row for word in (b"asked", b"send") for row in store.agreed_setups(_id(word, repository))]
+    await store.replace_agreed_setups(rows, [])
+
+
+def _asked_row(start: bytes, path: str) -> bytes:
+    return start + b":" + digest(os.fsencode(path), size=8)
 
 
 async def is_first_tip(store: TaskStore, repository: Repository) -> bool:

@@ -1,40 +1,110 @@
-"""Collects the files and ports that a clone's question names."""
+"""Collects the files and ports that the questions about a clone name."""
 
 from __future__ import annotations
 
 import os
+from collections.abc import Collection, Sequence
 from pathlib import Path
 
 from trio.to_thread import run_sync
 
-from node.base.git.command import Git
-from node.base.git.repository import find_repository
+from mesh.base.errors import MeshError, Usage
+from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
+from node.base.messages.extra_files import EXTRA_BYTES_MAX
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
-from node.tasks.requester.submit import folder_in
-from node.tasks.requester.unsent import find_offers
+from node.tasks.requester.clone_answer import agreed_paths, store_file_answer, unasked, usable_paths
+from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.ignored_here import OfferedPath, choose_offers, find_unsent, list_ignored
+from node.tasks.requester.path_dependencies import find_dependencies
+from node.tasks.state.context import TaskContext
+from node.tasks.state.differences import Files
 
+OFFERS_MAX = 12
+"""Paths that one question offers; others are named, and need ``--with``."""
+SECRETS_MAX = 4
+"""Of these, the paths that look secret, each of which has a question of its own."""
+AGREED_MAX = 24
+"""Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
 _SETTINGS_BYTES_MAX = 256 << 10
 
 
-async def offers_json(git: Git, cwd: Path) -> dict[str, object]:
-    """List the unsent files and the local ports that commands in a folder may need; others need their flags."""
-    repository = await find_repository(git, cwd)
+async def offers_json(context: TaskContext, cwd: Path, typed: Sequence[str], *, is_first: bool) -> dict[str, object]:
+    """List the unsent files and the local ports that commands in a folder may need; others need their flags.
+
+    Args:
+        context: Shared dependencies of the task code.
+        cwd: The folder.
+        typed: The command's paths of ``--with``.
+        is_first: They are for the clone's question, and not for a later one about new ignored files.
+    """
+    repository = await find_repository(context.own_git, cwd)
     if repository is None:
         return {"paths": [], "ports": []}
-    start = os.fsdecode(folder_in(repository.top, cwd))
-    offers = await find_offers(git, repository, start)
-    files = {repository.top / folder / name for folder in upwards(start) for name in SERVICE_FILES}
-    files |= {repository.top / one.path for one in offers if one.kind == "env"}
-    return {
-        "paths": [{"path": one.path, "kind": one.kind, "bytes": one.size_bytes} for one in offers],
-        "ports": await run_sync(_ports_in, files),
-    }
+    top = repository.top
+    sent = [] if is_first else checked_names(context, top, cwd, typed)
+    dependencies = await find_dependencies(context.own_git, top) if is_first else []
+    offers = await new_offers(context, repository, await _unsent(context, repository, sent), dependencies)
+    paths = [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers]
+    if not is_first:
+        return {"paths": paths, "ports": []}
+    return {"paths": paths, "ports": await run_sync(_find_ports, top, cwd, offers)}
 
 
-def _ports_in(files: set[Path]) -> list[int]:
+async def store_sent(context: TaskContext, cwd: Path, typed: Sequence[str], agreed: Sequence[str]) -> None:
+    """Store a person's yes to some paths from the top of a clone; its other ignored files are not offered again."""
+    repository = await find_repository(context.own_git, cwd)
+    if repository is None:
+        raise Usage("this folder is not in a git repository")
+    names = checked_names(context, repository.top, repository.top, agreed)
+    unsent = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
+    await store_file_answer(context.store, repository, names, [offer.path for offer in choose_offers(unsent)])
+
+
+async def _unsent(context: TaskContext, repository: Repository, sent: Collection[str]) -> Files:
+    listed = await list_ignored(context.own_git, context.own_git, repository.top)
+    names = [*sent, *agreed_paths(context.store, repository)]
+    return await find_unsent(repository.top, listed, context.ignored_hashes, names)
+
+
+async def new_offers(
+    context: TaskContext, repository: Repository, unsent: Files, dependencies: Sequence[OfferedPath] = ()
+) -> list[OfferedPath]:
+    """Choose the paths of one question: those that nobody was asked about, as far as they fit the limits together."""
+    candidates = {offer.path: offer for offer in choose_offers(unsent)}
+    new = [*dependencies, *(candidates[path] for path in unasked(context.store, repository, candidates))]
+    room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository))) if new else 0
+    return await run_sync(_fitting, context, repository.top, new, room) if room > 0 else []
+
+
+def _fitting(context: TaskContext, top: Path, candidates: Sequence[OfferedPath], room: int) -> list[OfferedPath]:
+    secrets = [offer for offer in candidates if offer.kind == "secret"][:SECRETS_MAX]
+    offers: list[OfferedPath] = []
+    left_bytes = EXTRA_BYTES_MAX
+    for offer in (*secrets, *(offer for offer in candidates if offer.kind != "secret")):
+        if len(offers) == room:
+            break
+        if offer.size_bytes <= left_bytes and _can_be_sent(context, top, offer.path):
+            offers.append(offer)
+            left_bytes -= offer.size_bytes
+    return offers
+
+
+def _can_be_sent(context: TaskContext, top: Path, path: str) -> bool:
+    """Check that a yes would neither send a link's target nor make every later task fail."""
+    try:
+        return bool(checked_names(context, top, top, usable_paths(top, [path])[0]))
+    except MeshError:
+        return False
+
+
+def _find_ports(top: Path, cwd: Path, offers: Sequence[OfferedPath]) -> list[int]:
+    folders = {"", *(os.path.dirname(offer.path) for offer in offers if offer.kind == "secret")}
+    if cwd.resolve().is_relative_to(top):
+        folders.update(upwards(os.path.relpath(cwd.resolve(), top)))
+    files = {top / folder / name for folder in folders for name in SERVICE_FILES}
     contents = {file: read_plain(file, _SETTINGS_BYTES_MAX, follow=True) or b"" for file in files}
     own = {file: one for file, one in contents.items() if file.suffix not in (".example", ".yml", ".yaml")}
     ports: set[int] = set()

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from collections.abc import Iterator, Sequence
+from collections.abc import Collection, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from functools import partial
@@ -29,8 +29,10 @@ from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import store_files
+from node.tasks.requester.ignored_here import has_secret_name
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import parents
 from node.tasks.state.task import REQUESTED, Key
 
 
@@ -120,6 +122,7 @@ async def prepare_extra_files(
     *,
     yes: bool,
     worker: NodeId,
+    agreed: Collection[str] = (),
 ) -> tuple[ExtraFiles, list[str]]:
     """Store the files of ``--with``, and return their part of the offer with notes for the user.
 
@@ -131,12 +134,14 @@ async def prepare_extra_files(
         folder: The task's folder, with the snapshot.
         yes: Untracked files of sibling repositories are sent without asking.
         worker: The machine that gets them.
+        agreed: Those of the names that only the clone's answer sends.
 
     Raises:
         Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
     """
     is_plain, git = _is_plain_folder(context, repository), context.isolated_git
     extra = ExtraFiles(tuple(map(os.fsencode, names)), _source(context, repository.top), is_plain_folder=is_plain)
+    extra = replace(extra, lasting=tuple(number for number, name in enumerate(names) if name in agreed))
     names = beyond_tree(context, repository, names)
     with _explained():
         tops = {name.partition("/")[0] for name in names} - {".."}
@@ -144,6 +149,7 @@ async def prepare_extra_files(
         for name in names:
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
+        withheld = _withhold_secrets(listing, names, agreed)
         if listing.files:
             place = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
             async with context.mirrors.holding(place, context.trees_in_use, sha256=False) as mirror:
@@ -156,10 +162,27 @@ async def prepare_extra_files(
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
                 extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
-        return extra, list(_notes(extra, listing))
+        return extra, list(_notes(extra, listing, withheld))
 
 
-def _notes(extra: ExtraFiles, listing: Listing) -> Iterator[str]:
+def _withhold_secrets(listing: Listing, names: Collection[str], agreed: Collection[str]) -> list[str]:
+    """Take files that look secret out of the agreed folders, since the yes to a folder was none to them."""
+    folders = {name for name in agreed if not (name.startswith("../") or has_secret_name(name))}
+    others = set(names) - folders
+    if not folders or "." in others:
+        return []
+    withheld = []
+    for path in list(listing.files):
+        around = {path, *parents(path)}
+        if not around.isdisjoint(folders) and around.isdisjoint(others) and has_secret_name(path):
+            del listing.files[path]
+            withheld.append(path)
+    return sorted(withheld)
+
+
+def _notes(extra: ExtraFiles, listing: Listing, withheld: Sequence[str]) -> Iterator[str]:
+    if withheld:
+        yield f"files that look like secrets are sent only if --with names them: {some_paths(withheld)}"
     if siblings := [f"../{name}" for name in extra.siblings]:
         yield f"sent without git history, and changes do not come back: {some_paths(siblings)}"
     if skipped := [path for path in listing.skipped if not path.endswith("__pycache__")]:

@@ -25,9 +25,8 @@ from node.base.git.mirror import Mirror
 from node.base.git.plain_folder import FIXED_DATES
 from node.base.messages.extra_files import EMPTY_MARK, stored_path
 from node.tasks.requester.extra_listing import Listing
+from node.tasks.state.ignored_files import SETTLED_NS
 
-SETTLED_NS = 2_000_000_000
-"""Age below which a file is read again by the next task: on some disks, a further change would not alter its time."""
 _READ_BYTES = 1 << 20
 _CONFIG = {"fastimport.unpackLimit": "0", "pack.compression": "1", "core.bigFileThreshold": "16m"}
 

@@ -32,7 +32,7 @@ from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
 from node.tasks.requester.auto_setup import find_installs
-from node.tasks.requester.clone_answer import CloneOptions
+from node.tasks.requester.clone_answer import usable_paths
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import RunRequest, TaskSubmitter, make_folder
@@ -196,7 +196,9 @@ async def _with_present_tree(
         if spec.tree is not None:
             follow_up.note(f"{_OWN_TREE}; it gets yours once you have applied its changes")
         return None
-    paths, link_notes = CloneOptions(paths=spec.extra_files.paths if spec.extra_files else ()).usable_paths(top)
+    names, lasting = (spec.extra_files.names, spec.extra_files.lasting_names) if spec.extra_files else ([], [])
+    paths, link_notes = usable_paths(top, names)
+    agreed, _ = usable_paths(top, lasting)
     request = RunRequest(
         before.worker,
         (),
@@ -204,7 +206,8 @@ async def _with_present_tree(
         yes="untracked" in follow_up.confirmed,
         setup_yes="setup" in follow_up.confirmed,
         history=await _history_as_before(context, before, top),
-        with_paths=tuple(paths),
+        with_paths=tuple(path for path in paths if path not in agreed),
+        agreed_paths=tuple(agreed),
         keep_dirty=bool(spec.git_state),
     )
     try:

@@ -14,10 +14,11 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.base.git.bare import copy_bare
 from node.base.git.history import History
+from node.base.git.parallel import run_both
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import UntrackedFile
@@ -48,11 +49,15 @@ from node.tasks.requester.agent_limits import limited_task, limits_note
 from node.tasks.requester.auto_setup import AutoSetupChoice, decide_auto_setup
 from node.tasks.requester.clone_answer import (
     CloneOptions,
+    agreed_paths,
     applicable_options,
+    forget_file_answers,
     store_answer,
     stored_answer,
     stored_options,
+    usable_paths,
 )
+from node.tasks.requester.clone_question import new_offers
 from node.tasks.requester.extra_files import (
     beyond_tree,
     checked_names,
@@ -61,6 +66,7 @@ from node.tasks.requester.extra_files import (
     prepare_extra_files,
     split_attached,
 )
+from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
@@ -77,6 +83,7 @@ from node.tasks.requester.validate import (
 from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.context import TaskContext
+from node.tasks.state.differences import Files
 from node.tasks.state.events import OfferSending
 from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.state_machine import apply_requester_event
@@ -121,6 +128,9 @@ class RunRequest:
         with_paths: Further files and folders to send, absolute or from ``cwd``.
         keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
         shard: With ``--split``, the number of this part, from 1, and the count of parts.
+        agreed_paths: Further files and folders that the clone's answers send, as absolute paths.
+        compares: The ignored files that are not sent are listed.
+        may_offer: A person at a terminal can be asked about new ones.
     """
 
     node: NodeId
@@ -148,6 +158,9 @@ class RunRequest:
     with_paths: tuple[str, ...] = ()
     keep_dirty: bool = False
     shard: tuple[int, int] | None = None
+    agreed_paths: tuple[str, ...] = ()
+    compares: bool = False
+    may_offer: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,12 +171,14 @@ class SubmittedTask:
         untracked: Untracked files that are sent with it.
         notes: Notes for the user, one line each.
         left_out: The line, if any, that names what its agent has at home and not in the task.
+        unsent: The ignored files that it does not get; None if they were not listed.
     """
 
     task: Task
     untracked: tuple[UntrackedFile, ...]
     notes: tuple[str, ...]
     left_out: tuple[str, ...] = ()
+    unsent: Files | None = None
 
 
 @dataclass(slots=True)
@@ -176,6 +191,7 @@ class _Draft:
     timeout_s: int
     attached: list[ConfigFile]
     notes: tuple[str, ...]
+    unsent: Files | None = None
 
 
 class TaskSubmitter:
@@ -206,8 +222,8 @@ class TaskSubmitter:
 
         Raises:
             Usage: The command or the machine is invalid.
-            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup`` or ``auto_setup``); an
-                agent has no tree (``no_repository``); too many tasks; the disk is full.
+            Refused: The tree cannot be sent or needs a yes (reason ``untracked``, ``setup``, ``auto_setup`` or
+                ``ignored``); an agent has no tree (``no_repository``); too many tasks; the disk is full.
             OurFault: The disk cannot be written.
 
         If cancelled: nothing is recorded, or the task is and continues.
@@ -233,10 +249,16 @@ class TaskSubmitter:
         try:
             for folder in folders:
                 make_folder(folder)
-            snapshot = await self._snapshot([draft.request for draft in drafts], repository, folders[0])
+            snapshot, ignored = await run_both(
+                partial(self._snapshot, [draft.request for draft in drafts], repository, folders[0]),
+                partial(self._list_ignored, requests[0], repository),
+            )
             for folder in folders[1:] if snapshot else ():
                 await _copy_snapshot(folders[0], folder)
             tasks = [await self._prepare(draft, snapshot) for draft in drafts]
+            if repository is not None and ignored is not None:
+                for draft, task in zip(drafts, tasks, strict=True):
+                    await self._find_unsent(draft, task, repository, ignored)
             for draft, task in zip(drafts, tasks, strict=True):
                 submitted.append(await self._record(draft, task, snapshot))
         except BaseException:
@@ -260,9 +282,29 @@ class TaskSubmitter:
             return None, []
         paths: list[str] = []
         for request in requests:
-            paths += (await self._with_answer(request, repository))[0].with_paths
+            answered, _ = await self._with_answer(request, repository)
+            paths += (*answered.with_paths, *answered.agreed_paths)
         names = checked_names(self._context, repository.top, cwd, paths)
         return repository, beyond_tree(self._context, repository, names)
+
+    async def _list_ignored(self, request: RunRequest, repository: Repository | None) -> list[str] | None:
+        if repository is None or not (request.compares or request.may_offer):
+            return None
+        try:
+            return await list_ignored(git_for(self._context, repository), self._context.own_git, repository.top)
+        except MeshError:  # The snapshot fails for the same cause, and names it.
+            return None
+
+    async def _find_unsent(self, draft: _Draft, task: Task, repository: Repository, ignored: list[str]) -> None:
+        """Add to a draft the ignored files that its task does not get; raises Refused if a person is to be asked."""
+        context, extra = self._context, task.spec.extra_files
+        sent = beyond_tree(context, repository, extra.names) if extra else []
+        draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
+        if not draft.request.may_offer or not draft.unsent or (extra and extra.is_plain_folder):
+            return
+        would_send = self._applicable(draft.request, CloneOptions(paths=(b"any",)))[0].paths
+        if would_send and await new_offers(context, repository, draft.unsent):
+            raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> _Draft:
         context = self._context
@@ -331,7 +373,7 @@ class TaskSubmitter:
             notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
         if task.agent_depth:
             notes = (*notes, limits_note(task))
-        return SubmittedTask(task, snapshot.untracked if snapshot else (), notes, left_out)
+        return SubmittedTask(task, snapshot.untracked if snapshot else (), notes, left_out, draft.unsent)
 
     async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
         """Give the specification of an earlier task the files of its work tree as they are now.
@@ -412,16 +454,17 @@ class TaskSubmitter:
     async def _extra_files(
         self, request: RunRequest, snapshot: Snapshot | None, folder: Path
     ) -> tuple[ExtraFiles | None, list[str]]:
-        if not request.with_paths:
+        if not (request.with_paths or request.agreed_paths):
             return None, []
         if snapshot is None or request.cwd is None:
             raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
         if request.cluster:
             raise Usage("--with does not work on a cluster", hint="copy the files to the cluster's file system")
         context, repository = self._context, snapshot.repository
-        names = checked_names(context, repository.top, request.cwd, request.with_paths)
+        names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
+        agreed = set(names).difference(checked_names(context, repository.top, request.cwd, request.with_paths))
         return await prepare_extra_files(
-            context, repository, snapshot.commit, names, folder, yes=request.yes, worker=request.node
+            context, repository, snapshot.commit, names, folder, yes=request.yes, worker=request.node, agreed=agreed
         )
 
     async def _with_answer(
@@ -431,38 +474,46 @@ class TaskSubmitter:
         context, choice = self._context, request.auto_setup
         if repository is None:
             return request, ()
+        if choice.asks_again:
+            await forget_file_answers(context.store, repository)
         if choice.asks_again or choice.answer is not None:
             await store_answer(context.store, repository, choice.answer, choice.options)
         stored, terminal = stored_options(context.store, repository), request.terminal
         has_agent = request.agent is not None or (terminal is not None and terminal.agent != SHELL)
         auto = stored.auto and has_agent and not request.access.auto
-        options, notes = applicable_options(
-            CloneOptions(auto=auto) if terminal else dataclasses.replace(stored, auto=auto),
-            context.directory.member(request.node) or context.directory.me,
+        agreed = tuple(map(os.fsencode, agreed_paths(context.store, repository)))
+        options, notes = self._applicable(
+            request, CloneOptions(auto=auto) if terminal else dataclasses.replace(stored, auto=auto, paths=agreed)
+        )
+        as_me = request.access.as_me or options.as_me
+        paths, link_notes = usable_paths(repository.top, map(os.fsdecode, options.paths))
+        request = dataclasses.replace(
+            request,
+            access=dataclasses.replace(
+                request.access, as_me=as_me, optional_ports=() if as_me else options.ports, optional_auto=options.auto
+            ),
+            agreed_paths=tuple(paths),
+            keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
+        )
+        return request, (*notes, *link_notes)
+
+    def _applicable(self, request: RunRequest, stored: CloneOptions) -> tuple[CloneOptions, tuple[str, ...]]:
+        return applicable_options(
+            stored,
+            self._context.directory.member(request.node) or self._context.directory.me,
             by_agent=request.calling_agent is not None,
             is_command=request.agent is None and not request.access.as_me,
             ref=request.ref,
             cluster=request.cluster,
             isolated=request.access.isolated,
         )
-        as_me = request.access.as_me or options.as_me
-        paths, link_notes = options.usable_paths(repository.top)
-        request = dataclasses.replace(
-            request,
-            access=dataclasses.replace(
-                request.access, as_me=as_me, optional_ports=() if as_me else options.ports, optional_auto=options.auto
-            ),
-            with_paths=(*request.with_paths, *paths),
-            keep_dirty=request.keep_dirty or options.keep_dirty or (as_me and not request.ref),
-        )
-        return request, (*notes, *link_notes)
 
     def _lacks_stored_access(self, request: RunRequest, repository: Repository | None) -> bool:
         """Check for a run of another commit, which must leave no code for the runs that get files and ports."""
         if not request.ref or repository is None:
             return False
-        stored = stored_options(self._context.store, repository)
-        return bool(stored.paths or stored.ports)
+        store = self._context.store
+        return bool(agreed_paths(store, repository) or stored_options(store, repository).ports)
 
     async def _for_terminal(self, spec: TaskSpec, run_request: RunRequest) -> TaskSpec:
         if (

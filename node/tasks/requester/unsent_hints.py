@@ -18,7 +18,8 @@ from node.base.git.repository import Repository, find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
 from node.tasks.requester.clone_answer import is_first_tip
-from node.tasks.requester.unsent import find_offers
+from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted
 from node.tasks.state.output_reader import read_tail
@@ -72,15 +73,21 @@ async def _find_unsent(context: TaskContext, task: Task, repository: Repository,
             feed = os.fsencode("\0".join(inside))
             ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
             unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
-    for offer in await find_offers(context.own_git, repository, start):
+    git = context.own_git
+    ignored_files = await find_unsent(top, await list_ignored(git, git, top), context.ignored_hashes, sent)
+    for path in sorted(ignored_files, key=lambda path: (path.count("/"), path)):
+        is_settings = os.path.basename(path).startswith(".env")
+        if is_settings and (name := _first_defined(top / path, clues.variables)):
+            return _hint(top, start, path, f", which sets {name},")
+    for offer in await find_dependencies(git, top):
         if any(is_below(offer.path, one) for one in sent):
             continue
-        if any(is_below(path, offer.path) for path in unsent):
+        is_named = any(is_below(path, offer.path) for path in unsent) or _names_package(clues, offer.path)
+        if is_named or task.reason == "setup":
             return _hint(top, start, offer.path)
-        if offer.kind == "dependency" and (task.reason == "setup" or _names_package(clues, offer.path)):
-            return _hint(top, start, offer.path)
-        if offer.kind == "env" and (name := _first_defined(top / offer.path, clues.variables)):
-            return _hint(top, start, offer.path, f", which sets {name},")
+    for root in sorted({file.root.removesuffix("/") for file in ignored_files.values()}):
+        if any(is_below(path, root) for path in unsent):
+            return _hint(top, start, root)
     return _hint(top, start, unsent[0]) if unsent else ""
 
 

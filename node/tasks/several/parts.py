@@ -74,7 +74,16 @@ class PartsFollower:
                 followers.start_soon(self._take_signals)
                 await self._wait_for_silence()
                 followers.cancel_scope.cancel()
+        await self._tell_differences()
         return self.tasks_json()
+
+    async def _tell_differences(self) -> None:
+        """Send a note if the parts of a split run did not start from the same files."""
+        if not self._call.flag("split"):
+            return
+        tasks = [task for key in self.keys if (task := self._commands.tasks.context.store.get(key))]
+        if note := self._commands.notes(self._call).of_parts(tasks):
+            await self._call.event({"kind": "note", "text": note})
 
     def tasks_json(self) -> list[object]:
         """Return the task of each part as it is now, or None."""

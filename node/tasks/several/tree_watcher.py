@@ -6,7 +6,6 @@ Files are compared by ``lstat``. Linux's notifications only make the next compar
 from __future__ import annotations
 
 import os
-import re
 import stat
 from collections.abc import Iterable, Sequence
 from contextlib import suppress
@@ -20,6 +19,7 @@ from node.base.system.inotify import FolderWatches
 from node.tasks.requester.extra_files import git_for
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.state.context import TaskContext
+from node.tasks.state.ignored_files import OF_EDITOR
 
 SETTLE_S = 0.05
 """Pause before a comparison, in which an editor can finish saving."""
@@ -27,8 +27,6 @@ POLL_S, NOTIFIED_POLL_S = 0.3, 2.0
 """Shortest time between two comparisons, without and with notifications. Large trees are compared less often."""
 FOLDERS_MAX = 20_000
 """Folders with notifications, which all programs of a user share; with more, the tree is polled."""
-_OF_EDITOR = re.compile(r"\..*\.sw[a-px]|4913|.*~|\.#.*|#.*#|.*___jb_(tmp|old)___|\.DS_Store")
-"""Swap, lock and backup files, which change while a person only types."""
 
 
 class TreeWatcher:
@@ -112,7 +110,7 @@ class TreeWatcher:
                 for folder in folders:
                     self._watches.add(f"{self._top}/{folder}")
             self._is_complete &= has_room
-        return sorted(path for path in changed if not _OF_EDITOR.fullmatch(path.rpartition("/")[2]))
+        return sorted(path for path in changed if not OF_EDITOR.fullmatch(path.rpartition("/")[2]))
 
 
 def _stamp(found: os.stat_result) -> int:

@@ -45,7 +45,7 @@ async def run_watch(commands: TaskHandlers, call: Call, plan: Plan) -> NoReturn:
 def _repeated(request: RunRequest, *, yes: bool) -> RunRequest:
     """Return the request for later runs. An answer to a question counts only for the files that it was about."""
     choice = AutoSetupChoice(is_forced=request.auto_setup.is_forced)
-    return replace(request, yes=yes, setup_yes=yes, auto_setup=choice, workspace="warm")
+    return replace(request, yes=yes, setup_yes=yes, auto_setup=choice, workspace="warm", may_offer=False)
 
 
 async def _follow_until_change(

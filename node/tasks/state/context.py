@@ -131,6 +131,7 @@ class TaskContext:
         renamed: Directories that have the name of their workspace, by their own names.
         set_aside: The latest sentences for ``status`` about work that a clean-up has set aside, with their times in ms.
         discarding: Held while the output of a discarded workspace is set aside.
+        ignored_hashes: Hashes of ignored files by their states, so that an unchanged file is read once.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -166,6 +167,7 @@ class TaskContext:
     renamed: dict[str, Path] = field(default_factory=dict)
     set_aside: deque[tuple[int, str]] = field(default_factory=lambda: deque(maxlen=5))
     discarding: trio.Lock = field(default_factory=trio.Lock)
+    ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 

@@ -6,6 +6,7 @@ from dataclasses import dataclass
 from enum import Enum, auto
 
 from node.base.messages.agents import AgentReport
+from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import AnswerRecord, TaskReport
 from node.tasks.policy import Verdict
@@ -120,7 +121,9 @@ class SlotFree:
 
 @dataclass(frozen=True, slots=True)
 class Started:
-    """Worker: the executor reported that the command runs."""
+    """Worker: the executor reported that the command runs, with these ignored files in its workspace."""
+
+    ignored: IgnoredFiles | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -138,6 +141,7 @@ class Exited:
         result_bytes: Size of the collected result.
         is_warm: It ran in the workspace of an earlier task.
         left: Its files that are not in its result, or None.
+        ignored: The ignored files with which it started in its workspace, or None.
     """
 
     outcome: str
@@ -152,6 +156,7 @@ class Exited:
     result_bytes: int = 0
     is_warm: bool = False
     left: LeftOutput | None = None
+    ignored: IgnoredFiles | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -139,6 +139,7 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
         answers=report.answers,
         is_warm=report.is_warm,
         left=report.left,
+        ignored=report.ignored,
         # The replies to a cancel and to a repeated offer have neither.
         caps=TaskCaps(report.is_sandboxed or task.caps.sandbox, timeout_s=report.limit_s or task.caps.timeout_s),
     )
@@ -224,7 +225,7 @@ def apply_worker_event(task: Task, event: WorkerEvent, now_ms: int) -> Transitio
                 else Transition(task)
             )
         case Started():
-            return _start(task, now_ms)
+            return _start(task, event, now_ms)
         case CannotStart():
             return Transition(
                 with_end(task, "failed", now_ms, reason=event.reason, detail=event.detail), (Action.SETTLE,)
@@ -286,10 +287,10 @@ def _with_answer(task: Task, record: AnswerRecord) -> Task:
     return dataclasses.replace(task, answers=(*task.answers, record)[-RECORDS_MAX:])
 
 
-def _start(task: Task, now_ms: int) -> Transition:
+def _start(task: Task, event: Started, now_ms: int) -> Transition:
     if task.state != "starting":
         return Transition(task)
-    running = dataclasses.replace(with_state(task, "running", now_ms), started_ms=now_ms)
+    running = dataclasses.replace(with_state(task, "running", now_ms), started_ms=now_ms, ignored=event.ignored)
     return Transition(running, (Action.END_PROCESSES,) if task.cancel_asked else ())
 
 
@@ -342,7 +343,8 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
         over, started_ms=started_ms, output_bytes=event.output_bytes, result_bytes=event.result_bytes
     )
     return Transition(
-        dataclasses.replace(over, agent=event.agent, is_warm=event.is_warm, left=event.left), (Action.SETTLE,)
+        dataclasses.replace(over, agent=event.agent, is_warm=event.is_warm, left=event.left, ignored=event.ignored),
+        (Action.SETTLE,),
     )
 
 

@@ -21,6 +21,7 @@ from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.config.project_names import names_of
 from node.base.messages.agents import AgentReport
 from node.base.messages.hold import Hold, HoldEnd
+from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import KIND_RUN, STATES, AnswerRecords, Hop, TaskSpec
 from node.tasks.state.counts import (
@@ -135,6 +136,7 @@ class _Answers:
     records: AnswerRecords = ()
     is_warm: bool = field(default=False, metadata=LATER)
     left: LeftOutput | None = field(default=None, metadata=LATER)
+    ignored: IgnoredFiles | None = field(default=None, metadata=LATER)
 
 
 _COLUMNS = (
@@ -174,8 +176,8 @@ def put_task(connection: Connection, task: Task) -> list[str]:
                 task.agent_depth,
                 task.agent_caller,
             ),
-            encode(_Answers(task.answers, task.is_warm, left=task.left))
-            if task.answers or task.left or task.is_warm
+            encode(_Answers(task.answers, task.is_warm, task.left, task.ignored))
+            if task.answers or task.left or task.is_warm or task.ignored
             else b"",
             b"" if task.terminal is None else encode(task.terminal),
             *(task.text_id, spec_digest(task.spec), int(task.final), int(task.spec.terminal is not None)),
@@ -451,6 +453,7 @@ def _task(connection: Connection, row: tuple[Any, ...], hops: tuple[Hop, ...] | 
         answers=decoded.records,
         is_warm=decoded.is_warm,
         left=decoded.left,
+        ignored=decoded.ignored,
         terminal=decode_untrusted(TerminalState, terminal, bytes_max=TERMINAL_BYTES_MAX) if terminal else None,
     )
 

@@ -19,6 +19,7 @@ from mesh.base.names import NodeId, TaskId, base32
 from mesh.base.printable import truncate
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
+from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import STATES, AnswerRecord, Hop, TaskReport, TaskSpec
 from node.base.messages.terminals import CommitId, GitName, Name, PathBytes, SessionId, Text
@@ -112,6 +113,7 @@ class Task:
             deleted.
         is_warm: The finished task ran in the workspace of an earlier one.
         left: Files of the finished task that are not in its result, or None.
+        ignored: The ignored files with which it started in its workspace, or None.
     """
 
     key: Key
@@ -143,6 +145,7 @@ class Task:
     terminal: TerminalState | None = None
     is_warm: bool = False
     left: LeftOutput | None = None
+    ignored: IgnoredFiles | None = None
 
     @property
     def final(self) -> bool:
@@ -242,6 +245,7 @@ def report_of(task: Task, ahead: int = 0) -> TaskReport:
         answers=task.answers,
         is_warm=task.is_warm,
         left=task.left,
+        ignored=task.ignored,
         notes=task.terminal.notes if task.terminal else "",
     )
 
@@ -309,6 +313,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         if (auto_setup := task.spec.auto_setup)
         else None,
         "workspace": None if task.spec.workspace and task.exit_code is None else "warm" if task.is_warm else "fresh",
+        "differences": None,
         **left_json(task.left, task.spec.folder),
         "cancel_requested": task.cancel_asked,
         "side": task.key.side,

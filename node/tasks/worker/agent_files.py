@@ -28,10 +28,11 @@ from node.tasks.state.events import Exited, WorkerEvent
 from node.tasks.state.left_output import bounded, folders_of, group_files, parents
 from node.tasks.state.task import Task
 from node.tasks.worker.home_files import find_home_files
+from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
-from node.tasks.worker.workspace.output import list_files, move_files, sizes_since
+from node.tasks.worker.workspace.output import list_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 

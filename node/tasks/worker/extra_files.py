@@ -1,18 +1,18 @@
 """Puts the files of ``--with`` in and beside a task's tree before its setup, and takes them away when it has ended.
 
 So a kept tree never has them. Untouched ones wait in a part of the workspace that no sandbox shows, from where the next
-task that names the same content gets them by a rename. The tree is untrusted, so no link in it is followed.
+task that names the same content gets them by a rename. Changes to those that the clone's answer sends are kept
+(``changed_files``), and all others are set aside. The tree is untrusted, so no link in it is followed.
 """
 
 from __future__ import annotations
 
-import hashlib
 import json
 import logging
 import os
 import re
 import stat
-from collections.abc import Collection, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import groupby
 from pathlib import Path
@@ -37,18 +37,22 @@ from node.base.messages.extra_files import (
     stored_path,
 )
 from node.base.system.files import inner_place, opened_folder
-from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.hooks.undo.loss import Loss
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
+from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_changed, put_changed, read_changed
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
 from node.tasks.worker.workspace_parts import WORKSPACE
 
 _PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
 """Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""
+_CHANGED = "changed"
+"""State of a placed file that an earlier task has changed or deleted."""
+_TOUCHED = ".touched"
+"""End of the name of a file in the store that no task gets again."""
 
 _log = logging.getLogger(__name__)
 
@@ -62,23 +66,25 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
     Raises:
         Refused, OSError: They cannot all be written.
     """
-    if (extra := task.spec.extra_files) is None:
-        return []
-    patterns = list(MACHINE_BOUND) if extra.is_plain_folder else []
-    if not extra.commit:
+    folder, extra = context.folder_of(task.key), task.spec.extra_files
+    patterns = list(MACHINE_BOUND) if extra and extra.is_plain_folder else []
+    if extra is None or not extra.commit:
+        if read_changed(folder / WORKSPACE):
+            await run_sync(drop_outdated, folder / WORKSPACE, {})
         return patterns
-    folder = context.folder_of(task.key)
     try:
         stored = await list_tree(context.isolated_git, folder / EXTRA / "repo", extra.commit, ["."])
         entries = await _clear_the_way(context, task, _checked_entries(extra, stored))
-        await _fill_store(context, folder, entries)
+        lasting = {shown_path(path): entries[path] for path in _lasting(extra, entries)}
+        changed = {stored_path(path) for path in await run_sync(drop_outdated, folder / WORKSPACE, lasting)}
+        await _fill_store(context, folder, {path: entry for path, entry in entries.items() if path not in changed})
     except GitFailed as failed:
         if (mirror := context.extra_mirror_of(task)) is not None:
             mirror.mark_damaged()
         message = f"the files of --with cannot be written ({last_line(failed.text)}); run the command again"
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
-    await run_sync(_place, folder, entries)
+    await run_sync(_place, folder, entries, changed)
     spread_siblings(context.for_task(task.spec), task)
     return patterns
 
@@ -105,8 +111,13 @@ async def _withdraw(context: TaskContext, task: Task, extra: ExtraFiles) -> str:
     if not (placed := await run_sync(_read_placed, folder)):
         return ""
     gather_siblings(folder, extra)
-    if changed := await run_sync(_take_back, folder, placed):
-        await _remove(context, task, changed, "changes to files of --with do not come back")
+    changed, deleted = await run_sync(_take_back, folder, placed)
+    if (changed or deleted) and (folder / WORKSPACE).is_dir():
+        changed = await run_sync(_keep_lasting, folder, extra, placed, changed, deleted)
+        if reset := sorted(set(deleted) - _lasting(extra, deleted)):
+            _add_note(folder, f"the next run gets deleted files of --with again: {_some_placed(reset)}")
+    if changed:
+        await _remove(context, task, changed, "changes to files of --with do not come back, and are reset")
     await run_sync(delete_empty_folders, folder, _folders_of(placed))
     # An install may have built something in a sibling, and is not repeated while that stays the same.
     if digest := siblings_digest(folder):
@@ -189,12 +200,20 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
 async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> None:
     """Delete files that a task wrote, with a note; those of an agent or a kept workspace are set aside first."""
     folder = context.folder_of(task.key)
-    note = f"{why}: {some_paths([shown_path(path.removeprefix(f'{EXTRA}/')) for path in paths])}"
+    note = f"{why}: {_some_placed(paths)}"
     if (folder / WORKSPACE).is_dir() or (task.spec.agent and context.is_mine(task.key.requester)):
         loss = Loss([f"{folder}/{path}" for path in paths], ignored=())
         if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
             note += f" (saved there: hivemesh undo {copy.id})"
     await run_sync(delete_paths, folder, paths)
+    _add_note(folder, note)
+
+
+def _some_placed(paths: list[str]) -> str:
+    return some_paths([shown_path(path.removeprefix(f"{EXTRA}/")) for path in paths])
+
+
+def _add_note(folder: Path, note: str) -> None:
     (folder / EXTRA / _NOTE).write_text(f"{_read(folder, _NOTE)}{note}. ", encoding="utf-8")
 
 
@@ -236,7 +255,7 @@ def _state(found: os.stat_result) -> str:
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}"
 
 
-def _place(folder: Path, entries: Entries) -> None:
+def _place(folder: Path, entries: Entries, changed: Collection[str]) -> None:
     placed = {}
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
@@ -245,7 +264,10 @@ def _place(folder: Path, entries: Entries) -> None:
                 with _named(parent), inner_place(top, inside, make=True, mode=FOLDER_MODE) as (at, _):
                     for path in paths:
                         entry, name, state = entries[path], os.path.basename(path), ""
-                        if name != EMPTY_MARK:
+                        if path in changed:
+                            put_changed(folder / WORKSPACE, shown_path(path), at)
+                            state = _CHANGED
+                        elif name != EMPTY_MARK:
                             os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
                             _set_mode(at, path, entry)
                             state = _state(os.lstat(name, dir_fd=at))
@@ -275,17 +297,25 @@ def _named(path: str) -> Iterator[None]:
         raise Refused(f"the files of --with cannot be written in ./{name}: {error.strerror}", reason="path") from error
 
 
-def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> list[str]:
-    """Move the untouched files into the store, and return the paths at which the task has put something else."""
+def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> tuple[list[str], list[str]]:
+    """Move the untouched files into the store.
+
+    Returns:
+        The paths at which the task has put something else, and the files that it has deleted.
+    """
     changed = [
         path for path, found in find_states(folder, _folders_of(placed)).items() if not stat.S_ISDIR(found.st_mode)
     ]
     below_changed = tuple(f"{path}/" for path in changed)
+    files = [path for path, (_, state) in placed.items() if state and not path.startswith(below_changed)]
     with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
-        for parent, paths in groupby((path for path in placed if not path.startswith(below_changed)), os.path.dirname):
+        for parent, paths in groupby(files, os.path.dirname):
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{parent}/any")) as (at, _):
                 changed += [path for path in paths if not _take_file(at, store, path, *placed[path])]
-    return changed
+        # The store tells what was taken, also before a restart of the node.
+        taken = {name.removesuffix(_TOUCHED) for name in os.listdir(store)}
+    missing = [path for path in files if _name_in_store(path, placed[path][0]) not in taken]
+    return changed, sorted(set(missing).difference(changed))
 
 
 def _take_file(at: int, store: int, path: str, entry: str, state: str) -> bool:
@@ -295,15 +325,31 @@ def _take_file(at: int, store: int, path: str, entry: str, state: str) -> bool:
         found = os.lstat(name, dir_fd=at)
         if _state(found) == state:
             os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
-        elif state.split()[1:2] == [str(found.st_size)] and _blob_id(at, name) == entry.split()[1]:
-            os.unlink(name, dir_fd=at)  # Only its mode, times or number of links have changed.
+        elif state.split()[1:2] == [str(found.st_size)] and blob_id_of(at, name) == entry.split()[1]:
+            # Only its mode, times or number of links have changed.
+            os.rename(name, _name_in_store(path, entry) + _TOUCHED, src_dir_fd=at, dst_dir_fd=store)
         else:
             return False
     return True
 
 
-def _blob_id(at: int, name: str) -> str:
-    with suppress(OSError), open(open_file(at, name), "rb") as file:
-        start = b"blob %d\0" % os.fstat(file.fileno()).st_size
-        return hashlib.file_digest(file, lambda: hashlib.sha1(start, usedforsecurity=False)).hexdigest()
-    return ""
+def _lasting(extra: ExtraFiles, paths: Iterable[str]) -> set[str]:
+    """Return those of some placed paths whose changes stay: only the clone's answer sends them, and not ``--with``."""
+    agreed = tuple(f"{stored_path(name)}/" for name in extra.lasting_names if not name.startswith("../"))
+    typed = tuple(f"{stored_path(name)}/" for name in set(extra.names).difference(extra.lasting_names))
+    return {path for path in paths if f"{path}/".startswith(agreed) and not f"{path}/".startswith(typed)}
+
+
+def _keep_lasting(
+    folder: Path, extra: ExtraFiles, placed: Mapping[str, tuple[str, str]], changed: list[str], deleted: list[str]
+) -> list[str]:
+    """Keep the changes that stay in a workspace, and return the other changed paths."""
+    states = find_states(folder, _lasting(extra, placed.keys() & changed))
+    kept = {path for path, state in states.items() if stat.S_ISREG(state.st_mode)}
+    keep_changed(
+        folder / WORKSPACE,
+        folder / INSIDE,
+        {shown_path(path): placed[path][0] for path in kept},
+        {shown_path(path): placed[path][0] for path in _lasting(extra, deleted)},
+    )
+    return [path for path in changed if path not in kept]

@@ -1,12 +1,14 @@
-"""Deletes and looks up listed paths in an untrusted tree, without following links. Call these in a thread."""
+"""Deletes, moves and looks up listed paths in an untrusted tree, without following links. Call these in a thread."""
 
 from __future__ import annotations
 
 import os
+import stat
 from collections.abc import Iterable
 from contextlib import suppress
 from pathlib import Path
 
+from node.base.git.unpack import FOLDER_MODE
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_name
 
@@ -35,3 +37,22 @@ def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
             with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
                 found[path] = os.lstat(name, dir_fd=at)
     return found
+
+
+def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
+    """Move files to the same place below another folder; one that is there already stays."""
+    target.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with opened_folder(source) as here, opened_folder(target) as there:
+        for path in map(os.fsencode, paths):
+            with (
+                inner_place(here, path) as (at, name),
+                inner_place(there, path, make=True, mode=FOLDER_MODE) as (to, _),
+            ):
+                if not os.fstat(at).st_mode & stat.S_IWUSR:
+                    os.fchmod(at, stat.S_IRWXU)
+                if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
+                    os.chmod(name, stat.S_IRWXU, dir_fd=at)
+                try:
+                    os.lstat(name, dir_fd=to)
+                except FileNotFoundError:
+                    os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)

@@ -67,6 +67,7 @@ from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_set
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
 from node.tasks.worker.workspace.discard import note_for_old_requester
+from node.tasks.worker.workspace.ignored import read_ignored
 from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.stable_folder import move_back
 from node.tasks.worker.workspace.state import load_state
@@ -407,7 +408,7 @@ class TaskRunner:
         while (notification := await executor.wait_notification()) is not None:
             if b"s" in notification and not await self._ends_quickly(executor):
                 # In the background: on a full disk this waits for space, which may only become free when the task ends.
-                nursery.start_soon(self._advance, key, Started())
+                nursery.start_soon(self._advance, key, Started(read_ignored(self._context.folder_of(key))))
             if b"s" in notification:
                 self._context.signals.wake(key)
             else:
@@ -481,6 +482,7 @@ class TaskRunner:
     ) -> None:
         folder = self._context.folder_of(task.key)
         workspace = load_state(folder) if task.spec.workspace else None
+        ignored = read_ignored(folder) if workspace else None
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
             collected_bytes = exit_.collected and result_bytes(self._context, task)
@@ -501,6 +503,7 @@ class TaskRunner:
                 result_bytes=collected_bytes,
                 is_warm=bool(workspace and workspace.is_warm),
                 left=left,
+                ignored=ignored,
             )
             exited = await with_agent_report(self._context, task, exited)
             if is_interrupted:
@@ -573,7 +576,7 @@ class TaskRunner:
             await self._settle_by_exit(task)
             return
         if has_started(folder, task.inode):
-            await self._advance(task.key, Started())
+            await self._advance(task.key, Started(read_ignored(folder)))
         if task.cancel_asked:
             executor.cancel()
         await self._follow_executor(task.key, executor)

@@ -25,7 +25,7 @@ import subprocess
 from collections.abc import Collection, Iterable, Iterator
 from contextlib import ExitStack, suppress
 from dataclasses import dataclass, replace
-from itertools import chain
+from itertools import chain, combinations
 from pathlib import Path
 
 import trio
@@ -169,14 +169,15 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
     if mirror is None or has_siblings(task):
         return SetupState(None, False, key=key)
     step = task.spec.step
-    shared = own = mirror.folder.with_name(f"{mirror.name}-{key}.env")
+    shared, *with_fewer = (mirror.folder.with_name(f"{mirror.name}-{name}.env") for name in _entry_names(task, key))
+    own = shared
     if task.spec.access.isolated or (step is not None and not step.shares_setup):
         own = _entry_of(shared, mirror.name, key, str(task.spec.tree))
     of_job = (_entry_of(shared, mirror.name, key, commit) for commit in (step.setups_of if step else ()))
     entries = [own, *of_job, shared]
-    entry = next((one for one in entries if (one / "files").is_dir()), shared)
+    entry = next((one for one in (*entries, *with_fewer) if (one / "files").is_dir()), shared)
     if (task.spec.workspace and task.spec.workspace.is_fresh) or (step and step.without_cache):
-        for one in set(entries):
+        for one in {*entries, *with_fewer}:
             set_aside(one)
     elif await _copy_from_cache(context, entry, folder / "kept"):
         try:
@@ -186,12 +187,30 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
                 set_aside(entry)
         else:
             if again is not None:
-                return SetupState(entry, True, again, key, is_shared=entry == shared)
+                return SetupState(entry, True, again, key, is_shared=entry in (shared, *with_fewer))
             context.mirrors.drop(entry, {})
     await remove_parts(folder / "kept", ("files",))
     if has_own_setup(task) and not (folder / WORKSPACE).exists():  # Git has read a tree that was made in advance.
         await trio.to_thread.run_sync(forget_reads, folder / "tree", sources)
     return SetupState(own, False, key=key, folder=folder, is_shared=own == shared)
+
+
+def sent_names(task: Task) -> list[str]:
+    """List the paths that a task gets by ``--with``."""
+    return task.spec.extra_files.names if task.spec.extra_files else []
+
+
+def _entry_names(task: Task, key: str) -> list[str]:
+    """Name a task's entry in the cache, and after it those with fewer sent files that it may use too.
+
+    An install may copy a sent file, so its entry serves no task that lacks one of them.
+    """
+    extra = task.spec.extra_files
+    if extra is None or has_own_setup(task):
+        return [key]
+    choices = [extra.paths, *combinations(extra.paths, max(0, len(extra.paths) - 1))]
+    parts = [ascii((key, task.key.requester, extra.source, paths)).encode() for paths in choices if paths]
+    return [*(base32(digest(part, size=16, person=b"hivemesh-setup")) for part in parts), key]
 
 
 def _entry_of(shared: Path, repository: str, key: str, commit: str) -> Path:
@@ -354,9 +373,12 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
         week = 0 if all(one.is_locked for one in project.installs) else context.now_ms() // UNLOCKED_MS
         around = os.fsencode(project_folder(task) + (f"\0{project.key}\0{week}" if spec.auto_setup else ""))
         if (extra := spec.extra_files) is not None:
-            # A setup may copy these files, so only tasks that name the same ones share what it made.
             folder = context.folder_of(task.key)
-            around += ascii((task.key.requester, extra.source, extra.paths, siblings_digest(folder))).encode()
+            # Nobody knows for which files a script has looked in vain. An installer's are found by their names.
+            if has_own_setup(task):
+                around += ascii((task.key.requester, extra.source, extra.paths, siblings_digest(folder))).encode()
+            else:
+                around += siblings_digest(folder).encode()
             if paths is not None:
                 paths = [*paths, *placed_in_tree(folder)]
         # A user's own command may name a script, or a list of packages.

@@ -53,15 +53,35 @@ class OutputPaths(TypedDict):
     more: Annotated[int, "The number of other paths."]
 
 
+class Difference(TypedDict):
+    """An ignored file, or some files of a folder, that a command did not see as they are on the requester."""
+
+    path: Annotated[str, "The path from the project root. A folder ends with `/`."]
+    kind: Annotated[
+        str,
+        "`not_sent`, `only_there`, `different`, `not_compared` (both machines have it) or `changed_there` (it was sent,"
+        " and an earlier task changed it).",
+    ]
+    files: Annotated[int, "The number of files. A folder that is too large to search counts as one."]
+
+
+class Differences(TypedDict):
+    """The ignored files that differed between the two machines when a command started."""
+
+    paths: Annotated[list[Difference], "The differences, those nearest to the project root first."]
+    more: Annotated[int, "The number of other differences."]
+    complete: Annotated[bool, "False if the worker's version does not list the files of its workspace."]
+
+
 class SavedOutput(TypedDict):
     """Files that were saved for undo on the worker."""
 
     id: Annotated[str, "The id to pass to `hivemesh undo`."]
     reason: Annotated[
         str,
-        "Why the files left the workspace: `artifact`, `returned`, `fresh`, `changed`, `unusable`, `killed`, "
-        "`evicted` or `agent`. With `agent`, the files were outside the project or had secret-looking names, and "
-        "each path begins with `home`, `tmp` or `tree`.",
+        "Why the files left the workspace: `artifact`, `returned`, `fresh`, `changed`, `replaced`, `unusable`, "
+        "`killed`, `evicted` or `agent`. With `agent`, the files were outside the project or had secret-looking names, "
+        "and each path begins with `home`, `tmp` or `tree`.",
     ]
     task: Annotated[str | None, "The last task that had the files."]
     paths: NotRequired[Annotated[list[OutputPath], "The largest paths."]]
@@ -150,6 +170,9 @@ class Task(_With):
         str | None,
         "Advice for a task that failed because a file was not sent. Only a command that waited for the task fills"
         " this in.",
+    ]
+    differences: Annotated[
+        Differences | None, "Ignored files that differed. Only a command that waited for the task fills this in."
     ]
     result: Annotated[Result | None, "The task's changes."]
     artifacts_in: Annotated[str | None, "The folder that holds the returned artifacts."]

@@ -71,6 +71,8 @@ class Scene:
             window = windows.open(words, self.laptop.environ, typed=True)
             window.wait("[y/m/p/N]")
             window.send(key + b"\r")
+            window.wait("Send it to your own machines from now on?")
+            window.send(b"y\r")
             window.wait("exit=0")
             return window.screen("-J")
 
@@ -142,6 +144,36 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     (shop / ".env").rename(scene.laptop.user / "key")
     (shop / ".env").symlink_to("../key")
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
+
+
+def test_a_typed_run_asks_once_about_new_ignored_files_and_about_each_secret(scene: Scene):
+    shop = scene.clone("later")
+    scene.answer(shop, b"y")
+    names = ["local_settings.py", "deploy.pem", "later.cfg"]
+    (shop / ".git/info/exclude").write_text("\n".join(names))
+
+    def typed(*answers: tuple[str, bytes], options: tuple[str, ...] = ()) -> str:
+        script = f"echo has: $(ls {' '.join(names)} 2>/dev/null)."
+        words = ["env", "-C", str(shop), *scene.laptop.words("run", "mini", *options, "--", "sh", "-c", script)]
+        with open_windows() as windows:
+            window = windows.open(words, scene.laptop.environ, typed=True)
+            for question, key in answers:
+                window.wait(question)
+                window.send(key + b"\r")
+            window.wait("exit=0")
+            return " ".join(window.screen("-J").split())
+
+    (shop / "local_settings.py").write_text("DEBUG = True\n")
+    (shop / "deploy.pem").write_text("key\n")
+    screen = typed(("Send them", b"y"), ("deploy.pem (ignored, 4B) looks like a secret", b"n"))
+    assert "has: local_settings.py." in screen
+    assert "not sent to mini: deploy.pem" in screen
+    assert typed() == "before has: local_settings.py. exit=0"
+    (shop / "later.cfg").touch()
+    assert "not sent to mini: later.cfg" in scene.run(shop, "--", "true").err, "a script is not asked"
+    assert "has: local_settings.py." in typed(("Send them", b"n"))
+    again = typed(("[y/m/p/N]", b"n"), options=("--ask-setup",))
+    assert "has: ." in again
 
 
 def test_a_project_without_a_pin_asks_for_the_python_of_its_virtual_environment(scene: Scene):

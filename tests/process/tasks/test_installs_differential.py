@@ -130,3 +130,22 @@ def test_each_run_has_the_result_of_a_clean_install(laptop: Node, tmp_path: Path
             assert (code, out) == expected, f"after the edit {kind!r}, with {options}: {err}"
             if kind == "ordinary" and name != "npm":  # There, a build step writes into the tree.
                 assert not any(word in err for word in ("install", "uv sync", "new checkout")), err
+
+
+@pytest.mark.parametrize("options", [["--warm"], []])
+def test_a_further_sent_file_installs_again_only_if_an_installer_reads_it(laptop: Node, options: list[str]):
+    top = repository(laptop, f"further{len(options)}")
+    write(top, PROJECTS["pip"].files | {"conf/a.py": "", "conf/b.py": "", "constraints.txt": ""})
+    write(top, {".git/info/exclude": "conf\nconstraints.txt\n", "requirements.txt": f"# {options}\n"})
+    mark = "test -e .venv/pyvenv.cfg"
+
+    def installs(*paths: str) -> bool:
+        sent = [word for path in paths for word in ("--with", path)]
+        words = ("run", "mini", "--auto-setup", "--yes", *options, *sent, "--", "sh", "-c", mark)
+        return "pip install" in laptop.run(*words, cwd=top, timeout_s=240).err
+
+    assert installs("conf/a.py")
+    assert not installs("conf/a.py", "conf/b.py")
+    assert installs(), "the first install could have copied conf/a.py"
+    assert not installs("conf/b.py")
+    assert installs("conf/b.py", "constraints.txt")

@@ -29,11 +29,11 @@ from node.hooks.undo.store import KEPT_MS, list_copies
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import Task
-from node.tasks.worker.workspace.output import find_output, list_files, move_files, sizes_since
+from node.tasks.worker.listed_paths import move_files
+from node.tasks.worker.workspace.output import find_output, list_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import not_output, read_state
-from node.tasks.worker.workspace.tree import DROPPED
-from node.tasks.worker.workspace_parts import WORKSPACE
+from node.tasks.worker.workspace_parts import CHANGED, DROPPED, WORKSPACE
 
 DISCARDED = ".out"
 REASONS = {
@@ -41,6 +41,7 @@ REASONS = {
     "returned": "run --artifact, again",
     "fresh": "run --fresh",
     "changed": "the update of a workspace",
+    "replaced": "a sent file that changed on both machines",
     "unusable": "a new checkout for a workspace",
     "killed": "a task that was killed",
     "evicted": "the clean-up of workspaces",
@@ -127,13 +128,22 @@ def output_in(workspace: Path) -> dict[str, Path]:
     """Find the output of a kept or discarded workspace, by its paths in the tree; raises OSError."""
     tree, dropped = workspace / "tree", workspace / DROPPED / "files"
     found = {path: tree / path for path in find_output(tree, not_output(workspace))}
-    return found | {path: dropped / path for path in list_files(dropped, lambda path, name: False)}
+    for top in (workspace / CHANGED, dropped):
+        found |= {path: top / path for path in list_files(top, lambda path, name: False)}
+    return found
+
+
+def drop_changed(workspace: Path) -> None:
+    """Move the sent files that tasks have changed to those that are to be set aside."""
+    if changed := list_files(workspace / CHANGED, lambda path, name: False):
+        move_files(workspace / CHANGED, workspace / DROPPED / "files", changed)
 
 
 def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
     name, _, rest = folder.name.partition(".")
     reason, state, files = rest.partition(".")[0], read_state(folder), folder / DROPPED / "files"
     sent = not_output(folder).union(context.settings.carry)
+    drop_changed(folder)
     if found := find_output(folder / "tree", sent):
         move_files(folder / "tree", files, found)
     found = list_files(files, lambda path, name: False)

@@ -43,7 +43,7 @@ from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_i
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
-from node.tasks.worker.listed_paths import delete_paths, find_states
+from node.tasks.worker.listed_paths import delete_paths, find_states, move_files
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
 from node.tasks.worker.setup_cache import (
     SetupState,
@@ -54,6 +54,7 @@ from node.tasks.worker.setup_cache import (
     restart_setup,
     restore_setup,
     resume_setup,
+    sent_names,
     system_release,
 )
 from node.tasks.worker.uncollected import MARK, is_kept
@@ -62,15 +63,17 @@ from node.tasks.worker.workspace.discard import (
     discard_dropped,
     discard_kept,
     discard_taken,
+    drop_changed,
     place_of,
     save_discarded,
     take_notes,
 )
-from node.tasks.worker.workspace.output import find_output, lost_in_home, move_files, sizes_since
+from node.tasks.worker.workspace.ignored import record_ignored
+from node.tasks.worker.workspace.output import find_output, list_files, lost_in_home, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, read_state
 from node.tasks.worker.workspace.tree import KeptTree
-from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
+from node.tasks.worker.workspace_parts import CHANGED, WORKSPACE, UnusableWorkspace
 
 WORKSPACES_MAX = 32
 """Workspaces that a machine keeps; beyond that, the least recently used one is deleted."""
@@ -134,6 +137,7 @@ class Workspaces:
                 discard_taken(self._context, tree.folder, "unusable")
                 await _empty(tree.folder)
         await save_discarded(self._context)
+        is_new = state is None and not self._place(name).exists()
         if state is None:
             await tree.check_out()
             setup = await restore_setup(self._context, task)
@@ -141,11 +145,14 @@ class Workspaces:
             if await self._take_restored(task, tree, name) and setup is not None:
                 setup = replace(setup, entry=None)  # Files of a workspace must not shape the shared cache.
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
+        if setup is not None and (setup.has_step or not state.is_warm):
+            state.setup_saw = sent_names(task)
         state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
         state.project, state.last_task, state.returned = task.spec.project, task.text_id, _artifacts(task, tree)
         state.start = os.fsdecode(task.spec.folder)
-        if is_behind:
-            state.note += "another task was using the workspace, so this one did not get the latest build output. "
+        if is_behind:  # With the id, this is news each time.
+            state.note += f"another task was using the workspace, so {task.text_id[:12]} did not get its latest files. "
+        await record_ignored(tree, state, self._context.ignored_hashes, is_new=is_new)
         with suppress(FileNotFoundError):
             shutil.copytree(tree.folder / "repo" / "info", tree.repository / "info", dirs_exist_ok=True)
         with suppress(UnusableWorkspace):  # Without a state it is not kept.
@@ -168,6 +175,8 @@ class Workspaces:
         try:
             if has_started(tree.folder):
                 left = await self._find_written(task, tree, state)
+                if (tree.folder / WORKSPACE / CHANGED).exists():
+                    left += await run_sync(_changed_by, task, tree)
                 kept = {*_home_caches(tree), *_AGENTS_OWN}
                 lost = await run_sync(lost_in_home, tree.folder / "home", kept, tree.started_ns())
         except _FAULTS as fault:
@@ -203,6 +212,9 @@ class Workspaces:
         try:
             if not is_kept(folder):
                 discard_taken(self._context, folder, reason)
+            elif (folder / WORKSPACE / CHANGED).exists():
+                drop_changed(folder / WORKSPACE)
+                discard_dropped(self._context, folder, reason)
         except OSError as error:
             self._context.tell_set_aside(f"the output in {folder} cannot be saved, and stays: {error.strerror}")
             with suppress(OSError):
@@ -308,7 +320,9 @@ class Workspaces:
                 self._context, folder, "returned" if was_fetched and patterns == state.returned else "artifact"
             )
         state.is_warm = True
-        return state, await self._resume_setup(task, tree, state)
+        setup = await self._resume_setup(task, tree, state)
+        discard_dropped(self._context, folder, "replaced")
+        return state, setup
 
     async def _take_restored(self, task: Task, tree: KeptTree, name: str) -> bool:
         """Move the output that ``undo`` has put in the place of a discarded workspace into a new checkout, if any."""
@@ -335,7 +349,8 @@ class Workspaces:
             return None
         carried, sent = self._context.settings.carry, await tree.sent_paths()
         key = await run_sync(lambda: cache_key(self._context, task, project, [*sent, *find_states(tree.path, carried)]))
-        if key == state.setup:
+        # A setup may have copied a sent file, which a task without that file must not see.
+        if key == state.setup and set(state.setup_saw).issubset(sent_names(task)):
             again = await resume_setup(
                 self._context, task, project, state.installed, was_written=state.repeats_installs
             )
@@ -390,6 +405,15 @@ def _home_caches(tree: KeptTree) -> set[str]:
     named = (*tree.keep, *(name for installer in INSTALLERS.values() for name in installer.kept))
     caches = {name[2:] for name in named if name.startswith("~/") and name.split("/")[1] not in _AGENTS_OWN}
     return {*caches, *_CACHES}
+
+
+def _changed_by(task: Task, tree: KeptTree) -> list[LeftPath]:
+    """List the sent files that a task's command changed, that stay in its workspace, and that its result lacks."""
+    is_returned, started_ns = matcher(_artifacts(task, tree)), tree.started_ns()
+    changed = list_files(tree.folder / WORKSPACE / CHANGED, lambda path, name: False)
+    # They were moved since, so only the time of their last write tells.
+    sizes = {path: state.st_size for path, state in changed.items() if state.st_mtime_ns > started_ns}
+    return group_files({path: size for path, size in sizes.items() if not is_returned(path)}, folders_of(sizes))
 
 
 def _artifacts(task: Task, tree: KeptTree) -> list[str]:

@@ -8,14 +8,13 @@ from __future__ import annotations
 import os
 import stat
 from collections import defaultdict
-from collections.abc import Callable, Collection, Container, Iterable, Iterator, Sequence
+from collections.abc import Callable, Collection, Container, Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.bare import IDENTITY
-from node.base.git.unpack import FOLDER_MODE
 from node.base.messages.output import LeftPath
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import opened_folder
 from node.base.system.open_at import open_inner
 from node.hooks.undo.build_output import is_tool_file, is_tool_folder
 from node.tasks.state.artifact_patterns import matcher
@@ -131,22 +130,3 @@ def lost_in_home(home: Path, kept: Collection[str], since_ns: int) -> list[LeftP
         or one.path.endswith(_DOWNLOADS)
         or not one.path.startswith((b".", b"Library/", b"go/"))
     ]
-
-
-def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
-    """Move files to the same place below another folder; one that is there already stays."""
-    target.mkdir(mode=0o700, parents=True, exist_ok=True)
-    with opened_folder(source) as here, opened_folder(target) as there:
-        for path in map(os.fsencode, paths):
-            with (
-                inner_place(here, path) as (at, name),
-                inner_place(there, path, make=True, mode=FOLDER_MODE) as (to, _),
-            ):
-                if not os.fstat(at).st_mode & stat.S_IWUSR:
-                    os.fchmod(at, stat.S_IRWXU)
-                if stat.S_ISDIR(os.lstat(name, dir_fd=at).st_mode):
-                    os.chmod(name, stat.S_IRWXU, dir_fd=at)
-                try:
-                    os.lstat(name, dir_fd=to)
-                except FileNotFoundError:
-                    os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)

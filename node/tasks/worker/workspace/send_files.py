@@ -38,7 +38,7 @@ from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.output import find_matches
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
-from node.tasks.worker.workspace_parts import IGNORED_FILES, WORKSPACE
+from node.tasks.worker.workspace_parts import CHANGED, IGNORED_FILES, WORKSPACE
 
 _READ_BYTES = 16 * CHUNK_BYTES_MAX
 
@@ -119,6 +119,7 @@ class FileSender:
             for copy in reversed(list_copies(str(context.undo_dir)))
             if copy.path == str(place / "tree") and copy.at_ms >= (task.started_ms or task.ended_ms or 0)
         ]
+        trees += [(place / CHANGED, set()), (in_use / WORKSPACE / CHANGED, set())]
         return [*trees, (place / "tree", sent_paths(place)), (in_use / "tree", sent_paths(in_use / WORKSPACE))]
 
 

@@ -24,6 +24,7 @@ class WorkspaceState:
         boot: The start of the machine during which it was made.
         tools: Hash of the system and the toolchains that built its files.
         setup: Cache key of the setup that has finished in it, or is about to run; else empty.
+        setup_saw: The paths of ``--with`` that were there when a part of that setup last ran.
         repeats_installs: That setup wrote into the tree, or failed in part.
         installed: Folders of the tree that hold dependencies.
         carried: Setting ``tasks.carry`` at the task's start.
@@ -43,6 +44,7 @@ class WorkspaceState:
     boot: str
     tools: str = ""
     setup: str = ""
+    setup_saw: list[str] = field(default_factory=list)
     repeats_installs: bool = True
     installed: list[str] = field(default_factory=list)
     carried: list[str] = field(default_factory=list)

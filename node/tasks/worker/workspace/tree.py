@@ -27,13 +27,11 @@ from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import FOLDER_MODE, check_out
 from node.base.system.processes import LINUX
 from node.tasks.state.left_output import folders_of, parents
-from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
+from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.workspace import files
-from node.tasks.worker.workspace.output import find_matches, find_output, move_files
-from node.tasks.worker.workspace_parts import READY, WORKSPACE, UnusableWorkspace
+from node.tasks.worker.workspace.output import find_matches, find_output
+from node.tasks.worker.workspace_parts import DROPPED, READY, WORKSPACE, UnusableWorkspace
 
-DROPPED = "dropped"
-"""Folder in it whose ``files`` has the output that was taken out of the tree, until that is set aside."""
 IGNORED_S_MAX = 10.0
 """Longest time in which git reads the ignore rules that a task left; after it, all new files count as output."""
 SECOND_NS = 1_000_000_000
@@ -90,6 +88,12 @@ class KeptTree:
                 stdout_bytes_max=LISTED_BYTES_MAX,
             )
         )
+
+    async def unsent_paths(self) -> list[str]:
+        """List the other files in the tree; a folder without sent files stands for all in it, with a final slash."""
+        args = ["ls-files", "-z", "--others", "--directory"]
+        env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
+        return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""

@@ -1,4 +1,4 @@
-"""The paths that a clone's question offers."""
+"""The packages beside a work tree that a clone's question offers."""
 
 from __future__ import annotations
 
@@ -9,16 +9,13 @@ from pathlib import Path
 import pytest
 
 from node.base.git.command import Git
-from node.base.git.repository import find_repository
-from node.tasks.requester.unsent import OFFERS_MAX, find_offers
+from node.tasks.requester.path_dependencies import find_dependencies
 
 
-async def offers(top: Path, files: dict[str, str | bytes], start: str = "") -> dict[str, tuple[str, int]]:
+async def offers(top: Path, files: dict[str, str | bytes]) -> dict[str, tuple[str, int]]:
     write(top, files)
     git = Git(os.environ, time_limit_s=60, trusted_home=True)
-    repository = await find_repository(git, top)
-    assert repository is not None
-    return {one.path: (one.kind, one.size_bytes) for one in await find_offers(git, repository, start)}
+    return {offer.path: (offer.kind, offer.size_bytes) for offer in await find_dependencies(git, top)}
 
 
 def write(top: Path, files: dict[str, str | bytes]) -> None:
@@ -31,21 +28,6 @@ def write(top: Path, files: dict[str, str | bytes]) -> None:
 def top(tmp_path: Path) -> Path:
     subprocess.run(["git", "init", "-q", tmp_path / "code" / "app"], check=True)
     return tmp_path / "code" / "app"
-
-
-async def test_settings_and_data_are_offered_and_keys_and_build_output_are_not(top: Path) -> None:
-    wanted = [".env", "api/.env.test", "here/.env.local", "data/rows.csv", "db.sqlite3"]
-    others = [".env.production", "old/.env", "node_modules/a/b.csv", "dist/a", ".idea/a", ".claude/a", "main.o"]
-    others += ["deploy/id_rsa", "secrets/a", "py/pyvenv.cfg", "huge/a.bin"]
-    write(top, dict.fromkeys([*wanted, *others, "api/package.json", "here/a", "old/a"], "123"))
-    os.truncate(top / "huge/a.bin", 2 << 30)
-    assert await offers(top, {".gitignore": "\n".join(wanted + others)}, "here") == {
-        ".env": ("env", 3),
-        "api/.env.test": ("env", 3),
-        "here/.env.local": ("env", 3),
-        "data": ("data", 3),
-        "db.sqlite3": ("data", 3),
-    }
 
 
 @pytest.mark.parametrize(
@@ -72,11 +54,3 @@ async def test_a_manifest_gets_only_sibling_packages_offered(top: Path) -> None:
     write(top, {"../papers/tax.pdf": "1", "../keyed/id_rsa": "1"})
     (top.parent / "link").symlink_to("../.ssh")
     assert await offers(top, {"requirements.txt": "\n".join([*folders, "../papers", "../link", "../a\0"])}) == {}
-
-
-async def test_the_offers_stay_within_the_limits_together(top: Path) -> None:
-    write(top, {f"{number:02}.csv": "1" for number in range(20)})
-    for name in ("00.csv", "01.csv"):
-        os.truncate(top / name, 600 << 20)
-    found = await offers(top, {".gitignore": "*.csv"})
-    assert (len(found), "00.csv" in found, "01.csv" in found) == (OFFERS_MAX, True, False)

@@ -1,0 +1,45 @@
+"""The part of a worker's report that lists the ignored files with which a task started in its workspace.
+
+The list goes only from the worker to the requester, which compares it with its own files. So no name or hash of a file
+that was not sent leaves the requester.
+"""
+
+from __future__ import annotations
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Range, Size
+
+GROUPS_MAX = 64
+"""Entries of each list; with more, folders stand for the files in them."""
+GROUP_PATH_BYTES_MAX = 256
+"""Bytes of one path; a folder above stands for a longer one."""
+GROUP_PATHS_BYTES_MAX = 3_000
+"""Bytes of the paths of each list together, so that a report fits into one message."""
+
+
+@dataclass(frozen=True, slots=True)
+class IgnoredGroup:
+    """A file, or with a slash at its end the ignored files below a folder; ``./`` is the top of the tree.
+
+    Attributes:
+        content: Hash of the paths and contents; empty if one of the files was not read.
+    """
+
+    path: Annotated[bytes, Size(1, GROUP_PATH_BYTES_MAX)]
+    files: Annotated[int, Range(1, (1 << 32) - 1)]
+    content: Annotated[bytes, Size(0, 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class IgnoredFiles:
+    """The ignored files of a workspace, without caches, dependencies and build output.
+
+    Attributes:
+        own: Files that were not sent.
+        changed: Sent files that an earlier task has changed or deleted, and that stayed so.
+    """
+
+    own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
+    changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()

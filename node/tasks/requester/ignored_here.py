@@ -1,0 +1,99 @@
+"""Finds the ignored files of a work tree that a task does not get, and chooses those that a question may offer."""
+
+from __future__ import annotations
+
+import os
+from collections import defaultdict
+from collections.abc import Collection
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Literal
+
+from trio.to_thread import run_sync
+
+from node.base.git.command import Git, GitFailed
+from node.base.git.snapshot import LISTED_BYTES_MAX, SUBMODULE_DEPTH_MAX
+from node.base.git.untracked import looks_secret
+from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX
+from node.tasks.state.differences import Files
+from node.tasks.state.ignored_files import Hashes, find_ignored
+from node.tasks.state.left_output import parents
+
+OFFERED_BYTES_MAX = 100_000_000
+"""Size of an ignored file or folder that a question offers; a larger one is named, and needs ``--with``."""
+_SUBMODULE = "160000 "
+
+Kind = Literal["ignored", "secret", "dependency"]
+
+
+@dataclass(frozen=True, slots=True)
+class OfferedPath:
+    """A file or folder that could be sent with ``--with``; its path is relative to the top of the work tree."""
+
+    path: str
+    kind: Kind
+    size_bytes: int
+
+
+async def list_ignored(git: Git, own_git: Git, top: Path, depth: int = 0) -> list[str]:
+    """List the ignored files and folders of a repository and its submodules, without entering such a folder.
+
+    Args:
+        git: Works in that repository.
+        own_git: Works in its submodules.
+        top: Its top.
+        depth: Number of repositories around it.
+
+    Raises:
+        GitFailed, Refused: Git cannot list them.
+    """
+    ignored = await list_files(git, top, "--others", "--exclude-standard", "--ignored", "--directory")
+    if depth == SUBMODULE_DEPTH_MAX or not _has(top, ".gitmodules"):
+        return ignored
+    for entry in await list_files(git, top, "--stage"):
+        path = entry.partition("\t")[2]
+        if entry.startswith(_SUBMODULE) and _has(top / path, ".git"):
+            with suppress(GitFailed):  # A snapshot leaves out a broken submodule too, and says so.
+                ignored += [f"{path}/{inner}" for inner in await list_ignored(own_git, own_git, top / path, depth + 1)]
+    return ignored
+
+
+def _has(folder: Path, name: str) -> bool:
+    return not os.path.islink(folder) and os.path.lexists(folder / name)
+
+
+async def list_files(git: Git, top: Path, *options: str) -> list[str]:
+    """Return the entries that ``git ls-files`` prints with some options."""
+    listed = await git.run(["ls-files", "-z", *options], cwd=top, stdout_bytes_max=LISTED_BYTES_MAX)
+    return os.fsdecode(listed).split("\0")[:-1]
+
+
+async def find_unsent(top: Path, listed: Collection[str], hashes: Hashes, sent: Collection[str]) -> Files:
+    """Describe the listed files that may change a result, but for those at or below the paths of ``--with``."""
+    if not listed or "." in sent:
+        return {}
+    names = set(sent)
+    return await run_sync(find_ignored, top, listed, hashes, lambda path: not names.isdisjoint((path, *parents(path))))
+
+
+def has_secret_name(path: str) -> bool:
+    """Check whether a file, or a folder above it, looks like a secret."""
+    return any(map(looks_secret, (path, *parents(path))))
+
+
+def choose_offers(unsent: Files) -> list[OfferedPath]:
+    """Choose the small files and folders, those nearest to the top first. One that looks secret stands alone."""
+    sizes = defaultdict[str, int](int)
+    for path, file in unsent.items():
+        if path.endswith("/"):  # It was not searched.
+            continue
+        root = file.root.removesuffix("/")
+        is_secret_inside = has_secret_name(path) and not has_secret_name(root)
+        sizes[path if is_secret_inside else root] += file.size_bytes
+    offers = [
+        OfferedPath(path, "secret" if has_secret_name(path) else "ignored", size_bytes)
+        for path, size_bytes in sizes.items()
+        if size_bytes <= OFFERED_BYTES_MAX and len(os.fsencode(path)) <= EXTRA_PATH_BYTES_MAX
+    ]
+    return sorted(offers, key=lambda offer: (offer.path.count("/"), offer.path))

@@ -1,0 +1,233 @@
+"""Chooses and words the notes of a command's run, above all those about ignored files that differ.
+
+Names of unsent files go only to a caller on this machine that asks for them. They are never stored with the task.
+"""
+
+from __future__ import annotations
+
+import os
+import re
+import shlex
+from collections.abc import Iterator, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+from mesh.base.errors import MeshError
+from mesh.base.printable import escaped_exactly
+from node.base.git.repository import find_repository
+from node.base.messages.ignored import IgnoredFiles
+from node.base.operations.call import Call
+from node.base.operations.protocol import NOTE
+from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.told_notes import Told, ToldNotes
+from node.tasks.state.context import TaskContext
+from node.tasks.state.differences import Difference, Files, compare, compare_parts
+from node.tasks.state.task import Task
+
+NAMED_MAX = 12
+"""Paths in one note about ignored files; the others are counted, and ``--json`` lists them."""
+LISTED_MAX = 1_000
+"""Differences in a task's JSON; the others are counted."""
+_ADVISED_MAX = 3
+_WORDS = {
+    "not_sent": "ignored, and not sent to {}",
+    "different": "ignored, and different on {}",
+    "not_compared": "ignored, not compared, and perhaps different on {}",
+    "only_there": "ignored, and only on {}",
+    "changed_there": "as an earlier run left it on {}, until your copy changes",
+}
+_SENTENCE_END = re.compile(r"(?<=\.) ")
+
+
+@dataclass(frozen=True, slots=True)
+class RunNotes:
+    """The notes for one caller.
+
+    With its argument ``compare``, the ignored files are compared. With ``once``, it gets a note of a workspace only if
+    that is new or the task fails. A caller that shows no notes passes neither, so that none counts as told.
+    """
+
+    context: TaskContext
+    memory: ToldNotes
+    call: Call
+
+    def at_start(self, task: Task, unsent: Files | None, notes: Sequence[str]) -> list[str]:
+        """Remember the start of a new task, and return those of its notes that are to be shown."""
+        if task.spec.workspace and task.spec.workspace.is_fresh:
+            self.memory.forget(task)
+        if unsent is not None:
+            self.memory.start_of(task.key).unsent = unsent
+        return [note for note in notes if self.is_due(task, note)]
+
+    def is_due(self, task: Task, note: str) -> bool:
+        """Check whether a note is to be shown now; if not, it is kept for the case that the task fails."""
+        if not self._is_once(task) or not task.spec.workspace or self.memory.of(task).is_new(note):
+            return True
+        self.memory.start_of(task.key).held_back.append(note)
+        return False
+
+    async def while_running(self, task: Task) -> list[str]:
+        """Return the notes about new differences, for a task that may never end."""
+        differences = await self._differences(task, is_known=task.ignored is not None)
+        return list(self._sentences(task, self._told(task).new_differences(differences))) if differences else []
+
+    async def at_end(self, task: Task, shown: Mapping[str, Any]) -> dict[str, Any]:
+        """Add the differences and the last notes to the JSON of a task that has ended."""
+        if not self._compares(task):
+            return dict(shown)
+        differences = await self._differences(task, is_known=task.started_ms is not None)
+        start = self.memory.start_of(task.key)
+        self.memory.end(task.key)
+        is_complete = task.ignored is not None or not task.is_warm
+        result = {**shown, "differences": _differences_json(differences, is_complete=is_complete)}
+        if not self.call.flag("in_words"):
+            return result
+        # The end of a cancelled run of a watch is not printed, so nothing may count as told.
+        told = Told() if task.state == "cancelled" else self._told(task)
+        has_failed = task.state in ("failed", "timed_out")
+        notes = list(start.held_back) if has_failed else []
+        if differences is not None:
+            new = told.new_differences(differences)
+            notes += self._sentences(task, differences if has_failed else new)
+        if not is_complete and (told.is_new("incomplete") or has_failed):
+            notes.append(f"{self._name(task)} runs an older version, so the ignored files there are not compared")
+        if task.spec.workspace:
+            news = _without_told(result, told)
+            if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.
+                result = news
+        return result | {"notes": notes}
+
+    def of_parts(self, tasks: Sequence[Task]) -> str:
+        """Say in which ignored files the parts of a split run differed at their start; empty if that is not new."""
+        started = [task for task in tasks if task.started_ms is not None and self._compares(task)]
+        if len(started) < 2:
+            return ""
+        differing = compare_parts([task.ignored or IgnoredFiles() for task in started])
+        for path in {name for task in started for name in _sent_names(task)}:
+            if not all(path in _sent_names(task) for task in started):
+                differing[path] = tuple(0 if path in _sent_names(task) else None for task in started)
+        # The files of --with are read once for each part.
+        extras = [task.spec.extra_files for task in started if task.spec.extra_files]
+        if len({extra.commit for extra in extras}) > len({extra.paths for extra in extras}):
+            differing["those of --with, which changed meanwhile"] = tuple(range(len(started)))
+        if not differing:
+            return ""
+        named = []
+        for path, versions in differing.items():
+            holders = [self._name(task) for task, version in zip(started, versions, strict=True) if version is not None]
+            where = f" (only on {', '.join(holders)})" if len(holders) < len(started) else ""
+            named.append(escaped_exactly(path) + where)
+        is_new = self._told(started[0]).is_new(tuple(differing.items()))
+        if not is_new and all(task.state == "done" for task in started):
+            return ""
+        return f"the parts did not start from the same ignored files: {_some(named)}"
+
+    def _compares(self, task: Task) -> bool:
+        # An agent that may read a person's task need not be allowed to list that work tree.
+        is_own = self.call.agent is None or bool(task.agent_caller)
+        return self.call.flag("compare") and is_own and task.spec.agent is None and task.spec.step is None
+
+    def _is_once(self, task: Task) -> bool:
+        return self.call.flag("once") and task.spec.agent is None
+
+    def _told(self, task: Task) -> Told:
+        return self.memory.of(task) if self._is_once(task) else Told()
+
+    def _name(self, task: Task) -> str:
+        worker = self.context.directory.member(task.worker)
+        return task.spec.cluster or (worker.name if worker else "that machine")
+
+    async def _differences(self, task: Task, *, is_known: bool) -> list[Difference] | None:
+        """Compare the two ends of a task as they were at its start; None if it has no files, or never started."""
+        if not (is_known and task.origin and self._compares(task)):
+            return None
+        unsent = self.memory.start_of(task.key).unsent
+        if unsent is None:  # It is a retry, or this node was restarted.
+            unsent = await self._unsent_now(task)
+        return None if unsent is None else compare(unsent, task.ignored or IgnoredFiles())
+
+    async def _unsent_now(self, task: Task) -> Files | None:
+        git, top = self.context.own_git, Path(os.fsdecode(task.origin))
+        with suppress(MeshError, OSError):  # The task's own result must reach the person all the same.
+            repository = await find_repository(git, top)
+            if repository is not None and repository.top == top:
+                listed = await list_ignored(git, git, top)
+                return await find_unsent(top, listed, self.context.ignored_hashes, _sent_names(task))
+        return None
+
+    def _sentences(self, task: Task, differences: Sequence[Difference]) -> Iterator[str]:
+        # Nobody is advised to give files to another person's machine, or to code that is not trusted.
+        may_advise = self.context.is_mine(task.worker) and not (task.spec.access.isolated or task.spec.cluster)
+        for kind, words in _WORDS.items():
+            of_kind = [difference for difference in differences if difference.kind == kind]
+            if not of_kind:
+                continue
+            sentence = f"{words.format(self._name(task))}: {_some([_named(difference) for difference in of_kind])}"
+            if kind in ("only_there", "changed_there"):
+                sentence += "; --fresh starts anew"
+            elif may_advise and self.call.agent is None:
+                sentence += f"; to send yours, add {_with_options(task, of_kind)}"
+            yield sentence
+
+
+def _without_told(task: Mapping[str, Any], told: Told) -> dict[str, Any]:
+    """Leave out of a task's JSON the worker's notes that were told before. Sizes and ids are no news."""
+    news = dict(task)
+    detail, _, remarks = str(task["detail"] or "").partition(NOTE)
+    # All versions join their remarks into one field, as whole sentences.
+    if new := [sentence for sentence in _SENTENCE_END.split(remarks) if sentence and told.is_new(sentence)]:
+        detail += NOTE + " ".join(new)
+    news["detail"] = detail.strip() or None
+    for field in ("left", "lost_in_home"):
+        if task[field] and not _has_new_path(field, task[field], told):
+            news[field] = None
+    # Other copies may be the only ones, so each is named.
+    news["output_set_aside"] = [
+        copy for copy in task["output_set_aside"] if copy["reason"] != "returned" or _has_new_path("copy", copy, told)
+    ]
+    return news
+
+
+def _has_new_path(kind: str, listed: Mapping[str, Any], told: Told) -> bool:
+    new = [row for row in listed.get("paths") or [{"path": ""}] if told.is_new((kind, row["path"]))]
+    return bool(new)
+
+
+def _sent_names(task: Task) -> list[str]:
+    extra = task.spec.extra_files
+    return [name for name in extra.names if not (name == "." and extra.is_plain_folder)] if extra else []
+
+
+def _named(difference: Difference) -> str:
+    path = escaped_exactly(difference.path)
+    return f"{path} ({difference.files:,} files)" if difference.files > 1 else path
+
+
+def _some(names: Sequence[str]) -> str:
+    named = ", ".join(names[:NAMED_MAX])
+    return f"{named} and {len(names) - NAMED_MAX} more (--json lists them)" if len(names) > NAMED_MAX else named
+
+
+def _with_options(task: Task, differences: Sequence[Difference]) -> str:
+    if len(differences) > _ADVISED_MAX:
+        return "--with PATH"
+    start = "/" + os.fsdecode(task.spec.folder)
+    paths = [os.path.relpath("/" + difference.path.replace("\0", ""), start) for difference in differences]
+    typed = [f"./{path}" if path.startswith("-") else path for path in paths]
+    return " ".join(f"--with {escaped_exactly(shlex.quote(path))}" for path in typed)
+
+
+def _differences_json(differences: Sequence[Difference] | None, *, is_complete: bool) -> dict[str, object] | None:
+    if differences is None:
+        return None
+    rows = [
+        {
+            "path": os.fsencode(difference.path).decode(errors="replace"),
+            "kind": difference.kind,
+            "files": difference.files,
+        }
+        for difference in differences[:LISTED_MAX]
+    ]
+    return {"paths": rows, "more": len(differences) - len(rows), "complete": is_complete}

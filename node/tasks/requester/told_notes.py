@@ -1,0 +1,93 @@
+"""Remembers the notes that a workspace's user has seen, so that each comes once, and again when it changes.
+
+The memory is not stored: after a restart of the node, or beyond a limit, a note comes once more.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Hashable, Iterable
+from dataclasses import dataclass, field
+
+from node.tasks.state.differences import Difference, Files
+from node.tasks.state.task import Key, Task
+
+WORKSPACES_MAX = 64
+NOTES_MAX = 512
+"""Notes of one workspace that are remembered."""
+STARTS_MAX = 32
+"""Tasks whose start is remembered until somebody follows them to their end."""
+
+
+@dataclass(slots=True)
+class Told:
+    """What the user of one workspace was told."""
+
+    _notes: set[int] = field(default_factory=set)
+    _differences: set[int] = field(default_factory=set)
+
+    def is_new(self, note: Hashable) -> bool:
+        """Check whether a note was not told yet; from now on it counts as told."""
+        if hash(note) in self._notes:
+            return False
+        if len(self._notes) >= NOTES_MAX:
+            self._notes.clear()
+        self._notes.add(hash(note))
+        return True
+
+    def new_differences(self, present: Iterable[Difference]) -> list[Difference]:
+        """Return the differences that the last run did not have. One that went away and came back is new."""
+        by_hash = {hash((difference.kind, difference.path, difference.stamp)): difference for difference in present}
+        new = [difference for hashed, difference in by_hash.items() if hashed not in self._differences]
+        self._differences = set(by_hash)
+        return new
+
+
+@dataclass(slots=True)
+class Start:
+    """What was known here when a task was submitted.
+
+    Attributes:
+        unsent: The ignored files that it did not get; None if they were not listed.
+        held_back: Its notes that were told before, and come again if it fails.
+    """
+
+    unsent: Files | None = None
+    held_back: list[str] = field(default_factory=list)
+
+
+class ToldNotes:
+    """The notes of all workspaces that this machine's commands use."""
+
+    def __init__(self) -> None:
+        self._told: dict[Hashable, Told] = {}
+        self._starts: dict[Key, Start] = {}
+
+    def of(self, task: Task) -> Told:
+        """Return what was told about a task's workspace; without one, about its work tree on that worker."""
+        place = _place(task)
+        told = self._told.pop(place, Told())
+        self._told[place] = told  # The last one is the latest.
+        if len(self._told) > WORKSPACES_MAX:
+            del self._told[next(iter(self._told))]
+        return told
+
+    def forget(self, task: Task) -> None:
+        """Begin anew, for a task that replaces its workspace."""
+        self._told.pop(_place(task), None)
+
+    def start_of(self, key: Key) -> Start:
+        """Return the record of a task's start, which is empty at first."""
+        start = self._starts.setdefault(key, Start())
+        if len(self._starts) > STARTS_MAX:
+            del self._starts[next(iter(self._starts))]
+        return start
+
+    def end(self, key: Key) -> None:
+        """Drop the record of a task's start."""
+        self._starts.pop(key, None)
+
+
+def _place(task: Task) -> Hashable:
+    spec = task.spec
+    workspace = spec.workspace.name if spec.workspace else None
+    return task.origin, task.worker, spec.cluster, workspace, task.agent_caller, spec.access.as_me, spec.access.isolated

@@ -1,0 +1,288 @@
+"""Ignored files are sent by consent or named: a run has the result of the same steps in place, or names the cause."""
+
+from __future__ import annotations
+
+import json
+import os
+import random
+import re
+import shutil
+import subprocess
+from collections.abc import Iterator, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from node.tasks.requester.clone_question import OFFERS_MAX
+from node.tasks.state.ignored_files import FOLDER_FILES_MAX, HASHED_BYTES_MAX
+from tests.effort import soak_only
+from tests.fakes.trees import write
+from tests.features.fleet import open_network
+from tests.process.nodes import Node, Ran, git, repository, until
+from tests.process.prompts import verb
+
+
+@dataclass
+class Fleet:
+    laptop: Node
+    mini: Node
+    tower: Node
+
+    def project(self, name: str, ignored: Mapping[str, str], patterns: str = "") -> Path:
+        top = repository(self.laptop, name)
+        write(top, {".gitignore": "\n".join([*ignored, *patterns.split()]), "src/app.py": "", **ignored})
+        git(self.laptop, top, "add", "-A")
+        git(self.laptop, top, "commit", "-qm", "files")
+        return top
+
+    def sh(self, top: Path, script: str = "true", options: str = "", code: int = 0, on: str = "mini") -> Ran:
+        return self.laptop.run("run", on, "--warm", *options.split(), "--", "sh", "-c", script, cwd=top, code=code)
+
+    def call(self, operation: str, top: Path, **args: object):
+        return verb(self.laptop, operation, cwd=str(top), **args)
+
+    def differences(self, top: Path) -> dict[str, str]:
+        task = self.laptop.lines("run", "mini", "--warm", "--", "true", cwd=top)[-1]
+        return {row["path"]: row["kind"] for row in task["differences"]["paths"]}
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_network(tmp_path_factory.mktemp("ignored")) as network:
+        yield Fleet(*network.mesh("laptop", "mini", "tower"))
+
+
+def test_a_difference_is_named_once_and_again_when_it_changes_or_the_run_fails(fleet: Fleet):
+    output = ["node_modules/a/b.js", "dist/app.js", "src/app.o", "py/pyvenv.cfg", ".idea/a.xml", "src/.app.py.swp"]
+    top = fleet.project("once", dict.fromkeys(["src/local_settings.py", *output], "1"), "uv.lock")
+    unsent = "ignored, and not sent to mini: src/local_settings.py; to send yours, add --with local_settings.py\n"
+    assert fleet.sh(top / "src").err == unsent
+    assert fleet.sh(top).err == ""
+    assert fleet.sh(top / "src", "false", code=1).err.startswith(unsent)
+    write(top, {"src/local_settings.py": "2"})
+    assert fleet.sh(top / "src", options="-q").err == ""
+    assert fleet.differences(top) == {"src/local_settings.py": "not_sent"}
+    assert fleet.sh(top / "src").err == unsent, "what nobody was shown does not count as told"
+    (top / "src/local_settings.py").unlink()
+
+    assert fleet.sh(top, "echo 10 >uv.lock").err.startswith("left on mini: uv.lock")
+    assert fleet.sh(top, "echo 11 >uv.lock").err == "ignored, and only on mini: uv.lock; --fresh starts anew\n"
+    assert fleet.sh(top, "echo 10 >uv.lock").err == ""
+    write(top, {"uv.lock": "9\n"})
+    assert fleet.sh(top).err == "ignored, and different on mini: uv.lock; to send yours, add --with uv.lock\n"
+    write(top, {"uv.lock": "10\n"})
+    assert (fleet.sh(top).err, fleet.differences(top)) == ("", {})
+
+
+def test_names_and_hashes_of_unsent_files_stay_here(fleet: Fleet):
+    top = fleet.project("private", {}, "*.local")
+    write(top, {"plan-for-june.local": "sell"})
+    task = fleet.sh(top, options="-d").out.strip()
+    assert "plan-for-june.local" in fleet.laptop.run("wait", task).err
+    assert "plan-for-june" not in json.dumps(fleet.laptop.ask("show", task))
+    for node in (fleet.laptop, fleet.mini):
+        assert b"plan-for-june" not in node.bytes_at_rest()
+
+
+def test_what_is_too_large_to_compare_or_to_list_is_still_named(fleet: Fleet):
+    top = fleet.project("large", {"model.bin": "", "sub/.git/HEAD": ""}, "many *_pb2.py sub")
+    os.truncate(top / "model.bin", HASHED_BYTES_MAX + 1)
+    write(top, {f"many/{number}": "" for number in range(FOLDER_FILES_MAX + 1)})
+    generate = "for n in $(seq 200); do echo $n >src/m${n}_pb2.py; done"
+    subprocess.run(["sh", "-c", generate], cwd=top, check=True)
+    first = fleet.sh(top, f"{generate}; echo >model.bin; mkdir many; touch many/0")
+    assert "many/, model.bin, sub/, src/m100_pb2.py" in first.err
+    assert "and 191 more" in first.err
+    unread = {"model.bin": "not_compared", "many/": "not_compared", "sub/": "not_sent"}
+    assert fleet.differences(top) == unread
+    write(top, {"src/m77_pb2.py": "78\n"})
+    assert fleet.differences(top) == unread | {"src/": "different"}
+
+
+def test_ignored_files_of_a_submodule_are_named(fleet: Fleet):
+    library, top = fleet.project("library", {"local.cfg": ""}), fleet.project("outer", {})
+    git(fleet.laptop, top, "-c", "protocol.file.allow=always", "submodule", "add", "-q", str(library), "lib")
+    write(top, {"lib/local.cfg": "1"})
+    assert fleet.differences(top) == {"lib/local.cfg": "not_sent"}
+
+
+def test_small_files_are_offered_by_one_rule_and_secrets_apart(fleet: Fleet):
+    files = ["hc/local_settings.py", "uv.lock", "data/rows.csv", "data/id_rsa", ".env", "secrets/a", "dist/a", "huge/a"]
+    top = fleet.project("offers", dict.fromkeys([*files, ".claude/settings.local.json"], "123"), "link *.txt2")
+    os.truncate(top / "huge/a", 2 << 30)
+    (top / "link").symlink_to(fleet.laptop.user / ".gitconfig")
+
+    def offers() -> dict[str, str]:
+        return {offer["path"]: offer["kind"] for offer in fleet.call("run.offers", top, later=True)["paths"]}
+
+    secret, plain = [".env", "secrets", "data/id_rsa"], ["hc", "uv.lock", "data"]
+    assert offers() == dict.fromkeys(secret, "secret") | dict.fromkeys(plain, "ignored")
+    fleet.call("run.answer", top, send=["data"])
+    assert offers() == {}
+    ran = fleet.sh(top, "ls data")
+    assert (ran.out, "only if --with names them: data/id_rsa" in ran.err) == ("rows.csv\n", True)
+    assert fleet.sh(top, "ls data", "--with data").out == "id_rsa\nrows.csv\n"
+    assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
+    write(top, {f"{number}.txt2": "" for number in range(20)})
+    assert len(offers()) == OFFERS_MAX
+    fleet.call("run.answer", top)
+    assert offers() == {}, "the rest is named, and does not come as further questions"
+
+
+def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fleet):
+    top = fleet.project("database", {"shop.db": "home\n"})
+    fleet.call("run.answer", top, send=["shop.db"])
+    step = "echo step >>shop.db; cat shop.db"
+    assert fleet.sh(top, step).err.startswith("left on mini: shop.db")
+    second = fleet.sh(top, step)
+    assert (second.out, "as an earlier run left it on mini" in second.err) == ("home\nstep\nstep\n", True)
+    assert fleet.sh(top, step)[1:] == ("home\nstep\nstep\nstep\n", "")
+
+    write(top, {"shop.db": "new\n"})
+    both = fleet.sh(top, step)
+    assert both.out == "new\nstep\n"
+    assert re.search("saved for undo on mini, since a run changed it there.*: shop.db", both.err)
+    saved = [path.read_text() for path in fleet.mini.home.glob("undo/**/shop.db")]
+    assert saved == ["home\nstep\nstep\nstep\n"]
+
+    fleet.laptop.run("apply", fleet.laptop.ask("task", "list")[0]["task"], "--artifact", "shop.db", "--yes", cwd=top)
+    assert fleet.sh(top, "cat shop.db; rm shop.db")[1:] == ("new\nstep\n", "")
+    fleet.sh(top, "test ! -e shop.db && echo anew >shop.db")
+    fresh = fleet.sh(top, "cat shop.db", "--fresh")
+    assert (fresh.out, "because of --fresh: shop.db" in fresh.err) == ("new\nstep\n", True)
+
+    for _ in range(2):
+        typed = fleet.sh(top, step, "--with shop.db")
+        assert (typed.out, "are reset: shop.db" in typed.err) == ("new\nstep\nstep\n", True)
+
+
+def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
+    top = fleet.project("split", {}, "gen.py")
+
+    def split() -> str:
+        return fleet.sh(top, ": $HIVEMESH_SHARD", "--split", on="mini,tower").err
+
+    assert "ignored" not in split()
+    fleet.sh(top, "echo 1 >gen.py")
+    assert "did not start from the same ignored files: gen.py (only on mini)\n" in split()
+    fleet.sh(top, "echo 2 >gen.py", on="tower")
+    assert "did not start from the same ignored files: gen.py\n" in split()
+    assert "ignored" not in split()
+
+
+def test_a_watch_names_the_differences_while_its_command_runs(fleet: Fleet):
+    top = fleet.project("watch", {"local.cfg": ""})
+    watch = fleet.laptop.begin("run", "mini", "--watch", "--", "sleep", "600", cwd=top)
+    try:
+        assert watch.stderr is not None
+        assert b"not sent to mini: local.cfg" in watch.stderr.readline()
+    finally:
+        watch.terminate()
+        watch.communicate()
+    until("its task has ended", lambda: fleet.laptop.ask("task", "list")[0]["state"] == "cancelled")
+
+
+def test_other_notes_come_once_for_a_workspace_and_again_after_a_failure(fleet: Fleet):
+    top = fleet.project("notes", {}, "out")
+    git(fleet.laptop, top, "init", "-q", "inner")
+    write(top, {"inner/a": ""})
+    notes = ("repositories inside this one", "files were deleted", "left on mini")
+
+    def told(script: str, options: str = "", code: int = 0) -> list[str]:
+        write(top, {"src/app.py": ""})
+        fleet.sh(top, options="-q")
+        (top / "src/app.py").unlink()
+        ran = fleet.sh(top, f"mkdir -p out; echo >>out/a; {script}", options, code)
+        return [note for note in notes if note in ran.err]
+
+    assert told("true") == list(notes)
+    assert told("true") == []
+    assert told("false", code=1) == list(notes)
+    assert told("true", "-v") == list(notes)
+
+
+AGREED = ("shop.db", "fixtures/a.json", "fixtures/deep/b.json")
+UNSENT = ("src/local_settings.py", "uv.lock", "docs/local.cfg", "gen/a.py", "gen/b.py", "gen/deep/c.py")
+SOURCES = ("src/app.py", "src/run.sh", "docs/read me")
+LINKS, TARGETS = ("current", "samples"), ("src/app.py", "shop.db", "../outside", "nowhere")
+EMPTY = ("slots/a", "slots/b/inner", "src/slots")
+_SHOW = """find . -path ./.git -prune -o -path ./build -prune -o ! -type d -print | while read -r path; do
+    echo "${path#./}|$(ls -ldL "$path" | cut -c 1-10) $(readlink "$path") $(cksum <"$path")"
+done 2>/dev/null
+find . -type d -path '*/slots*' | while read -r path; do echo "${path#./}|$(ls -ld "$path" | cut -c 1-10)"; done
+"""
+
+
+def _edit(top: Path, chance: random.Random) -> tuple[str, str]:
+    """Return a path of the work tree, and a command by which its user changes that."""
+    path = chance.choice((*AGREED, *UNSENT, *SOURCES, *EMPTY) * 2 + LINKS)
+    if path in LINKS:
+        return path, f"ln -sfn {chance.choice(TARGETS)} {path}"
+    if path in EMPTY:
+        return path, f"rmdir {path}" if (top / path).exists() else f"mkdir -p {path}"
+    if (top / path).exists() and chance.random() < 0.3:
+        return path, f"rm -f '{path}'"
+    content, mode = chance.randrange(10**8, 10**9), chance.choice(("644", "755"))
+    return path, f"mkdir -p ./{os.path.dirname(path)}; echo {content} >'{path}'; chmod {mode} '{path}'"
+
+
+def _step(chance: random.Random) -> str:
+    """Return a command that migrates, generates, deletes or builds."""
+    agreed, unsent, source = chance.choice(AGREED), chance.choice(UNSENT), chance.choice(UNSENT + SOURCES)
+    return chance.choice(
+        [
+            f"mkdir -p $(dirname {agreed}); echo migrated >>{agreed}",
+            f"mkdir -p $(dirname {agreed}); echo migrated >>{agreed}",
+            f"made=$(cksum 2>/dev/null <'{source}'); mkdir -p $(dirname {unsent}); echo $made >{unsent}",
+            f"rm -f {chance.choice((agreed, unsent))}",
+            "mkdir -p build; date >build/app",
+        ]
+    )
+
+
+def _names_in(notes: str) -> set[str]:
+    lists = re.findall(r"(?m)^(?:ignored, |these links )[^:]*: ([^;\n]*)", notes)
+    return {re.sub(r" (\(|->).*", "", name) for listed in lists for name in listed.split(", ")}
+
+
+def _covers(name: str, path: str) -> bool:
+    return name == path or (name.endswith("/") and path.startswith(name))
+
+
+@pytest.mark.parametrize("seed", [1, 2, *soak_only(*range(3, 30))])
+def test_each_step_sees_the_files_of_the_same_steps_in_place_or_has_named_them(fleet: Fleet, tmp_path: Path, seed: int):
+    chance = random.Random(seed)
+    top = fleet.project(f"steps-{seed}", dict.fromkeys(AGREED, "0"), f"fixtures gen build {' '.join(UNSENT)}")
+    fleet.call("run.answer", top, send=["shop.db", "fixtures"])
+    twin = shutil.copytree(top, tmp_path / "twin")
+    for work_tree in (top, twin):
+        write(work_tree.parent, {"outside": "beside the tree"})
+
+    def in_place(folder: Path, script: str) -> str:
+        return subprocess.check_output(["sh", "-c", script], cwd=folder, text=True, umask=0o022)
+
+    for work_tree in (top, twin):  # The nodes have set the umask of this process.
+        in_place(work_tree, "chmod -R go+rX .")
+    named: set[str] = set()
+    history = []
+    for _ in range(12):
+        for _ in range(chance.randrange(5)):
+            path, edit = _edit(top, chance)
+            in_place(top, edit)
+            in_place(twin, edit)
+            history.append(edit)
+            if path in UNSENT:  # An earlier note does not count for the new content.
+                named.discard(path)
+        step = _step(chance)
+        history.append(step)
+        ran = fleet.sh(top, _SHOW + step)
+        if "a new checkout, since a symbolic link changed" in ran.err:  # So the steps in place begin anew too.
+            shutil.rmtree(twin)
+            shutil.copytree(top, twin, symlinks=True)
+        expected = in_place(twin, _SHOW + step)
+        named |= {path for name in _names_in(ran.err) for path in (*UNSENT, *LINKS) if _covers(name, path)}
+        for line in set(expected.splitlines()) ^ set(ran.out.splitlines()):
+            path = line.partition("|")[0]
+            assert path in UNSENT or "../outside" in line, f"{line} after {history}: {ran.out}{ran.err}"
+            assert path in named, f"{line} after {history}: {ran.err}"
