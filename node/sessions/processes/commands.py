@@ -27,6 +27,8 @@ from node.sessions.transcripts.store import Key
 
 TICK_MS = 10
 """Precision of a process's start time."""
+CLOCK_MS = 2_000
+"""Error of a start time that is tolerated for a process with a call's words, as after a correction of the clock."""
 SANDBOXES = ("bwrap", "sandbox-exec")
 """Programs below which agents run a command."""
 _SHELL_TOOLS = frozenset({"bash", "shell", "shell_command", "exec_command", "run_shell_command"})
@@ -133,8 +135,11 @@ def find_commands(table: ProcessTable, session: SessionCalls) -> list[Command]:
 def find_detached(table: ProcessTable, session: SessionCalls) -> list[str]:
     """Name the commands that have left the agent's process, as with ``nohup``, if a variable shows them; blocks."""
     part = sessions_of(session.agent)
-    below_agent = set(_family(table, session.process.pid))
     parent_of = parents()
+    # From the same reading, or a process that a command starts meanwhile would count as detached.
+    below_agent = {session.process.pid}
+    while children := {pid for pid, parent in parent_of.items() if parent in below_agent} - below_agent:
+        below_agent |= children
     others = parent_of.keys() - below_agent
     marked = {pid for pid in others if part.has_started(table, pid, session.threads, session.process.pid)}
     tops = sorted(pid for pid in marked if parent_of[pid] not in marked)
@@ -208,8 +213,8 @@ def _is_command(table: ProcessTable, part: SessionsPart, session: SessionCalls, 
     return any(_is_alike(call, child) for call in calls)
 
 
-def _may_have_started(call: HookCall, child: _Child) -> bool:
-    if child.started_ms + TICK_MS < call.at_ms:
+def _may_have_started(call: HookCall, child: _Child, tolerance_ms: int = TICK_MS) -> bool:
+    if child.started_ms + tolerance_ms < call.at_ms:
         return False
     # A Yes in the agent's dialog fires no hook, so a call that seems to wait may run.
     return call.asked_ms is None or _is_alike(call, child)
@@ -224,12 +229,12 @@ def _is_alike(call: HookCall, child: _Child) -> bool:
 def _assign_calls(children: Sequence[_Child], calls: Sequence[HookCall]) -> dict[_Child, HookCall]:
     """Give each call one child: the first that has its words, else the first that began after it."""
     call_of: dict[_Child, HookCall] = {}
-    for needs_words in (True, False):
+    for needs_words, tolerance_ms in ((True, TICK_MS), (True, CLOCK_MS), (False, TICK_MS)):
         for call in calls:
             if call in call_of.values():
                 continue
             for child in children:
-                is_candidate = child not in call_of and _may_have_started(call, child)
+                is_candidate = child not in call_of and _may_have_started(call, child, tolerance_ms)
                 if is_candidate and (_is_alike(call, child) or not needs_words):
                     call_of[child] = call
                     break
