@@ -42,6 +42,8 @@ STOPS = ("pause", "now", "limit")
 FURTHER_CALLS = 10
 QUIET_S = 1.5
 """Seconds in which a session that stands still must send no request, and an ended command write no line."""
+CALL_END_S = 180
+"""Seconds that an agent has to end its call; opencode 1 waits for a killed command until its timeout of two minutes."""
 LOOP = "until [ -e enough ]; do echo working >> lines; sleep 0.1; done; echo finished >> lines\n"
 
 
@@ -180,7 +182,7 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
             for number in range(FURTHER_CALLS):
                 run.release(number)
             way_on = "raises the limit" if how == "limit" else "hivemesh session resume"
-            run.window.until("its window names the way on", lambda: run.shows(way_on))
+            run.window.until("its window names the way on", lambda: run.shows(way_on), CALL_END_S)
             run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
             time.sleep(QUIET_S)
             assert run.requests() - before <= requests_max
