@@ -24,7 +24,10 @@ _HEADS = (
     Column("FROM", 1),
     Column("UNTIL", 2),
 )
-_CONSENTS = {"say": "answer questions and write to agents", "manage": "end commands, cancel tasks and resume stopped work"}
+_CONSENTS = {
+    "say": "answer questions and write to agents",
+    "manage": "end commands, cancel tasks and resume stopped work",
+}
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
