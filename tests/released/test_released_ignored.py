@@ -29,5 +29,5 @@ def test_a_sent_file_is_reset_as_released_and_the_run_says_so(tmp_path: Path):
             assert "changes to files of --with do not come back" in second.err
             if requester is new:
                 assert "not sent to old: local.cfg" in first.err
-                assert "old runs an older version, so the ignored files there are not compared" in first.err
+                assert "ignored files on old are not compared; it may run an older version" in first.err
                 assert "ignored" not in second.err

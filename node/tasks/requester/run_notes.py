@@ -92,7 +92,7 @@ class RunNotes:
             new = told.new_differences(differences)
             notes += self._sentences(task, differences if has_failed else new)
         if not is_complete and (told.is_new("incomplete") or has_failed):
-            notes.append(f"{self._name(task)} runs an older version, so the ignored files there are not compared")
+            notes.append(f"ignored files on {self._name(task)} are not compared; it may run an older version")
         if task.spec.workspace:
             news = _without_told(result, told)
             if task.state == "done" and task.is_warm:  # The cause of a new checkout is news each time.

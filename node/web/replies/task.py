@@ -70,7 +70,7 @@ class Differences(TypedDict):
 
     paths: Annotated[list[Difference], "The differences, those nearest to the project root first."]
     more: Annotated[int, "The number of other differences."]
-    complete: Annotated[bool, "False if the worker's version does not list the files of its workspace."]
+    complete: Annotated[bool, "False if the worker did not list the files of its workspace, as 0.4.0 does not."]
 
 
 class SavedOutput(TypedDict):

@@ -27,14 +27,16 @@ _LIST_BYTES_MAX = 16 << 10
 
 async def record_ignored(tree: KeptTree, state: WorkspaceState, hashes: Hashes, *, is_new: bool) -> None:
     """List the files of a tree that is ready for its task; ``is_new`` if nothing in it is from earlier tasks."""
+    (tree.folder / _LIST).unlink(missing_ok=True)
     listed = [] if is_new else await tree.unsent_paths()
+    if listed is None:  # The requester says that nothing was compared.
+        return
     carried = set(state.carried)
     if carried:
         carried.difference_update(await tree.sent_paths())
     ignored = IgnoredFiles()
     if listed or carried:
         ignored = await run_sync(_describe, tree, listed, state.installed, carried, hashes)
-    (tree.folder / _LIST).unlink(missing_ok=True)  # Ext4 writes an overwritten file to disk at once.
     (tree.folder / _LIST).write_bytes(encode(ignored))
 
 
@@ -55,7 +57,7 @@ def _describe(
 
 
 def read_ignored(folder: Path) -> IgnoredFiles | None:
-    """Return that list from a task's folder; None if the task has no workspace."""
+    """Return that list from a task's folder; None if there is none."""
     with suppress(OSError, Malformed):
         return decode_untrusted(IgnoredFiles, (folder / _LIST).read_bytes(), bytes_max=_LIST_BYTES_MAX)
     return None

@@ -89,11 +89,14 @@ class KeptTree:
             )
         )
 
-    async def unsent_paths(self) -> list[str]:
-        """List the other files in the tree; a folder without sent files stands for all in it, with a final slash."""
+    async def unsent_paths(self) -> list[str] | None:
+        """List the other files in the tree, and as ``NAME/`` the folders without sent files; None if git cannot."""
         args = ["ls-files", "-z", "--others", "--directory"]
         env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
-        return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
+        # Git opens HEAD in a folder that looks like a repository, and a task may have left a pipe there.
+        with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):
+            return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
+        return None
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
