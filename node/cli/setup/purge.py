@@ -34,10 +34,11 @@ def purge(console: Console, plugins: list[Plugin]) -> dict[str, object]:
         )
     if not console.ask("Delete all of this?"):
         raise Refused("nothing was deleted", reason="declined")
-    for plugin in plugins:
-        plugin.remove()
+    # The node first, or it could mend a plugin that is half removed.
     if lock_holder(home) is not None:
         stop_node(home)
+    for plugin in plugins:
+        plugin.remove()
     if service.file.exists():
         service.remove()
     places: list[str] = []

@@ -371,7 +371,8 @@ def test_a_node_that_comes_back_is_followed_on_where_the_output_stood(tmp_path):
     with FakeDaemon(home, {"logs": rest}) as again:
         assert running.communicate(timeout=20)[0] == b"two\n"
     assert running.returncode == 9
-    assert again.asked == [("logs", {"task": "aaaabbbbcccc", "since": 4, "follow": True})]
+    notes = {"compare": True, "in_words": True, "once": True}
+    assert again.asked == [("logs", {"task": "aaaabbbbcccc", "since": 4, "follow": True, **notes})]
 
 
 def test_a_machine_that_falls_silent_is_named_once_and_again_when_it_is_back(tmp_path):
