@@ -148,7 +148,8 @@ def _ask_for_secrets(offers: list[Any], console: Console) -> list[str]:
     for offer in offers:
         if offer["kind"] != "secret":
             continue
-        console.warn(f"{_described(offer)} looks like a secret, which tasks could read.", quotes=True)
+        console.warn("This looks like a secret, which tasks could read:")
+        _print_offers([offer], console)
         if console.ask("Send it to your own machines from now on?"):
             agreed.append(offer["path"])
     return agreed

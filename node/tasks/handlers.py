@@ -310,7 +310,9 @@ class TaskHandlers:
             return shown
         from node.tasks.requester.unsent_hints import unsent_hint
 
-        hint = await unsent_hint(self.tasks.context, task, with_tip=call.flag("live"))
+        differences = shown.get("differences")
+        has_likelier_cause = bool(differences and differences["paths"])
+        hint = await unsent_hint(self.tasks.context, task, with_tip=call.flag("live") and not has_likelier_cause)
         return shown | {"hint": hint or None}
 
     async def _tell_terms(self, call: Call, task: Task) -> None:

@@ -30,6 +30,10 @@ REMEMBERED_MAX = 100_000
 
 _SECRET_WORD = re.compile(r"(?i)(.*[-_.])?(secrets?|credentials?|passwords?|passwd|api[-_]?keys?|tokens?)([-_.].*)?")
 _SOURCE_FILE = re.compile(r"(?i).*\.(py|go|rs|ts|tsx|js|jsx|java|c|h|cc|cpp|md|rst|css|html)")
+_WEB_FILE = re.compile(r"(?i).*\.((css|js|mjs)(\.map)?|svg|png|jpe?g|gif|webp|avif|ico)(\.(gz|br|zst))?")
+_SCRIPT_OF_SECRETS = re.compile(
+    r"(?i)(.*[-_.])?(secrets?|credentials?|passwords|api[-_]?keys?)(\..*)?\.(m?js|ts|py)(\.map)?(\.(gz|br|zst))?"
+)
 
 FindReceived = Callable[[Collection[str]], Awaitable[set[str]]]
 """Returns those of some paths whose present content the receiver has got before."""
@@ -77,7 +81,18 @@ def looks_secret(path: str) -> bool:
     if is_home_secret(path):
         return True
     name = path.rpartition("/")[2]
-    return not _SOURCE_FILE.fullmatch(name) and (is_secret_name(name) or bool(_SECRET_WORD.fullmatch(name)))
+    if _SOURCE_FILE.fullmatch(name):
+        return False
+    if is_secret_name(name):
+        return True
+    if _WEB_FILE.fullmatch(name):
+        return is_script_of_secrets(name)
+    return bool(_SECRET_WORD.fullmatch(name))
+
+
+def is_script_of_secrets(name: str) -> bool:
+    """Return whether a script is named for the secrets in it, as ``secrets.js`` is, and not ``password_field.js``."""
+    return bool(_SCRIPT_OF_SECRETS.fullmatch(name))
 
 
 def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile, ...] = ()) -> None:

@@ -6,13 +6,15 @@ that was not sent leaves the requester.
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Range, Size
 
 GROUPS_MAX = 64
 """Entries of each list; with more, folders stand for the files in them."""
+ELSEWHERE_MAX = 8
+"""The same for the files that were changed in other workspaces."""
 GROUP_PATH_BYTES_MAX = 256
 """Bytes of one path; a folder above stands for a longer one."""
 GROUP_PATHS_BYTES_MAX = 3_000
@@ -39,7 +41,9 @@ class IgnoredFiles:
     Attributes:
         own: Files that were not sent.
         changed: Sent files that an earlier task has changed or deleted, and that stayed so.
+        elsewhere: Sent files that tasks have changed or deleted in other workspaces, which this task does not see.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
+    elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = field(default=(), metadata=LATER)

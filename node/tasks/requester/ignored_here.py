@@ -14,7 +14,7 @@ from trio.to_thread import run_sync
 
 from node.base.git.command import Git, GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, SUBMODULE_DEPTH_MAX
-from node.base.git.untracked import looks_secret
+from node.base.git.untracked import is_script_of_secrets, looks_secret
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX
 from node.tasks.state.differences import Files
 from node.tasks.state.ignored_files import Hashes, find_ignored
@@ -78,7 +78,9 @@ async def find_unsent(top: Path, listed: Collection[str], hashes: Hashes, sent: 
 
 
 def has_secret_name(path: str) -> bool:
-    """Check whether a file, or a folder above it, looks like a secret."""
+    """Check whether an ignored file, or a folder above it, looks like a secret."""
+    if is_script_of_secrets(os.path.basename(path)):  # Unless it is ignored, such a file is ordinary source code.
+        return True
     return any(map(looks_secret, (path, *parents(path))))
 
 

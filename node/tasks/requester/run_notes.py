@@ -37,6 +37,7 @@ _WORDS = {
     "not_compared": "ignored, not compared, and perhaps different on {}",
     "only_there": "ignored, and only on {}",
     "changed_there": "as an earlier run left it on {}, until your copy changes",
+    "changed_elsewhere": "without the changes that runs made in another workspace on {}",
 }
 _SENTENCE_END = re.compile(r"(?<=\.) ")
 
@@ -99,9 +100,14 @@ class RunNotes:
                 result = news
         return result | {"notes": notes}
 
-    def of_parts(self, tasks: Sequence[Task]) -> str:
-        """Say in which ignored files the parts of a split run differed at their start; empty if that is not new."""
-        started = [task for task in tasks if task.started_ms is not None and self._compares(task)]
+    def of_parts(self, tasks: Mapping[str, Task]) -> str:
+        """Say in which ignored files the parts of a split run differed at their start; empty if that is not new.
+
+        Args:
+            tasks: The task of each part, by its shard, such as ``1/2``.
+        """
+        shards = [shard for shard, task in tasks.items() if task.started_ms is not None and self._compares(task)]
+        started = [tasks[shard] for shard in shards]
         if len(started) < 2:
             return ""
         differing = compare_parts([task.ignored or IgnoredFiles() for task in started])
@@ -114,10 +120,13 @@ class RunNotes:
             differing["those of --with, which changed meanwhile"] = tuple(range(len(started)))
         if not differing:
             return ""
+        labels = [f"{self._name(tasks[shard])} {shard}" for shard in shards]
+        changed = {os.fsdecode(group.path) for task in started if task.ignored for group in task.ignored.changed}
         named = []
         for path, versions in differing.items():
-            holders = [self._name(task) for task, version in zip(started, versions, strict=True) if version is not None]
-            where = f" (only on {', '.join(holders)})" if len(holders) < len(started) else ""
+            holders = [label for label, version in zip(labels, versions, strict=True) if version is not None]
+            only = "changed only" if path in changed else "only"
+            where = f" ({only} on {', '.join(holders)})" if len(holders) < len(started) else ""
             named.append(escaped_exactly(path) + where)
         is_new = self._told(started[0]).is_new(tuple(differing.items()))
         if not is_new and all(task.state == "done" for task in started):
@@ -146,7 +155,7 @@ class RunNotes:
         unsent = self.memory.start_of(task.key).unsent
         if unsent is None:  # It is a retry, or this node was restarted.
             unsent = await self._unsent_now(task)
-        return None if unsent is None else compare(unsent, task.ignored or IgnoredFiles())
+        return None if unsent is None else compare(unsent, task.ignored or IgnoredFiles(), task.text_id.encode())
 
     async def _unsent_now(self, task: Task) -> Files | None:
         git, top = self.context.own_git, Path(os.fsdecode(task.origin))
@@ -165,7 +174,9 @@ class RunNotes:
             if not of_kind:
                 continue
             sentence = f"{words.format(self._name(task))}: {_some([_named(difference) for difference in of_kind])}"
-            if kind in ("only_there", "changed_there"):
+            if kind == "changed_elsewhere":
+                sentence += "; overlapping runs do not share files"
+            elif kind in ("only_there", "changed_there"):
                 sentence += "; --fresh starts anew"
             elif may_advise and self.call.agent is None:
                 sentence += f"; to send yours, add {_with_options(task, of_kind)}"

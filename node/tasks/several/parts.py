@@ -81,7 +81,10 @@ class PartsFollower:
         """Send a note if the parts of a split run did not start from the same files."""
         if not self._call.flag("split"):
             return
-        tasks = [task for key in self.keys if (task := self._commands.tasks.context.store.get(key))]
+        tasks = {}
+        for number, key in self._keys.items():
+            if task := self._commands.tasks.context.store.get(key):
+                tasks[f"{number + 1}/{self._count}"] = task
         if note := self._commands.notes(self._call).of_parts(tasks):
             await self._call.event({"kind": "note", "text": note})
 

@@ -21,7 +21,7 @@ from node.tasks.state.left_output import parents
 TOP = "./"
 """The group of all files of a tree."""
 
-Kind = Literal["not_sent", "only_there", "different", "not_compared", "changed_there"]
+Kind = Literal["not_sent", "only_there", "different", "not_compared", "changed_there", "changed_elsewhere"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,11 +68,11 @@ def by_root(files: Files) -> dict[str, list[str]]:
     return {paths[0] if len(paths) == 1 else root: paths for root, paths in groups.items()}
 
 
-def summarize(files: Files) -> tuple[IgnoredGroup, ...]:
+def summarize(files: Files, groups_max: int = GROUPS_MAX) -> tuple[IgnoredGroup, ...]:
     """List files for a report, in ever fewer groups until they fit."""
     groups = by_root(files)
     depth = max((path.count("/") for path in groups), default=0)
-    while not _fits(groups):
+    while not _fits(groups, groups_max):
         groups = _folded(groups, depth)
         depth -= 1
     return tuple(
@@ -80,10 +80,10 @@ def summarize(files: Files) -> tuple[IgnoredGroup, ...]:
     )
 
 
-def _fits(paths: Collection[str]) -> bool:
+def _fits(paths: Collection[str], groups_max: int) -> bool:
     sizes = [len(os.fsencode(path)) for path in paths]
     is_short = max(sizes, default=0) <= GROUP_PATH_BYTES_MAX and sum(sizes) <= GROUP_PATHS_BYTES_MAX
-    return is_short and len(paths) <= GROUPS_MAX
+    return is_short and len(paths) <= groups_max
 
 
 def _folded(groups: Mapping[str, list[str]], depth: int) -> dict[str, list[str]]:
@@ -115,8 +115,11 @@ def _groups_around(path: str) -> list[str]:
     return [path, *(f"{folder}/" for folder in parents(path.removesuffix("/"))), TOP]
 
 
-def compare(here: Files, there: IgnoredFiles) -> list[Difference]:
-    """List the differences between the unsent files of a work tree and those of a workspace."""
+def compare(here: Files, there: IgnoredFiles, run: bytes = b"") -> list[Difference]:
+    """List the differences between the unsent files of a work tree and those of a workspace.
+
+    ``run`` identifies the task. It is the stamp of the changes that the task misses, so that each run names them.
+    """
     groups = {os.fsdecode(group.path): group for group in there.own}
     members = defaultdict[str, list[str]](list)
     for path in here:
@@ -136,6 +139,8 @@ def compare(here: Files, there: IgnoredFiles) -> list[Difference]:
         elif content != group.content:
             differences.append(Difference("different", name, group.files, _stamp(here, paths)))
     differences += [Difference("changed_there", os.fsdecode(group.path), group.files) for group in there.changed]
+    for group in there.elsewhere:
+        differences.append(Difference("changed_elsewhere", os.fsdecode(group.path), group.files, run))
     return sorted(differences, key=lambda difference: (difference.path.removesuffix("/").count("/"), difference.path))
 
 

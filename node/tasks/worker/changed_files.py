@@ -32,6 +32,14 @@ def read_changed(workspace: Path) -> dict[str, str]:
         return {}
 
 
+def changed_from(workspace: Path, versions: Mapping[str, str]) -> set[str]:
+    """Return the files that were changed or deleted in a workspace, starting from the given versions."""
+    try:
+        return {path for path, version in read_changed(workspace).items() if versions.get(path) == version}
+    except (OSError, ValueError):  # The task that takes this workspace gives it up.
+        return set()
+
+
 def keep_changed(workspace: Path, tree: Path, changed: Mapping[str, str], deleted: Mapping[str, str]) -> None:
     """Take changed files out of a tree, and record them and the deleted ones, each with its sent version."""
     _write_record(workspace, {**read_changed(workspace), **changed, **deleted})

@@ -89,6 +89,31 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
     return patterns
 
 
+async def lasting_versions(context: TaskContext, task: Task) -> dict[str, str]:
+    """Return git's mode and id of each file of a task whose changes stay, by its path in the tree."""
+    extra = task.spec.extra_files
+    if extra is None or not (extra.commit and extra.lasting):
+        return {}
+    repo = context.folder_of(task.key) / EXTRA / "repo"
+    try:
+        stored = await list_tree(context.isolated_git, repo, extra.commit, ["."])
+    except GitFailed:  # Placing the files fails too, and says why.
+        return {}
+    return {shown_path(path): stored[path] for path in _lasting(extra, stored)}
+
+
+def written_so_far(folder: Path, versions: Mapping[str, str]) -> set[str]:
+    """Return the files that a running task got in the given versions, and has written or deleted since."""
+    placed = {
+        path: state
+        for path, (entry, state) in _read_placed(folder).items()
+        if state not in ("", _CHANGED) and versions.get(shown_path(path)) == entry
+    }
+    present = {path: _state(status) for path, status in find_states(folder, placed).items()}
+    # The last part of a state also changes with the file's mode or links.
+    return {shown_path(path) for path in placed if present.get(path, "").split()[:-1] != placed[path].split()[:-1]}
+
+
 async def withdraw_extra_files(context: TaskContext, task: Task) -> str:
     """Take the files away from a task whose processes have ended, unless that was done; returns sentences for the user.
 

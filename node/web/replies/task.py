@@ -59,8 +59,8 @@ class Difference(TypedDict):
     path: Annotated[str, "The path from the project root. A folder ends with `/`."]
     kind: Annotated[
         str,
-        "`not_sent`, `only_there`, `different`, `not_compared` (both machines have it) or `changed_there` (it was sent,"
-        " and an earlier task changed it).",
+        "`not_sent`, `only_there`, `different`, `not_compared` (both machines have it), `changed_there` (it was sent,"
+        " and an earlier task changed it) or `changed_elsewhere` (a task changed it in another workspace).",
     ]
     files: Annotated[int, "The number of files. A folder that is too large to search counts as one."]
 

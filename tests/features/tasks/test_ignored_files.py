@@ -157,6 +157,41 @@ def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fle
         assert (typed.out, "are reset: shop.db" in typed.err) == ("new\nstep\nstep\n", True)
 
 
+@pytest.mark.parametrize("writer", ["earlier", "server", "both"])
+def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet, writer: str):
+    top = fleet.project(f"overlap-{writer}", {"app.db": "home\n"})
+    fleet.call("run.answer", top, send=["app.db"])
+    write_row = "echo row >>app.db"
+    if writer != "server":
+        fleet.sh(top, write_row)
+    server = fleet.sh(top, f"{write_row if writer == 'server' else ':'}; echo ready; exec sleep 600", "-d").out.strip()
+    until("the server runs", lambda: "ready" in fleet.laptop.run("logs", server).out)
+
+    def read() -> tuple[str, int]:
+        ran = fleet.sh(top, "cat app.db")
+        return ran.out, ran.err.count("without the changes that runs made in another workspace on mini: app.db")
+
+    assert [read(), read()] == [("home\n", 1)] * 2
+    if writer == "both":
+        beside = fleet.sh(top, "echo beside >>app.db", "-d").out.strip()
+        fleet.laptop.run("wait", beside)
+    fleet.laptop.run("stop", server)
+    until("it has ended", lambda: fleet.laptop.ask("show", server)["state"] == "cancelled")
+    assert [read(), read()] == [("home\nrow\n", int(writer == "both"))] * 2
+    if writer == "both":
+        fleet.laptop.run("apply", beside, "--artifact", "app.db", "--yes", cwd=top)
+        assert read() == ("home\nbeside\n", 0)
+        assert [path.read_text() for path in fleet.mini.home.glob("undo/**/app.db")] == ["home\nrow\n"]
+
+
+def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):
+    plain = ["unusable_password_field.css.gz", "unusable_password_field.b433f2a95fba.js.br", "token.9f8e7d6c.svg"]
+    secret = ["secrets.js", "secrets.b433f2a95fba.js.gz", "passwords.txt.gz", ".env.js.gz"]
+    top = fleet.project("static", {f"staticfiles/{name}": "" for name in plain + secret})
+    offers = fleet.call("run.offers", top, later=True)["paths"]
+    assert {os.path.basename(offer["path"]) for offer in offers if offer["kind"] == "secret"} == set(secret)
+
+
 def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
     top = fleet.project("split", {}, "gen.py")
 
@@ -165,7 +200,7 @@ def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
 
     assert "ignored" not in split()
     fleet.sh(top, "echo 1 >gen.py")
-    assert "did not start from the same ignored files: gen.py (only on mini)\n" in split()
+    assert "did not start from the same ignored files: gen.py (only on mini 1/2)\n" in split()
     fleet.sh(top, "echo 2 >gen.py", on="tower")
     assert "did not start from the same ignored files: gen.py\n" in split()
     assert "ignored" not in split()

@@ -165,7 +165,8 @@ def test_a_typed_run_asks_once_about_new_ignored_files_and_about_each_secret(sce
 
     (shop / "local_settings.py").write_text("DEBUG = True\n")
     (shop / "deploy.pem").write_text("key\n")
-    screen = typed(("Send them", b"y"), ("deploy.pem (ignored, 4B) looks like a secret", b"n"))
+    screen = typed(("Send them", b"y"), ("Send it", b"n"))
+    assert "looks like a secret, which tasks could read: deploy.pem (ignored, 4B)" in screen
     assert "has: local_settings.py." in screen
     assert "not sent to mini: deploy.pem" in screen
     assert typed() == "before has: local_settings.py. exit=0"
@@ -192,8 +193,14 @@ def test_as_me_starts_a_program_of_the_workers_home(scene: Scene):
 
 
 def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
-    words = ["env", "-C", str(scene.clone("script")), *scene.laptop.words("run", "mini", "--", "sh", "-c")]
+    shop = scene.clone("script")
+    words = ["env", "-C", str(shop), *scene.laptop.words("run", "mini", "--", "sh", "-c")]
     with open_windows() as windows:
+        window = windows.open([*words, "false"], scene.laptop.environ)
+        window.wait("exit=1")
+        assert "not sent to mini: .env" in window.screen()
+        assert "--as-me" not in window.screen(), "the difference is the likelier cause"
+        (shop / ".env").unlink()
         for line, has_tip in (("echo AssertionError; false", False), ("false", True), ("false", False)):
             window = windows.open([*words, line], scene.laptop.environ)
             window.wait("exit=1")

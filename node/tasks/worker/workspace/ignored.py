@@ -11,7 +11,7 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from node.base.messages.ignored import IgnoredFiles
+from node.base.messages.ignored import ELSEWHERE_MAX, IgnoredFiles
 from node.tasks.state.differences import IgnoredFile, summarize
 from node.tasks.state.ignored_files import Hashes, find_ignored, unread_file
 from node.tasks.worker.changed_files import read_changed
@@ -25,8 +25,13 @@ _LIST = f"{WORKSPACE}/ignored"
 _LIST_BYTES_MAX = 16 << 10
 
 
-async def record_ignored(tree: KeptTree, state: WorkspaceState, hashes: Hashes, *, is_new: bool) -> None:
-    """List the files of a tree that is ready for its task; ``is_new`` if nothing in it is from earlier tasks."""
+async def record_ignored(
+    tree: KeptTree, state: WorkspaceState, hashes: Hashes, missed: Collection[str], *, is_new: bool
+) -> None:
+    """List the files of a tree that is ready for its task; ``is_new`` if nothing in it is from earlier tasks.
+
+    ``missed`` are the sent files that tasks have changed in other workspaces.
+    """
     (tree.folder / _LIST).unlink(missing_ok=True)
     listed = [] if is_new else await tree.unsent_paths()
     if listed is None:  # The requester says that nothing was compared.
@@ -37,6 +42,8 @@ async def record_ignored(tree: KeptTree, state: WorkspaceState, hashes: Hashes, 
     ignored = IgnoredFiles()
     if listed or carried:
         ignored = await run_sync(_describe, tree, listed, state.installed, carried, hashes)
+    elsewhere = {path: IgnoredFile(path, 0, b"", b"", is_plain=False) for path in missed}
+    ignored = replace(ignored, elsewhere=summarize(elsewhere, ELSEWHERE_MAX))
     (tree.folder / _LIST).write_bytes(encode(ignored))
 
 

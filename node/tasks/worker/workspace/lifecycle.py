@@ -14,6 +14,7 @@ import os
 import re
 import shutil
 import time
+from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, replace
 from pathlib import Path
@@ -39,8 +40,9 @@ from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import FOLDER_CHARS, Key, Task
+from node.tasks.worker.changed_files import changed_from, read_changed
 from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
-from node.tasks.worker.extra_files import withdraw_extra_files
+from node.tasks.worker.extra_files import lasting_versions, withdraw_extra_files, written_so_far
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, find_states, move_files
@@ -123,8 +125,10 @@ class Workspaces:
         Raises:
             Refused, OurFault, OSError: As for a task without a workspace.
         """
-        name, is_behind = await self._reserve(task)
+        lasting = await lasting_versions(self._context, task)
+        name, others, why_behind = await self._reserve(task, lasting)
         taken_ns = time.monotonic_ns()
+        missed = await self._changed_in(others, lasting)
         tree, note, state, setup = self._tree(task), "", None, None
         if (self._place(name) / "git").exists():
             try:
@@ -150,9 +154,12 @@ class Workspaces:
         state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
         state.project, state.last_task, state.returned = task.spec.project, task.text_id, _artifacts(task, tree)
         state.start = os.fsdecode(task.spec.folder)
-        if is_behind:  # With the id, this is news each time.
-            state.note += f"another task was using the workspace, so {task.text_id[:12]} did not get its latest files. "
-        await record_ignored(tree, state, self._context.ignored_hashes, is_new=is_new)
+        if not read_changed(tree.folder / WORKSPACE):
+            state.changed_ns = 0
+        if why_behind:  # With the id, this is news each time.
+            lack = "has your current files, but lacks some output of earlier runs"
+            state.note += f"{why_behind}, so {task.text_id[:12]} {lack}. "
+        await record_ignored(tree, state, self._context.ignored_hashes, missed, is_new=is_new)
         with suppress(FileNotFoundError):
             shutil.copytree(tree.folder / "repo" / "info", tree.repository / "info", dirs_exist_ok=True)
         with suppress(UnusableWorkspace):  # Without a state it is not kept.
@@ -272,11 +279,14 @@ class Workspaces:
             whole += b"as me" if spec.access.as_me else b"isolated"
         return base32(digest(whole, key=self._context.signing_key.seed, person=b"hivemesh-ws"))[:FOLDER_CHARS] + SUFFIX
 
-    async def _reserve(self, task: Task) -> tuple[str, bool]:
-        """Give a task's folder the name of the free workspace that was taken last; waits while one is put back.
+    async def _reserve(self, task: Task, lasting: Mapping[str, str]) -> tuple[str, list[str], str]:
+        """Give a task's folder the name of a free workspace; waits while one is put back.
+
+        It is the one that has had changes to the ``lasting`` files for longest, or else the one that was taken last.
 
         Returns:
-            The name, and whether a task that still runs has a workspace that was taken later.
+            The name, the names of the other workspaces that stay, and why the task does not get the one that was taken
+            last, if that is so.
         """
         tasks = self._context.folder
         while True:
@@ -293,10 +303,38 @@ class Workspaces:
                 discard_kept(self._place(one), "fresh")
         states = {one: read_state(self._place(one) if one in free else tasks / one / WORKSPACE) for one in names}
         order = {one: state.taken_ns if state and state.boot == boot_id() else 0 for one, state in states.items()}
-        name = max(free, key=order.__getitem__)
+        changed_ns = {
+            one: state.changed_ns
+            for one, state in states.items()
+            if state and one in free and changed_from(self._place(one), lasting)
+        }
+        if changed_ns:  # Times from before a reboot do not count.
+            name = min(changed_ns, key=lambda one: (order[one] == 0, changed_ns[one]))
+        else:
+            name = max(free, key=order.__getitem__)
         move_in(self._context, task.key, name)
         self._taken[task.key] = name
-        return name, not is_fresh and any(not 0 < order[one] <= order[name] for one in names if one not in free)
+        others = [] if is_fresh else [one for one in names if one != name]
+        why_behind = ""
+        if any(not 0 < order[one] <= order[name] for one in others if one not in free):
+            why_behind = "another task was using the workspace"
+        elif any(order[one] > order[name] for one in others):
+            why_behind = "overlapping runs used another workspace"
+        return name, others, why_behind
+
+    async def _changed_in(self, names: list[str], lasting: Mapping[str, str]) -> set[str]:
+        """Return those of the ``lasting`` files that tasks have changed in some workspaces, also running tasks."""
+        changed: set[str] = set()
+        if not lasting:
+            return changed
+        running = [self._context.folder_of(key) for key, name in self._taken.items() if name in names]
+        # The records are read before any wait, during which a workspace could move.
+        for workspace in (*map(self._place, names), *(folder / WORKSPACE for folder in running)):
+            changed |= changed_from(workspace, lasting)
+        for folder in running:
+            with suppress(OSError, ValueError):  # That task has just ended.
+                changed |= await run_sync(written_so_far, folder, lasting)
+        return changed
 
     async def _reuse(self, task: Task, tree: KeptTree, name: str) -> tuple[WorkspaceState, SetupState | None]:
         folder, own = tree.folder, tree.folder / WORKSPACE
@@ -366,6 +404,8 @@ class Workspaces:
         folder, own = tree.folder, tree.folder / WORKSPACE
         # The clock may have been set back while the task ran.
         state.ended_ns = max(tree.now_ns(), time.monotonic_ns() + state.clock_ns)
+        if not state.changed_ns and read_changed(own):
+            state.changed_ns = time.monotonic_ns()
         if state.carried:
             await run_sync(lambda: delete_paths(tree.path, set(state.carried).difference(tree.sent_files())))
         state.altered, others, deleted = await tree.clean(written)

@@ -31,6 +31,7 @@ class WorkspaceState:
         clock_ns: Wall clock minus steady clock at the task's start.
         taken_ns: Steady clock at the task's start.
         ended_ns: A time after the last write of its last task.
+        changed_ns: Steady clock when it first kept a change to the files of a clone's answer; 0 without such changes.
         altered: Sent files that this task changed.
         is_warm: The present task got it from an earlier one.
         note: Sentences for the user of the present task, or while it is kept, of the next.
@@ -51,6 +52,7 @@ class WorkspaceState:
     clock_ns: int = 0
     taken_ns: int = 0
     ended_ns: int = 0
+    changed_ns: int = 0
     altered: list[str] = field(default_factory=list)
     is_warm: bool = False
     note: str = ""
