@@ -138,7 +138,10 @@ class PartsView:
         if task is None:
             self._console.warn(f"hivemesh: not started on {_label(part)}: {shown(part['detail'])}")
         elif task["state"] in FINAL:
-            end({**task, "name": part["name"]}, self._console, tree=tree)
+            notes = task.get("notes") or []
+            if sum(other["name"] == part["name"] for other in self.parts) > 1:  # The notes name only the machine.
+                notes = [f"part {part['shard']}: {note}" for note in notes]
+            end({**task, "name": part["name"], "notes": notes}, self._console, tree=tree)
         else:
             self._console.warn(
                 f"hivemesh: {shown(part['name'])} is not reachable, and its task may still run; "

@@ -206,6 +206,12 @@ def test_the_parts_of_a_split_run_say_how_their_files_differ(fleet: Fleet):
     assert "ignored" not in split()
 
 
+def test_notes_tell_two_parts_on_one_machine_apart(fleet: Fleet):
+    top = fleet.project("twice", {"local.cfg": ""})
+    notes = fleet.sh(top, ": $HIVEMESH_SHARD; false", "--split", code=1, on="mini,mini").err
+    assert re.findall("(?m)^part (./2): ignored, and not sent to mini: local.cfg", notes) == ["1/2", "2/2"]
+
+
 def test_a_watch_names_the_differences_while_its_command_runs(fleet: Fleet):
     top = fleet.project("watch", {"local.cfg": ""})
     watch = fleet.laptop.begin("run", "mini", "--watch", "--", "sleep", "600", cwd=top)
