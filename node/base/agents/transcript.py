@@ -232,6 +232,8 @@ class Row(msgspec.Struct, gc=False):
         named: The user chose the title.
         requested: The name by which the agent asked for ``model``.
         dialog: Id of a call, and whether its permission dialog has opened or closed.
+        by_goal: The session's goal has started this turn, and no prompt.
+        goal_set_ms: Time at which the goal was set that is active from this line on.
     """
 
     kind: Kind
@@ -273,6 +275,8 @@ class Row(msgspec.Struct, gc=False):
     named: bool = False
     requested: str | None = None
     dialog: tuple[str, bool] | None = None
+    by_goal: bool = False
+    goal_set_ms: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -109,6 +109,14 @@ class EndCommands:
 
 
 @dataclass(frozen=True, slots=True)
+class LeftProcess:
+    """The process that a person signals to end a command in the background, or with ``is_group`` a process group."""
+
+    pid: Annotated[int, Range(2, (1 << 31) - 1)]
+    is_group: bool
+
+
+@dataclass(frozen=True, slots=True)
 class CommandsEnded:
     """Reply to :class:`EndCommands`; the commands are redacted.
 
@@ -117,12 +125,14 @@ class CommandsEnded:
         running: Commands and other calls that go on.
         background: Commands in the background, which were left alone.
         refused: Why nothing was tried, or empty.
+        processes: Those of the commands that ``background`` names, in the same order.
     """
 
     ended: Commands = ()
     running: Commands = ()
     background: Commands = ()
     refused: Annotated[str, Size(0, 512)] = ""
+    processes: Annotated[tuple[LeftProcess, ...], Count(COMMANDS_MAX)] = ()
 
 
 HOLD_MESSAGES = Registry({230: AskWaiting, 231: Waiting, 232: EndCommands, 233: CommandsEnded})

@@ -34,8 +34,8 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
             found.append(message | {"reason": "in force"})
         console.note(
             shown(
-                f"session {row['session'][:8]} on {row['name']} is {word}; to see by whom: "
-                f"hivemesh session show {row['session'][:8]}"
+                f"session {row['session'][:13]} on {row['name']} is {word}; to see by whom: "
+                f"hivemesh session show {row['session'][:13]}"
             )
         )
     return found

@@ -92,7 +92,7 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
         )
         console.text(shown(unheard) or _without_holds(found))
     for one in found["paused"]:
-        console.text(f"session {shown(one['session'][:8])} is paused by {shown(one['source'])}", indent=2)
+        console.text(f"session {shown(one['session'][:13])} is paused by {shown(one['source'])}", indent=2)
     if found["waiting"]:
         console.text(f"{counted(found['waiting'], 'task')} {'waits' if found['waiting'] == 1 else 'wait'}")
     _print_machines(console, found["machines"])
@@ -115,7 +115,7 @@ def _subject(hold: Mapping[str, Any]) -> str:
         "fleet": "the fleet",
         "machine": "this machine",
         "project": f"project {hold['project']}",
-        "session": f"session {(hold['session'] or '')[:8]}",
+        "session": f"session {(hold['session'] or '')[:13]}",
     }
     return shown(names[hold["scope"]])
 

@@ -147,11 +147,14 @@ def _stop_all(console: Console, reason: str | None, *, now: bool) -> int:
         console.json([one.json() for one in outcome.stopped])
     else:
         for one in outcome.stopped:
-            if one.did != "paused":
+            if one.session is None:
                 _print_stopped(console, one)
         console.text(outcome.summary)
         for line in outcome.details():
             console.text("  " + shown(line))
+        for stopped in outcome.stopped:
+            if stopped.session and stopped.did == "ended":
+                console.text("  " + shown(stopped.text()))
         console.flush()
         console.note(f"  to go on: {RESUME_ALL}")
         console.note("  a session whose turn has ended then waits for a message")

@@ -2,13 +2,15 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 
 import trio
 
 from node.base.agents.transcript import one_line
-from node.base.messages.hold import COMMAND_BYTES_MAX, COMMANDS_MAX, CommandsEnded, EndCommands
+from node.base.messages.hold import COMMAND_BYTES_MAX, COMMANDS_MAX, CommandsEnded, EndCommands, LeftProcess
 from node.base.system.process_table import process_table
 from node.limits.hold.service import Holds
 from node.sessions.processes.commands import Command, find_commands, find_detached
@@ -49,10 +51,16 @@ class CommandEnder:
         running = [command.text for command in commands if not command.is_background and command not in ended]
         if not (ended or running):
             running = self._doing(agent, session)
-        background = [command.text for command in commands if command.is_background]
+        background = [command for command in commands if command.is_background]
         if calls := self.watcher.calls_of(agent, session):
             background += await trio.to_thread.run_sync(find_detached, process_table(), calls)
-        return CommandsEnded(_named([command.text for command in ended]), _named(running), _named(background))
+        named = background if len(background) <= COMMANDS_MAX else background[: COMMANDS_MAX - 1]
+        return CommandsEnded(
+            _named([command.text for command in ended]),
+            _named(running),
+            _named([command.text for command in background]),
+            processes=tuple(_left_process(command.process.pid) for command in named),
+        )
 
     async def _find_commands(self, agent: str, session: str) -> list[Command]:
         calls = self.watcher.calls_of(agent, session)
@@ -88,6 +96,13 @@ async def _end_all(commands: Sequence[Command]) -> list[Command]:
         for command in commands:
             nursery.start_soon(end, command)
     return [command for command in commands if command in gone]
+
+
+def _left_process(pid: int) -> LeftProcess:
+    """Name a command's whole group if it leads one, because the end of its shell alone would leave the rest running."""
+    with suppress(OSError):  # It has ended meanwhile.
+        return LeftProcess(pid, os.getpgid(pid) == pid)
+    return LeftProcess(pid, is_group=False)
 
 
 def _named(commands: Sequence[str]) -> tuple[str, ...]:

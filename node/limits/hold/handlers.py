@@ -114,7 +114,10 @@ class HoldHandlers:
             "ended": [plain(command, COMMAND_BYTES_MAX) for command in report.ended],
             "running": [plain(command, COMMAND_BYTES_MAX) for command in report.running],
             "background": [plain(command, COMMAND_BYTES_MAX) for command in report.background],
+            "kill": [-process.pid if process.is_group else process.pid for process in report.processes],
             "refused": plain(report.refused, 512) or None,
+            # A session can end with its command, and is then listed no more.
+            "row": {key: row.get(key) for key in ("session", "name", "terminal", "terminal_name")},
         }
 
     async def off(self, call: Call) -> object:
@@ -221,7 +224,7 @@ class HoldHandlers:
         async def settle(yes: bool) -> str:
             if yes:
                 await self.holds.add(SESSION, target, "", by_agent=False)
-            return f"to let it go on: hivemesh session resume {session[:8]}" if yes else ""
+            return f"to let it go on: hivemesh session resume {session[:13]}" if yes else ""
 
         await self.proposals.ask_person(
             Proposal("hold", "an agent asks to pause a session", f"hivemesh session pause {session}", settle)

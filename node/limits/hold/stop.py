@@ -6,6 +6,7 @@ while an older node still runs. The caller brings the way to call them and its o
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
@@ -44,6 +45,8 @@ class Stopped:
         ended: Its commands that were seen to end.
         running: Its calls that go on.
         background: Its commands in the background, which were left alone; None if nobody has looked.
+        kill: For each of these, as far as it is known, the argument of ``kill`` that ends it.
+        unconfirmed: Why its machine has not confirmed the pause; None if it has.
     """
 
     kind: str
@@ -59,6 +62,8 @@ class Stopped:
     ended: Sequence[str] = ()
     running: Sequence[str] = ()
     background: Sequence[str] | None = None
+    kill: Sequence[int] = ()
+    unconfirmed: Literal["away", "too_old"] | None = None
 
     def json(self) -> dict[str, object]:
         """Convert it to the JSON object that scripts rely on."""
@@ -77,17 +82,25 @@ class Stopped:
 
     def details(self) -> list[str]:
         """Say what became of a session's commands."""
-        return [
-            *(f"ended: {command}" for command in self.ended),
-            *(f"still running: {command}" for command in self.running),
-            *(f"left in the background: {command}" for command in self.background or ()),
-        ]
+        lines = [f"ended: {command}" for command in self.ended]
+        lines += [f"still running: {command}" for command in self.running]
+        for at, command in enumerate(self.background or ()):
+            lines.append(f"left in the background: {command}")
+            if at < len(self.kill):
+                lines.append(f"to end it, type on {self.machine}: kill -TERM {self.kill[at]}")
+        if self.background and not self.kill:
+            lines.append("to end it, use the agent's own window")
+        return lines
 
     def text(self) -> str:
         """Say what was done, and to whose work."""
         if (self.kind, self.did) == ("job", "paused"):
             return f"{self.label} on {self.machine} is paused; running turns end, and no other begins"
-        if self.ended:
+        if self.unconfirmed == "away":
+            return f"{self.label} on {self.machine} is not paused yet; it pauses when {self.machine} is back"
+        if self.unconfirmed == "too_old":
+            return f"{self.label} on {self.machine} is not paused"
+        if self.ended and self.did == "paused":
             return f"{self.label} on {self.machine} is paused"
         text = f"{self.label} on {self.machine} {_DONE[self.did]}"
         if self.requester:
@@ -129,7 +142,7 @@ async def pause_session(ask: Ask, row: Row, reason: str | None = None, *, now: b
     held = await ask("hold.on", {"session": row["session"], "reason": reason} | _about_commands(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
     back = f"hivemesh session resume {quote(row['session'][:13])}"
-    outcome = Outcome([_paused(row, back)], warnings + await _without_hooks(ask, [row]))
+    outcome = Outcome([_paused(row, back, held)], warnings + await _without_hooks(ask, [row]))
     return _with_commands(outcome, held, now=now)
 
 
@@ -155,10 +168,41 @@ def _with_commands(outcome: Outcome, held: Row, *, now: bool) -> Outcome:
             outcome.warnings.append(f"no command was seen to end on {stopped.machine}: {report['refused']}")
         elif not report["refused"]:
             outcome.stopped[at] = replace(
-                stopped, ended=report["ended"], running=report["running"], background=report["background"]
+                stopped,
+                ended=report["ended"],
+                running=report["running"],
+                background=report["background"],
+                kill=report["kill"],
             )
     outcome.warnings = list(dict.fromkeys(outcome.warnings))
     return outcome
+
+
+def _ended_meanwhile(held: Row, paused: Sequence[Row]) -> list[Stopped]:
+    """List the sessions that have exited since a command of theirs was ended or left."""
+    listed = {row["session"] for row in paused}
+    return [
+        _stopped_session(report["row"], "ended")
+        for session, report in held.get("commands", {}).items()
+        if session not in listed and (report["ended"] or report["background"])
+    ]
+
+
+def _summarize(stopped: Sequence[Stopped], machines: Sequence[Row]) -> str:
+    """Count as paused only the sessions whose machine has confirmed it."""
+    paused = [session for session in stopped if session.did == "paused"]
+    confirmed = f"{_sessions(sum(session.unconfirmed is None for session in paused))} paused"
+    if all(machine["state"] != "unheard" for machine in machines):
+        return f"{confirmed}, and no task starts on any of your machines"
+    parts = [confirmed]
+    away = Counter(session.machine for session in paused if session.unconfirmed == "away")
+    for machine, count in sorted(away.items()):
+        parts.append(f"{count} on {machine} will pause when {machine} is back")
+    too_old = Counter(session.machine for session in paused if session.unconfirmed == "too_old")
+    for machine, count in sorted(too_old.items()):
+        parts.append(f"{count} on {machine} cannot be paused")
+    parts.append("no task starts on the machines that have confirmed")
+    return "; ".join(parts)
 
 
 async def stop_task(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
@@ -205,9 +249,10 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
             paused.append(row)
         else:
             outcome.warnings.append(f"{_label(row)} on {row['name']} cannot be paused: hivemesh open {_name(row)}")
-    outcome.stopped += [_paused(row, RESUME_ALL) for row in paused]
+    outcome.stopped += [_paused(row, RESUME_ALL, held) for row in paused]
+    outcome.stopped += _ended_meanwhile(held, paused)
     outcome.warnings += _unheard(held["machines"]) + await _without_hooks(ask, paused)
-    outcome.summary = f"{_sessions(len(paused))} paused, and no task starts on any of your machines"
+    outcome.summary = _summarize(outcome.stopped, held["machines"])
     return _with_commands(outcome, held, now=now)
 
 
@@ -351,9 +396,16 @@ def _last_attempts(tasks: Sequence[Row]) -> dict[str, Row]:
     return {task["task"]: task for task in reversed(tasks)}
 
 
-def _paused(row: Row, back: str) -> Stopped:
+def _stopped_session(row: Row, did: Literal["paused", "ended"], back: str | None = None) -> Stopped:
     kind = "terminal" if row.get("terminal") else "session"
-    paused = Stopped(kind, row[kind], _label(row), row["name"], "paused", back, session=row["session"])
+    return Stopped(kind, row[kind], _label(row), row["name"], did, back, session=row["session"])
+
+
+def _paused(row: Row, back: str, held: Row) -> Stopped:
+    paused = _stopped_session(row, "paused", back)
+    for machine in held["machines"]:
+        if machine["node"] == row["node"] and machine["state"] == "unheard":
+            paused = replace(paused, unconfirmed="too_old" if machine["too_old"] else "away")
     doing = row.get("doing")
     if not doing or row["status"] == "needs_you":
         return paused

@@ -43,7 +43,8 @@ class SessionCalls:
         process: The agent's process.
         threads: Ids of the session and its sub-agents.
         calls: The calls of its shell whose commands may still run.
-        turn_ms: Start of the latest turn; None if that has come to its own end.
+        work_ms: Start of the latest turn, or of the work that a goal carries on; None if that turn was a prompt's and
+            has come to its own end.
         calls_of_others: The calls of other sessions in the same process; None if it has only this session.
     """
 
@@ -51,7 +52,7 @@ class SessionCalls:
     process: ProcessKey
     threads: Collection[str]
     calls: Sequence[HookCall]
-    turn_ms: int | None
+    work_ms: int | None
     calls_of_others: Sequence[HookCall] | None = None
 
 
@@ -91,12 +92,15 @@ def collect_calls(key: Key, listing: Listing) -> SessionCalls | None:
     calls_of_others = [call for neighbour in neighbours for call in _shell_calls(neighbour, listing)]
     # The transcript also counts, because the hook of an interruption comes before its line.
     is_unfinished = own.in_turn or is_mid_turn(evidence.seen) or evidence.seen.event == Kind.INTERRUPTED.value
+    work_ms = (evidence.seen.turn_ms or 0) if is_unfinished else None
+    if evidence.seen.goal_ms is not None:  # Also between two turns, where a stop can find a goal.
+        work_ms = min(evidence.seen.goal_ms, work_ms or evidence.seen.goal_ms)
     return SessionCalls(
         key[0],
         process,
         {key[1], *own.threads},
         _shell_calls(key, listing),
-        (evidence.seen.turn_ms or 0) if is_unfinished else None,
+        work_ms,
         calls_of_others if neighbours or evidence.life.children_shared else None,
     )
 
@@ -120,7 +124,7 @@ def find_commands(table: ProcessTable, session: SessionCalls) -> list[Command]:
         pid = child.process.pid
         call = call_of.get(child)
         if part.commands_outlast_calls:
-            is_background = session.turn_ms is None or child.started_ms + TICK_MS < session.turn_ms
+            is_background = session.work_ms is None or child.started_ms + TICK_MS < session.work_ms
         else:
             is_background = call is None
         if call is not None and _words(call.subject) <= child.words:
@@ -132,8 +136,8 @@ def find_commands(table: ProcessTable, session: SessionCalls) -> list[Command]:
     return commands
 
 
-def find_detached(table: ProcessTable, session: SessionCalls) -> list[str]:
-    """Name the commands that have left the agent's process, as with ``nohup``, if a variable shows them; blocks."""
+def find_detached(table: ProcessTable, session: SessionCalls) -> list[Command]:
+    """List the commands that have left the agent's process, as with ``nohup``, if a variable shows them; blocks."""
     part = sessions_of(session.agent)
     parent_of = parents()
     # From the same reading, or a process that a command starts meanwhile would count as detached.
@@ -143,7 +147,12 @@ def find_detached(table: ProcessTable, session: SessionCalls) -> list[str]:
     others = parent_of.keys() - below_agent
     marked = {pid for pid in others if part.has_started(table, pid, session.threads, session.process.pid)}
     tops = sorted(pid for pid in marked if parent_of[pid] not in marked)
-    return [redact(text) for pid in tops if (text := command_line(table, pid, part))]
+    commands = []
+    for pid in tops:
+        text = command_line(table, pid, part)
+        if text:
+            commands.append(Command(ProcessKey(pid, start_time(pid)), redact(text), is_background=True))
+    return commands
 
 
 def command_line(table: ProcessTable, pid: int, part: SessionsPart) -> str:

@@ -37,15 +37,20 @@ class ProcessFamily:
 
     def __init__(self, root: ProcessKey) -> None:
         self._known = {root}
+        self._last_leaders: set[int] = set()
 
     def find_members(self) -> list[ProcessKey]:
         """List the running members, oldest first; blocks for some milliseconds."""
         members = {process.pid: process for process in self._known if is_running(process)}
         # The id of a session cannot be reused while it has a process, so only those of running members are safe.
         leaders = {session_leader(pid) for pid in members} & {process.pid for process in self._known}
-        parent_of = parents() if members else {}
+        # A member may have started a child after the last look, and ended. Its session is safe for one more look,
+        # unless a new process has its id.
+        leaders |= {pid for pid in self._last_leaders if state_and_start(pid)[0] in (b"", b"Z", b"X")}
+        parent_of = parents() if members or leaders else {}
         parent_of.pop(os.getpid(), None)
         joining = [pid for pid in parent_of if session_leader(pid) in leaders]
+        self._last_leaders = leaders & {session_leader(pid) for pid in joining}
         while True:
             for pid in joining:
                 members.setdefault(pid, ProcessKey(pid, state_and_start(pid)[1]))

@@ -78,9 +78,11 @@ class SayHandlers:
         return message | {"resumed": is_resumed}
 
     async def _latest_state(self, member: Member, message: dict[str, Any]) -> dict[str, Any]:
-        """Give a message a moment to reach a session that has just been resumed."""
-        with trio.move_on_after(HOOK_START_S), suppress(MeshError):
-            while message["state"] == "queued":
+        """Give a message a moment to reach a session that has just been resumed, and to begin its turn."""
+        began_s = trio.current_time()
+        with trio.CancelScope() as scope, suppress(MeshError):
+            while message["state"] in ("queued", "handed"):
+                scope.deadline = began_s + (OUTCOME_S if message["state"] == "handed" else HOOK_START_S)
                 await trio.sleep(LOOK_S)
                 rows = await self._ask(member, wire.ListQueued("", message["message"]))
                 message = next((row for row in rows if row["message"] == message["message"]), message)

@@ -174,6 +174,7 @@ class TranscriptState:
         blurred: The running totals began again, are those of a fork, or cover several models or speeds; so their cost
             may be too low.
         requested: The name by which the agent asked for ``model``.
+        goal_ms: Time of the person's last prompt or new goal, if a goal has taken the work over since.
     """
 
     session: Annotated[str, Size(0, 64)] | None = None
@@ -223,6 +224,7 @@ class TranscriptState:
     total_tokens: Annotated[int, TOKENS] = field(default=0, metadata=LATER)
     blurred: bool = field(default=False, metadata=LATER)
     requested: Annotated[str, Size(0, 800)] | None = field(default=None, metadata=LATER)
+    goal_ms: Annotated[int, TIME] | None = field(default=None, metadata=LATER)
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
@@ -318,6 +320,7 @@ class TranscriptReducer:
         self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
         self.speed, self.spawned_ms = state.speed, state.spawned_ms
         self.total_tokens, self.blurred = state.total_tokens, state.blurred
+        self.goal_ms = state.goal_ms
         self._stored = state
         self.edits = {edit.path: edit.at_ms for edit in state.edits}
         self.planned = deque(state.planned, EDITS_MAX)
@@ -375,6 +378,8 @@ class TranscriptReducer:
         self.role, self.asked = row.role or self.role, row.asked or self.asked
         self.reviewed = self.reviewed if row.reviewed is None else row.reviewed
         self.ruled, self.speed = self.ruled or bool(row.ruled), row.speed or self.speed
+        if row.goal_set_ms is not None:
+            self.goal_ms = max(row.goal_set_ms, self.goal_ms or self.turn_ms or 0)
         if (
             row.kind in (Kind.TITLE, Kind.START)
             and row.text
@@ -614,6 +619,10 @@ class TranscriptReducer:
         elif row.text:
             self.turns += 1
         if row.kind is Kind.PROMPT:
+            if not row.by_goal:
+                self.goal_ms = None
+            elif self.goal_ms is None:
+                self.goal_ms = self.turn_ms or row.at_ms
             self.turn_ms = row.at_ms
             if MAIL_SENTENCE in row.text:
                 return
@@ -682,6 +691,7 @@ class TranscriptReducer:
             started_in=self.started_in,
             role=self.role and redacted_name(self.role, redact),
             turn_ms=_time(self.turn_ms),
+            goal_ms=_time(self.goal_ms),
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),

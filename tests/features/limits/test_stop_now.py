@@ -3,13 +3,21 @@
 from __future__ import annotations
 
 import json
-from collections.abc import Iterator
+import re
+import subprocess
+import time
+from collections.abc import Iterator, Mapping
 from concurrent.futures import Future
 from pathlib import Path
 from typing import Any
 
 import pytest
+import trio
 
+from node.base.operations.caller import ProcessKey
+from node.base.system.processes import start_time
+from node.limits.hold.stop import stop_all
+from node.sessions.processes.family import ProcessFamily
 from tests.fakes.windows import open_window
 from tests.features.cli.test_names import AGENT, end, is_paused, row_of
 from tests.features.fleet import open_fleet
@@ -114,8 +122,55 @@ def test_codex_keeps_the_commands_of_other_sessions_and_of_earlier_turns(fleet: 
     assert [name for name in names if not is_alive(folder, name)] == ["own", "hidden"]
     assert "on mini: ended: sh loop.sh own\n" in said
     assert "on mini: left in the background: sh loop.sh earlier\n" in said
+    [advice] = re.findall("to end it, type on mini: (.*)", said)
+    subprocess.run(["sh", "-c", advice], check=True)
+    until("the advice has ended it", lambda: not is_alive(folder, "earlier"))
+    assert is_alive(folder, "foreign")
     operate(laptop, "hold.off", sessions=True)
     end(laptop, session)
+
+
+def test_the_commands_of_all_turns_of_a_goal_end_and_not_those_before_it(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    [session] = fleet.codex(mini, folder)
+    transcript: Any = session.transcript
+    start(session, "server")
+    session.stop()
+    set_s = int(time.time()) + 2  # Codex states whole seconds.
+    until("the goal is later than the server", lambda: time.time() > set_s)
+    for name in ("first", "second"):
+        transcript.event("thread_goal_updated", goal={"status": "active", "createdAt": set_s})
+        transcript.event("task_started", turn_attribution={"turn_trigger": "goal"})
+        start(session, name)
+        session.stop()
+    until("the turns are read", lambda: operate(mini, "session.show", session=session.id)["turns"] == 4)
+    [stopped] = laptop.ask("stop", "--now", session.id)
+    assert [name for name in ("server", "first", "second") if is_alive(folder, name)] == ["server"]
+    assert stopped["background"] == ["sh loop.sh server"]
+    assert f"released session {session.id[:13]};" in laptop.run("fleet", "release", "--session", session.id).out
+    end(laptop, session)
+
+
+def test_a_command_is_named_although_its_session_exits_with_it(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    session = fleet.session(mini, folder)
+    call(session, "script")
+    wait_doing(fleet, session, "script")
+
+    async def ask(operation: str, args: Mapping[str, object]) -> object:
+        reply = operate(laptop, operation, **args)
+        if operation == "hold.on":
+            end(laptop, session)
+        return reply
+
+    outcome = trio.run(lambda: stop_all(ask, now=True))
+    assert not is_alive(folder, "script")
+    assert outcome.lines() == [
+        "0 sessions paused, and no task starts on any of your machines",
+        f"session {session.id[:13]} on mini: ended: sh loop.sh script",
+        f"session {session.id[:13]} on mini has ended",
+    ]
+    operate(laptop, "hold.off", sessions=True)
 
 
 def test_without_the_right_it_pauses_and_says_so(fleet: Fleet, folder: Path) -> None:
@@ -163,3 +218,28 @@ def test_a_typed_message_ends_the_stop_and_no_other_pause(fleet: Fleet, folder: 
     assert is_paused(session)
     operate(laptop, "hold.off", sessions=True)
     end(laptop, session)
+
+
+def test_a_session_on_a_machine_that_is_away_is_not_counted_as_paused(tmp_path: Path) -> None:
+    with open_fleet(tmp_path) as fleet:
+        laptop, mini = fleet.nodes
+        fleet.session(laptop, repository(laptop, "near"))
+        away = fleet.session(mini, repository(mini, "far"))
+        mini.end()
+        said = laptop.run("stop", away.id).out
+        assert said.startswith(f"session {away.id[:13]} on mini is not paused yet; it pauses when mini is back\n")
+        said = laptop.run("stop", "--all", "--now").out
+        assert said.startswith("1 session paused; 1 on mini will pause when mini is back; no task starts on the")
+        assert [stopped["did"] for stopped in laptop.ask("stop", "--all")] == ["paused", "paused"]
+        mini.up()
+        until("it pauses when its machine is back", lambda: is_paused(away))
+
+
+def test_a_child_that_a_command_starts_as_it_ends_is_ended_too(tmp_path: Path) -> None:
+    line = "trap 'sleep 0.05; sleep 20 & echo $! > late; exit' TERM; echo ready; sleep 20 & wait"
+    with subprocess.Popen(["sh", "-c", line], cwd=tmp_path, stdout=subprocess.PIPE, start_new_session=True) as shell:
+        assert shell.stdout is not None
+        shell.stdout.readline()
+        assert trio.run(ProcessFamily(ProcessKey(shell.pid, start_time(shell.pid))).end)
+    assert (tmp_path / "late").exists()
+    assert not is_alive(tmp_path, "late")

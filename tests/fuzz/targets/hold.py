@@ -17,6 +17,7 @@ from node.base.messages.hold import (
     Hold,
     HoldBody,
     HoldEnd,
+    LeftProcess,
     Waiting,
 )
 from node.limits.everywhere import merge
@@ -63,7 +64,7 @@ HOLD: dict[str, Target] = {
             HOLD_MESSAGES.encode(AskWaiting((_END,), "claude:0a1b")),
             HOLD_MESSAGES.encode(Waiting(2, 1)),
             HOLD_MESSAGES.encode(EndCommands("claude:0a1b")),
-            HOLD_MESSAGES.encode(CommandsEnded(("make",), (), ("npm run dev",))),
+            HOLD_MESSAGES.encode(CommandsEnded(("make",), (), ("npm run dev",), "", (LeftProcess(4242, True),))),
         ),
     ),
 }

@@ -21,6 +21,7 @@ from tests.effort import soak_only
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.fakes.offline import open_offline
 from tests.fakes.recipes import RECIPES
+from tests.process.coordination import operate
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
 
@@ -222,6 +223,35 @@ def test_the_goal_of_codex_goes_on_when_its_pause_ends_even_after_a_restart_of_t
         run.window.until("the goal goes on", lambda: run.requests() > before)
         run.stop("pause")
         run.window.wait("Goal paused")
+
+
+def test_now_ends_the_command_of_an_earlier_turn_of_a_goal(site: Site):
+    folder = repository(site.mini, "looping")
+    (folder / "loop.sh").write_text(LOOP)
+    run = Run(site, folder, site.agents.terminal("codex", folder))
+    site.agents.models.scripts["Finish looping."] = "DO true\nDO sh loop.sh\nSAY started"
+    try:
+        run.window.prompt("/goal Finish looping.")
+        run.window.until("the goal has begun further turns", lambda: run.window.screen().count("started") > 2)
+        assert run.lines()
+        printed = run.stop("now")
+        assert re.search("ended: [^:]*loop.sh", printed), printed
+        written = run.lines()
+        time.sleep(QUIET_S)
+        assert run.lines() == written
+    finally:
+        (folder / "enough").touch()
+        run.window.close()
+
+
+def test_a_message_that_resumes_claude_code_is_reported_as_delivered(site: Site):
+    with site.open_run("claude", "redirected") as run:
+        run.release(0)
+        run.stop("now")
+        row = run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
+        names = {key: row[key] for key in ("node", "agent", "session")}
+        said = operate(site.laptop, "session.say", **names, text="SAY turned", resume=True)
+        assert (said["resumed"], said["state"], said["reason"]) == (True, "delivered", None)
 
 
 def test_a_pause_interrupts_the_sub_agent_of_codex_too(site: Site):

@@ -60,6 +60,7 @@ _EVENTS = frozenset(
         b"agent_message",
         b"error",
         b"thread_settings_applied",
+        b"thread_goal_updated",
     }
 )
 _ABORTED = re.compile(r"aborted by user(?: after [0-9.]+s)?\Z")
@@ -378,7 +379,15 @@ def _event(payload: dict[str, Any], at_ms: int | None) -> Row | None:
 
 
 def _started(payload: dict[str, Any], at_ms: int | None) -> Row:
-    return Row(Kind.PROMPT, at_ms, window_tokens=count(payload.get("model_context_window")))
+    by_goal = mapping(payload.get("turn_attribution")).get("turn_trigger") == "goal"
+    return Row(Kind.PROMPT, at_ms, window_tokens=count(payload.get("model_context_window")), by_goal=by_goal)
+
+
+def _goal(payload: dict[str, Any], at_ms: int | None) -> Row | None:
+    goal = mapping(payload.get("goal"))
+    if goal.get("status") != "active":
+        return None
+    return Row(Kind.CONTEXT, at_ms, goal_set_ms=instant_ms(goal.get("createdAt"), 1000))
 
 
 def _item_done(payload: dict[str, Any], at_ms: int | None) -> Row | None:
@@ -441,6 +450,7 @@ _EVENT_READERS = {
     "agent_message": _legacy_reply,
     "error": _error,
     "thread_settings_applied": _settings,
+    "thread_goal_updated": _goal,
 }
 
 _READERS = {
