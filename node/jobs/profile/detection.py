@@ -16,6 +16,7 @@ from node.jobs.plan.profile import AUTO, NONE, ModelRow, Profile
 from node.jobs.plan.profile_keys import TEXT_CHARS_MAX, parse_profile_untrusted, value_of
 from node.jobs.profile.detect.candidates import Candidates, Check, OneTest, sample_for
 from node.jobs.profile.detect.ci import all_of
+from node.jobs.profile.detect.ci_omitted import omitted_commands
 from node.jobs.profile.detect.files import Files
 from node.jobs.profile.detect.linters import pinned_versions, tools_of
 from node.jobs.profile.proof import Prover, failures_text
@@ -67,7 +68,7 @@ class Detection:
             no money is spent.
         tried: Receives the checks that failed.
         trouble: Receives the reason why there is no result.
-        left_out: Receives the reasons against linters, tests of CI, and the automatic setup.
+        left_out: Receives the reasons against linters, commands of CI, and the automatic setup.
         setup: The setup with which commands are proved.
     """
 
@@ -128,6 +129,9 @@ class Detection:
             self.left_out[one.command] = f"in {one.source}, but conditional, in a loop, or dependent on CI"
         if "check" not in self.used.edited:
             self.left_out.update(self.candidates.unread)
+            omitted = await trio.to_thread.run_sync(omitted_commands, found[0].command, self.files, list(self.left_out))
+            for command, why in omitted.items():
+                self.left_out.setdefault(command, why)
         kept = {key: value_of(self.used.profile, key) for key in self.used.edited}
         if found[0].command == self.used.profile.check:
             kept |= {

@@ -56,7 +56,7 @@ class Version(Struct, frozen=True, omit_defaults=True):
         copied_from: Name of the machine from which it came.
         edited: Keys that a person set; a detection keeps them.
         installs: What automatic setup ran when it was proved: commands, or the path of the setup script.
-        left_out: Reasons by the linters, the tests of CI, or the setup, that are no part of it.
+        left_out: Reasons by the linters, the commands of CI, or the setup, that are no part of it.
         lost: The way in which its check differs from its lines in CI, or empty; None if an older version made it, and
             it has not been examined.
         is_read_as_yaml: ``lost`` was decided with a YAML parser, which version 0.4.0 did not have.

@@ -143,7 +143,7 @@ def commands_by_job(path: str, data: bytes) -> dict[str, list[CiCommand]]:
     name = path.rpartition("/")[2]
     scripts = read_ci_file(data).scripts
     by_job: dict[str, list[CiCommand]] = {}
-    for job, about, text, shell in scripts:
+    for job, about, text, shell, *_ in scripts:
         may_be_tests = _ABOUT_TESTS.search(about) or (len(scripts) == 1 and _ABOUT_TESTS.search(name))
         by_job.setdefault(job, []).extend(
             one for one in commands_of(text, shell, f"{name} {about}") if one.rank != 2 or may_be_tests
@@ -153,7 +153,7 @@ def commands_by_job(path: str, data: bytes) -> dict[str, list[CiCommand]]:
 
 def skipped_tests(data: bytes) -> Iterator[str]:
     """Yield the test commands of a CI file that become no candidate, such as those in a condition or a loop."""
-    for _, _, text, shell in read_ci_file(data).scripts:
+    for _, _, text, shell, *_ in read_ci_file(data).scripts:
         kept = (one for line in filter(can_fail, read_script(text, shell)) for one in filter(_is_work, line))
         taken = Counter(part for one in kept for part in simple_commands(one.written))
         for command in Counter(simple_commands(text)) - taken:

@@ -36,12 +36,15 @@ class Script(NamedTuple):
     Attributes:
         job: The name of its job.
         about: The names that tell what it is for.
+        before: GitLab's ``before_script``, and ``after`` its ``after_script``. No check is taken from them.
     """
 
     job: str
     about: str
     text: str
     shell: Shell
+    before: str = ""
+    after: str = ""
 
 
 @dataclass(slots=True)
@@ -51,11 +54,13 @@ class CiFile:
     Attributes:
         unread: The reason for each part that was not understood; the empty name stands for the file, or its rest.
         is_plain: The file needs nothing but block style, and lists on one line.
+        other_steps: The names of each job's steps that are scripts of another language.
     """
 
     scripts: list[Script] = field(default_factory=list)
     unread: dict[str, str] = field(default_factory=dict)
     is_plain: bool = True
+    other_steps: dict[str, list[str]] = field(default_factory=dict)
     chars: int = 0
     visits: int = 0
 
@@ -141,6 +146,8 @@ def _read_step(
     program = first_text("shell", step, *defaults)[:_VALUE_CHARS_MAX]
     step_name = first_text("name", step)
     if re.match("python|node|perl|ruby|julia|Rscript", program):
+        label = step_name or f"with shell {program}"
+        file.other_steps.setdefault(job_name, []).append(f"step {label[:_NAME_CHARS_MAX]}")
         if _ABOUT_TESTS.search(step_name):
             file.leave_out(f"step {step_name}", "it is not a shell script")
         return
@@ -175,12 +182,16 @@ class _GitLab:
         variables = _inherited(self._variables(self._top), inherit.get("variables"))
         shell = _shell(variables, self._variables(job), pipefail=True)
         default = _inherited(mapping_of(self._top.get("default")), inherit.get("default"))
-        everywhere = _inherited({"before_script": self._top.get("before_script", "")}, inherit.get("default"))
-        before = next((place["before_script"] for place in (job, default, everywhere) if "before_script" in place), "")
-        prelude = "\n".join(self._lines(name, before, 0))
-        read_script(prelude, shell)  # It runs in the same shell.
+        at_top = {key: self._top.get(key, "") for key in ("before_script", "after_script")}
+        keys = _inherited(at_top, inherit.get("default")) | default | job
+        before = self._text(name, keys.get("before_script", ""))
+        read_script(before, shell)  # It runs in the same shell.
         about = f"{name[:_NAME_CHARS_MAX]} {first_text('stage', job)[:_NAME_CHARS_MAX]}"
-        self._file.add(Script(name, about, "\n".join(self._lines(name, job["script"], 0)), shell))
+        after = self._text(name, keys.get("after_script", ""))
+        self._file.add(Script(name, about, self._text(name, job["script"]), shell, before, after))
+
+    def _text(self, job_name: str, script: Value) -> str:
+        return "\n".join(self._lines(job_name, script, 0))
 
     def _extended(self, name: str, level: int) -> dict[str, Value]:
         """Return a job or template with the keys of those that it extends."""

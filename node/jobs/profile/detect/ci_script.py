@@ -93,6 +93,11 @@ def simple_commands(script: str) -> list[str]:
     return [_on_one_line([one], script) for one in nodes_of(parse_untrusted(script)[0]) if one.kind == "simple"]
 
 
+def syntax_error(script: str) -> str:
+    """Say why the end of a script cannot be read; empty if all of it can."""
+    return parse_untrusted(_without_expressions(script))[1]
+
+
 def _without_expressions(script: str) -> str:
     return re.sub(r"\$\{\{[^\n]{0,300}?\}\}", "$UNKNOWN", _WORKSPACE.sub("$GITHUB_WORKSPACE", script))
 
