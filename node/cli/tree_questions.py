@@ -61,6 +61,7 @@ def with_questions(
     args |= {name: True for name in ("auto_setup", "ask_setup", "no_setup") if getattr(arguments, name)}
     if may_ask and (arguments.ask_setup or console.is_typed()):
         args["may_ask"] = True
+        args["offers_files"] = True
         if "argv" in args:
             args["may_offer"] = True
     return ask_until_started(start, args, console)

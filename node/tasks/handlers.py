@@ -642,4 +642,6 @@ def auto_setup_choice(call: Call) -> AutoSetupChoice:
         paths=tuple(map(os.fsencode, paths)),
         ports=checked_ports(call.texts("always_reach", count_max=ARGV_MAX)),
     )
-    return AutoSetupChoice(call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer, options)
+    return AutoSetupChoice(
+        call.flag("auto_setup"), may_ask, call.flag("ask_setup"), answer, options, call.flag("offers_files")
+    )

@@ -38,7 +38,7 @@ from node.jobs.work.choose_machine import Slot
 from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
 from node.tasks.environment.installers import INSTALLERS
-from node.tasks.requester.auto_setup import find_installs, local_python
+from node.tasks.requester.auto_setup import local_python, plan_setup
 from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
@@ -120,7 +120,7 @@ class StepSubmitter:
             Refused: The commit is missing.
         """
         if (installs := self._installs.get((commit, folder))) is None:
-            installs = await find_installs(self._context, commit, repository.git_dir, folder, with_linters=True)
+            installs, _ = await plan_setup(self._context, commit, repository.git_dir, folder, with_linters=True)
             self._installs = dict([*self._installs.items(), ((commit, folder), installs)][-KEPT_MAX:])
         return installs
 

@@ -59,7 +59,7 @@ def list_folders(paths: Iterable[str]) -> Folders:
     for folder, names in found.items():
         parent, _, own = folder.rpartition("/")
         # A project in another language may need them for a few tests only.
-        if own.lower() in _TEST and "requirements.txt" in names and _tools(found.get(parent, ()), PYTHON):
+        if own.lower() in _TEST and "requirements.txt" in names and tools_for(found.get(parent, ()), PYTHON):
             found[parent].add(f"{own}/requirements.txt")
     return {
         folder: names
@@ -90,7 +90,7 @@ def find_projects(folders: Folders, start: str) -> list[tuple[str, str]]:
             above.append(
                 (
                     found[-1]
-                    if not is_locked and _tools(folders[found[0]], language)[0] in _OF_WHOLE_BUILD
+                    if not is_locked and tools_for(folders[found[0]], language)[0] in _OF_WHOLE_BUILD
                     else found[0],
                     language,
                 )
@@ -114,7 +114,7 @@ def _is_near_below(folder: str, start: str) -> bool:
 
 def _choose(folders: Folders, among: list[str], language: str) -> list[str]:
     """Return those of some folders that have a lock file of a language; if none has, those with a manifest."""
-    fitting = [folder for folder in among if _tools(folders.get(folder, ()), language)]
+    fitting = [folder for folder in among if tools_for(folders.get(folder, ()), language)]
     return [folder for folder in fitting if _locked(folders[folder], language)] or fitting
 
 
@@ -126,7 +126,7 @@ def _locked(names: Collection[str], language: str) -> list[str]:
     ]
 
 
-def _tools(names: Collection[str], language: str) -> list[str]:
+def tools_for(names: Collection[str], language: str) -> list[str]:
     """List the tools of a language that the files of one folder call for, the likeliest first."""
     by_manifest = [
         tool
@@ -202,7 +202,7 @@ def _install(
     names: Collection[str], language: str, texts: Mapping[str, str], choose: _Choose, *, has_source: bool
 ) -> tuple[str, str, bool]:
     """Return the tool of a folder, its command, and whether a lock file decides the versions."""
-    tool, locked, project = _tools(names, language)[0], _locked(names, language), parse_toml(texts["pyproject.toml"])
+    tool, locked, project = tools_for(names, language)[0], _locked(names, language), parse_toml(texts["pyproject.toml"])
     stated = str(parse_json(texts["package.json"]).get("packageManager")).partition("@")[0]
     if (
         language == NODE

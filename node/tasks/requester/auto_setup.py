@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-from collections.abc import Iterable
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
@@ -19,10 +19,13 @@ from node.base.git.command import GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, Snapshot, explain
 from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.auto_setup import AUTO_SETUP, AUTO_SETUP_REVISION, AutoSetup, Install
+from node.base.messages.extra_files import some_paths
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import READ, find_projects, list_folders, plan_installs_untrusted
+from node.tasks.environment.further_files import counted_files, unused_locks
 from node.tasks.environment.installers import INSTALLERS, PYTHON
 from node.tasks.requester.clone_answer import CloneOptions, stored_answer, stored_options
+from node.tasks.requester.clone_question import offered_files
 from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 
@@ -41,6 +44,7 @@ class AutoSetupChoice:
         asks_again: The stored answer is forgotten first.
         answer: That person's answer, which is stored; None without one.
         options: The options that a yes includes.
+        offers_files: The question also offers ignored files, which a yes would send with this task.
     """
 
     is_forced: bool = False
@@ -48,6 +52,15 @@ class AutoSetupChoice:
     asks_again: bool = False
     answer: bool | None = None
     options: CloneOptions = field(default_factory=CloneOptions)
+    offers_files: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class FurtherFiles:
+    """Files that go with a tree by ``--with`` or the clone's answer, by their paths from the top of the work tree."""
+
+    top: Path
+    paths: Sequence[str]
 
 
 def too_old(worker: str) -> str:
@@ -56,7 +69,13 @@ def too_old(worker: str) -> str:
 
 
 async def decide_auto_setup(
-    context: TaskContext, choice: AutoSetupChoice, worker: NodeId, snapshot: Snapshot, sent: Path, start: str
+    context: TaskContext,
+    choice: AutoSetupChoice,
+    worker: NodeId,
+    snapshot: Snapshot,
+    sent: Path,
+    start: str,
+    further_paths: Sequence[str],
 ) -> tuple[AutoSetup | None, tuple[str, ...]]:
     """Decide on automatic setup for a tree.
 
@@ -67,6 +86,7 @@ async def decide_auto_setup(
         snapshot: The tree.
         sent: Repository that holds it.
         start: Folder in which the command starts.
+        further_paths: Files that are sent beside the tree.
 
     Returns:
         The setup, or None if the task runs without; and notes for the user.
@@ -84,17 +104,24 @@ async def decide_auto_setup(
         return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(
             stored
         )
+
+    async def plan(paths: Sequence[str]) -> tuple[tuple[Install, ...], tuple[str, ...]]:
+        if snapshot.setup:
+            return (), ()
+        return await plan_setup(context, snapshot.commit, sent, start, FurtherFiles(snapshot.repository.top, paths))
+
     if choice.is_forced or stored:
-        installs = () if snapshot.setup else await find_installs(context, snapshot.commit, sent, start)
+        installs, notes = await plan(further_paths)
         # Scripts and the answers of 0.3.0 keep the Python that they had.
         is_new_answer = stored_options(context.store, snapshot.repository) != CloneOptions()
         if is_new_answer and (revision_of(context, worker) or 0) >= ACCESS_REVISION:
-            return AutoSetup(installs, local_python(snapshot.repository.top, installs)), ()
-        return AutoSetup(installs), ()
+            return AutoSetup(installs, local_python(snapshot.repository.top, installs)), notes
+        return AutoSetup(installs), notes
     if stored is None and choice.may_ask:
+        offered = await offered_files(context, snapshot.repository.top) if choice.offers_files else []
+        installs, _ = await plan([*further_paths, *offered])
         listed = ", ".join(
-            f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}"
-            for one in (() if snapshot.setup else await find_installs(context, snapshot.commit, sent, start))
+            f"`{escaped_exactly(one.command)}`{one.folder and f' in {escaped_exactly(one.folder)}'}" for one in installs
         )
         what = f"can first run {listed}, with" if listed else "can install its dependencies, if any, with"
         raise Refused(
@@ -117,10 +144,19 @@ def local_python(top: Path, installs: Iterable[Install]) -> str:
     return ""
 
 
-async def find_installs(
-    context: TaskContext, commit: str, sent: Path, start: str, *, with_linters: bool = False
-) -> tuple[Install, ...]:
+async def plan_setup(
+    context: TaskContext,
+    commit: str,
+    sent: Path,
+    start: str,
+    further: FurtherFiles | None = None,
+    *,
+    with_linters: bool = False,
+) -> tuple[tuple[Install, ...], tuple[str, ...]]:
     """Derive the installs of a commit in the repository ``sent``, as :func:`plan_installs_untrusted` does.
+
+    Returns:
+        The installs, and a note about the further lock files that none of them reads.
 
     Raises:
         Refused: git cannot read the tree.
@@ -135,13 +171,21 @@ async def find_installs(
         listed = await git("ls-tree", "-r", "-z", "--name-only", commit, bytes_max=LISTED_BYTES_MAX)
     except GitFailed as failed:
         raise explain(failed) from failed
-    folders, contents = await trio.to_thread.run_sync(list_folders, os.fsdecode(listed).split("\0")), {}
+    in_tree = os.fsdecode(listed).split("\0")
+    further_paths = further.paths if further else ()
+    counted = await trio.to_thread.run_sync(counted_files, in_tree, further_paths, start)
+    folders = await trio.to_thread.run_sync(list_folders, [*in_tree, *counted])
+    contents = {}
     for path in {
         posixpath.join(folder, name)
         for folder, _ in find_projects(folders, start)
         for name in READ
         if name in folders[folder]
     }:
+        if further is not None and path in counted:
+            content = await trio.to_thread.run_sync(read_plain, further.top / path, MANIFEST_BYTES_MAX)
+            contents[path] = content or b""
+            continue
         try:
             args = ("cat-file", "--batch=%(objecttype)", "--follow-symlinks")
             found = await git(*args, feed=os.fsencode(f"{commit}:{path}\n"), bytes_max=MANIFEST_BYTES_MAX)
@@ -149,6 +193,10 @@ async def find_installs(
             continue
         if found.startswith(b"blob\n"):
             contents[path] = found.removeprefix(b"blob\n")[:-1]
-    return await trio.to_thread.run_sync(
+    installs = await trio.to_thread.run_sync(
         partial(plan_installs_untrusted, folders, start, contents, with_linters=with_linters)
     )
+    unused = unused_locks(further_paths, counted, installs)
+    if not unused:
+        return installs, ()
+    return installs, (f"sent, but not used by the install, so versions may differ: {some_paths(unused)}",)

@@ -6,7 +6,7 @@ import os
 import shlex
 import stat
 from collections.abc import Collection, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -123,8 +123,8 @@ async def prepare_extra_files(
     yes: bool,
     worker: NodeId,
     agreed: Collection[str] = (),
-) -> tuple[ExtraFiles, list[str]]:
-    """Store the files of ``--with``, and return their part of the offer with notes for the user.
+) -> tuple[ExtraFiles, list[str], list[str]]:
+    """Store the files of ``--with``, and return their part of the offer, their paths, and notes for the user.
 
     Args:
         context: Shared dependencies of the task code.
@@ -162,7 +162,17 @@ async def prepare_extra_files(
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
                 extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
-        return extra, list(_notes(extra, listing, withheld))
+        return extra, list(listing.files), list(_notes(extra, listing, withheld))
+
+
+async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) -> list[str]:
+    """List the files that an earlier task's paths in a work tree stand for now."""
+    listing = Listing(top)
+    for name in extra.names if extra else ():
+        if not name.startswith("../"):
+            with suppress(OSError, Refused):
+                await listing.add(context.own_git, name)
+    return list(listing.files)
 
 
 def _withhold_secrets(listing: Listing, names: Collection[str], agreed: Collection[str]) -> list[str]:

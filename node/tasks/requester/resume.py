@@ -31,8 +31,9 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
-from node.tasks.requester.auto_setup import find_installs
+from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
 from node.tasks.requester.clone_answer import usable_paths
+from node.tasks.requester.extra_files import list_again
 from node.tasks.requester.retry import check_variables_given
 from node.tasks.requester.send_pack import sent_tree
 from node.tasks.requester.submit import RunRequest, TaskSubmitter, make_folder
@@ -151,7 +152,9 @@ async def _continue(
         tree = earlier.tree
         auto_setup = before.spec.auto_setup
         if tree and auto_setup is not None and not before.spec.setup:  # The agent may have added a lock file.
-            installs = await find_installs(context, tree, folder / "sent", os.fsdecode(before.spec.folder))
+            top = Path(os.fsdecode(origin))
+            further = FurtherFiles(top, await list_again(context, top, earlier.extra_files))
+            installs, _ = await plan_setup(context, tree, folder / "sent", os.fsdecode(before.spec.folder), further)
             auto_setup = dataclasses.replace(auto_setup, installs=installs)
         earlier = context.with_fleet_use(earlier, before.worker)
         spec = dataclasses.replace(

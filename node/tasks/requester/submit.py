@@ -302,8 +302,7 @@ class TaskSubmitter:
         draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
         if not draft.request.may_offer or not draft.unsent or (extra and extra.is_plain_folder):
             return
-        would_send = self._applicable(draft.request, CloneOptions(paths=(b"any",)))[0].paths
-        if would_send and await new_offers(context, repository, draft.unsent):
+        if self._would_send_offers(draft.request) and await new_offers(context, repository, draft.unsent):
             raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> _Draft:
@@ -324,8 +323,9 @@ class TaskSubmitter:
         """Make the task of a draft, and add to the draft's notes."""
         context, request = self._context, draft.request
         folder, repository = context.folder_of(draft.key), snapshot.repository if snapshot else None
-        auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder)
-        extra_files, extra_notes = await self._extra_files(request, snapshot, folder)
+        # These come first, since a lock file among them decides the install.
+        extra_files, extra_paths, extra_notes = await self._extra_files(request, snapshot, folder)
+        auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder, extra_paths)
         if snapshot and request.detach and not self._is_linked(request.node):
             await copy_all_objects(context.isolated_git, folder / "sent", snapshot.git_state or snapshot.commit)
         spec = dataclasses.replace(
@@ -387,7 +387,7 @@ class TaskSubmitter:
         setup = snapshot.setup if spec.setup else b""
         if setup:
             await self._check_setup(setup, request)
-        extra_files, _ = await self._extra_files(request, snapshot, folder)
+        extra_files, _, _ = await self._extra_files(request, snapshot, folder)
         present = dataclasses.replace(
             spec,
             tree=snapshot.commit,
@@ -453,9 +453,9 @@ class TaskSubmitter:
 
     async def _extra_files(
         self, request: RunRequest, snapshot: Snapshot | None, folder: Path
-    ) -> tuple[ExtraFiles | None, list[str]]:
+    ) -> tuple[ExtraFiles | None, list[str], list[str]]:
         if not (request.with_paths or request.agreed_paths):
-            return None, []
+            return None, [], []
         if snapshot is None or request.cwd is None:
             raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
         if request.cluster:
@@ -508,6 +508,9 @@ class TaskSubmitter:
             isolated=request.access.isolated,
         )
 
+    def _would_send_offers(self, request: RunRequest) -> bool:
+        return request.terminal is None and bool(self._applicable(request, CloneOptions(paths=(b"any",)))[0].paths)
+
     def _lacks_stored_access(self, request: RunRequest, repository: Repository | None) -> bool:
         """Check for a run of another commit, which must leave no code for the runs that get files and ports."""
         if not request.ref or repository is None:
@@ -530,7 +533,7 @@ class TaskSubmitter:
         )
 
     async def _agree_on_setup(
-        self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path
+        self, run_request: RunRequest, snapshot: Snapshot | None, folder: Path, extra_paths: Sequence[str]
     ) -> tuple[AutoSetup | None, tuple[str, ...]]:
         """Check the consent to a tree's setup; returns its automatic setup or None, and notes for the user."""
         if snapshot is None or run_request.cwd is None or not run_request.setup:
@@ -543,8 +546,11 @@ class TaskSubmitter:
         if snapshot.setup:
             await self._check_setup(snapshot.setup, run_request)
         start = os.fsdecode(folder_in(snapshot.repository.top, run_request.cwd))
+        choice = run_request.auto_setup
+        if choice.offers_files and not self._would_send_offers(run_request):
+            choice = dataclasses.replace(choice, offers_files=False)
         return await decide_auto_setup(
-            self._context, run_request.auto_setup, run_request.node, snapshot, folder / "sent", start
+            self._context, choice, run_request.node, snapshot, folder / "sent", start, extra_paths
         )
 
     async def _check_setup(self, setup: bytes, run_request: RunRequest) -> None:

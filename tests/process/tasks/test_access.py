@@ -268,3 +268,15 @@ def test_without_the_right_to_a_shell_a_flag_waits_or_is_refused_and_a_stored_po
     finally:
         mini.run("config", "set", "terminals.allow", "mine")
     scene.laptop.run("wait", task)
+
+
+def test_the_question_names_the_install_of_a_lock_file_that_it_offers(scene: Scene):
+    shop = scene.clone("locked")
+    (shop / ".git/info/exclude").write_text("yarn.lock\n")
+    (shop / "package.json").write_text("{}")
+    (shop / "yarn.lock").write_text("# yarn lockfile v1\n")
+    words = ["env", "-C", str(shop), *scene.laptop.words("run", "mini", "--", "true")]
+    with open_windows() as windows:
+        window = windows.open(words, scene.laptop.environ, typed=True)
+        window.wait("[y/m/p/N]")
+        assert "`yarn install --frozen-lockfile`" in " ".join(window.screen("-J").split())

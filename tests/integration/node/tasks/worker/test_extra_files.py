@@ -25,8 +25,8 @@ async def test_only_a_person_sends_them_and_only_as_the_offer_says(tmp_path, mon
     prepare = submit.prepare_extra_files
 
     async def misname(*args, **options):
-        extra, notes = await prepare(*args, **options)
-        return replace(extra, paths=(b"data",)), notes
+        extra, paths, notes = await prepare(*args, **options)
+        return replace(extra, paths=(b"data",)), paths, notes
 
     async with pair(tmp_path) as two:
         two.mini.revision = REVISION

@@ -14,11 +14,14 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Refused, Usage
+from mesh.records.presence import REVISION
 from node.base.config.policy_rules import person_text, read_line, write_line
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester.auto_setup import AutoSetupChoice
+from node.tasks.requester.clone_answer import CloneOptions
 from node.tasks.worker import receive_pack
 from tests.fakes.registry import Registry, open_registry
+from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make, sh
 from tests.integration.node.tasks.worker.test_setup_cache import pair
 from tests.unit.node.tasks.environment.test_registries import home_with
@@ -123,6 +126,32 @@ async def test_a_changed_lock_file_replaces_a_workspaces_dependencies_and_keeps_
         assert ["npm ci" in output for output in outputs] == [True, False, True, False]
         assert outputs[-1] == 2 * "dep 1.0.0\n" + 2 * "dep 2.0.0\n"
         assert len({path.parent for path in two.kept()}) == 1, "nothing of a used workspace is cached"
+
+
+@needs_npm
+async def test_an_ignored_lock_file_that_is_sent_decides_the_question_and_the_install(
+    tmp_path: Path, registry: Registry
+):
+    files = registry.npm_files("1.0.0")
+    ignored = {"package-lock.json": files.pop("package-lock.json")}
+    folder = make(tmp_path / "shop", {**files, ".gitignore": "*lock*\n", ".npmrc": "package-lock=false\n"})
+    write(folder, ignored)
+    own = worker_environment(tmp_path, {".npmrc": f"registry=http://{registry.host}/\n"})
+    async with pair(tmp_path, own) as two:
+        two.mini.revision = REVISION
+        with pytest.raises(Refused, match="`npm install --no-package-lock`"):
+            await two.run(folder, "dep", auto_setup=AT_A_TERMINAL)
+        offering = AutoSetupChoice(may_ask=True, offers_files=True)
+        with pytest.raises(Refused, match="`npm ci`"):
+            await two.run(folder, "dep", auto_setup=offering)
+        yes = AutoSetupChoice(answer=True, options=CloneOptions(paths=(b"package-lock.json",)))
+        _, output = await two.run(folder, "dep", auto_setup=yes)
+        assert ("npm ci" in output, output.endswith("dep 1.0.0\n")) == (True, True), output
+        write(folder, {"yarn.lock": "__metadata:\n"})
+        request = dataclasses.replace(two.request(folder, "true"), with_paths=("yarn.lock",))
+        submitted = await two.asks.start(request)
+        assert [install.command for install in submitted.task.spec.auto_setup.installs] == ["yarn install --immutable"]
+        assert "sent, but not used by the install, so versions may differ: package-lock.json" in submitted.notes
 
 
 async def test_the_question_is_asked_without_a_lock_file_and_its_yes_keeps_workspaces(tmp_path: Path):
