@@ -286,7 +286,7 @@ class Agents:
         return reply["result"]
 
     def trust_hooks(self) -> None:
-        """Trust all hooks that Codex finds, as its ``/hooks`` does."""
+        """Trust all hooks that Codex finds, as its question at the start does."""
         for hook in self.codex_call("hooks/list", {"cwds": [str(self.user)]})["data"][0]["hooks"]:
             hashes = zip(("trusted_hash", "trusted_content_hash"), hook["currentHash"].split("/"), strict=False)
             self._set_codex(
@@ -334,8 +334,8 @@ class Agents:
             return self.run(*_command(agent, (*RECIPES[agent].headless, *options)), cwd=cwd, stdin=prompt)
         return self.run(*_command(agent, (*words, *options)), cwd=cwd, stdin=prompt)
 
-    def terminal(self, agent: str, cwd: Path, *options: str) -> Terminal:
-        """Start an agent in a terminal, and wait until it takes a prompt."""
+    def terminal(self, agent: str, cwd: Path, *options: str, trusts_hooks: bool = False) -> Terminal:
+        """Start an agent in a terminal, and wait until it takes a prompt; ``trusts_hooks`` answers Codex's question."""
         self._trust_folder(agent, cwd)
         if agent == "codex":
             _link_codex_packages(self.user / ".codex/packages")
@@ -349,6 +349,10 @@ class Agents:
             f"{name}:",
             int(self.tmux("new-session", *window, "env", *variables, *_command(agent, options))),
         )
+        if trusts_hooks:
+            terminal.wait("Trust all and continue")
+            terminal._press("2", lambda: f"{_CURSOR[agent]} 2. Trust all" in terminal.screen())
+            terminal._press("Enter", lambda: "Trust all" not in terminal.screen())
         ready = "for shortcuts| mode on|shift\\+tab" if agent == "claude" else f"\u00b7 \\S*{re.escape(cwd.name)}"
         if agent in RECIPES:
             ready = RECIPES[agent].ready

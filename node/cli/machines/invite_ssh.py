@@ -529,7 +529,9 @@ class RemoteMachine:
             return
         if (found := self._try("init", "--hooks")) is not None:
             if found.get("changes"):
-                console.note("installed the hooks; restart the agents there, and in Codex trust the hooks with /hooks")
+                console.note(
+                    'installed the hooks; restart the agents there, and in Codex choose "Trust all and continue"'
+                )
             else:
                 self._advise("it has the hooks already, or no agent; after installing one", self._there("init"))
         self._check_service(self._try("service", "install", "--yes"))

@@ -352,6 +352,8 @@ def _install(console: Console, plan: Plan) -> dict[str, object]:
     write_rules_file(console.home, _settings(console))
     for plugin in plan:
         plugin.install(time.time_ns() // 1_000_000)
+        if plan[plugin] and not plugin.is_kept:
+            plugin.part.reload(plugin.folder)
         if plan[plugin] and (hosts := _other_hosts(plugin)):
             _print(console, f"{plugin.folder} is shared with {hosts}; each machine keeps its own rules and sessions")
     if changed := [plugin for plugin, changes in plan.items() if changes]:

@@ -200,7 +200,7 @@ TROUBLES = {
     "trust": Trouble(
         "rules are not enforced; prompts do not reach the inbox",
         "agents skip hooks that are switched off or not trusted, without a word",
-        "in Codex, `/hooks`; in Claude Code, delete `disableAllHooks`",
+        'start a new `codex` and choose "Trust all and continue"; in Claude Code, delete `disableAllHooks`',
     ),
     "plugin": Trouble(
         "rules are not enforced, or you are asked about every tool call",

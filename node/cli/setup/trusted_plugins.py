@@ -19,9 +19,11 @@ def settle_trusted(console: Console, plugins: list[Plugin], settings: Settings, 
         program = settings.programs[plugin.agent]
         if not would_lose_trust(plugin, console.environ, find_executable(program, console.environ) or program):
             continue
+        count = plugin.part.count_open_sessions(plugin.folder)
+        sessions = f"its open sessions ({count} now)" if count else "its open sessions"
         console.warn(
             f"{plugin.title} has to trust the plugin in {shown(plugin.folder)} again if it is updated. "
-            f"Until you do that, no rule holds in {plugin.title}."
+            f"Until you do that, no rule holds in {plugin.title}, and {sessions} run unguarded."
         )
         if is_agreed or not works_unchanged(plugin):
             continue

@@ -116,6 +116,8 @@ def mend(plugin: Plugin, now_ms: int) -> bool:
     if Target(sys.executable, SCRIPT, "").runs():
         plugin.is_kept = _starts_dispatch(plugin)
         plugin.install(now_ms)
+        if not plugin.is_kept:
+            plugin.part.reload(plugin.folder)
         return True
     _upgrade_by_successor(plugin)
     return _target(plugin) != target

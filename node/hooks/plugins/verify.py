@@ -50,7 +50,7 @@ def check_consent(plugin: Plugin, environ: Mapping[str, str], program: str = "")
     except MeshError as error:
         return Problem(
             f"it is unknown whether {plugin.title} runs the hooks: {error.message}",
-            error.hint or "look at /hooks there",
+            error.hint or plugin.part.trust or "look at /hooks there",
         )
 
 

@@ -62,7 +62,7 @@ def test_init_shows_before_it_writes_and_is_refused_to_agents(node: Node):
 
 def test_init_checks_upgrades_and_purges_what_it_installed(node: Node):
     before = tree(node.user)
-    assert "/hooks" in node.run("init", "--yes").err
+    assert "Trust all and continue" in node.run("init", "--yes").err
     assert not (node.home / "config.toml").exists(), "--yes grants no right"
     node.run("config", "add", "rules", "allow tool=Bash", code=5, CLAUDECODE="1")
     (node.user / ".claude/skills/hivemesh/hooks/hooks.json").write_text("{}")

@@ -441,7 +441,7 @@ def test_hooks_that_codex_does_not_trust(mini: Node):
     with open_agents(mini) as agents:
         start(mini)
         mini.run("init", "--yes", "--no-service")
-        assert "/hooks" in named(mini, "trust", "codex: ", "not trusted")["mend"]
+        assert "Trust all and continue" in named(mini, "trust", "codex: ", "not trusted")["mend"]
         agents.trust_hooks()
         (settings := mini.user / ".claude/settings.json").write_text(json.dumps({"disableAllHooks": True}))
         assert "disableAllHooks" in named(mini, "trust", "claude: ", str(settings))["mend"]

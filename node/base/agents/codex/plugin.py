@@ -10,6 +10,7 @@ from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
 
+from mesh.base.errors import Refused
 from node.base.agents.codex import registration as config
 from node.base.agents.codex.hook import PART as HOOK
 from node.base.agents.parts.plugin import (
@@ -36,6 +37,8 @@ _SOURCE, _LOADED = "hivemesh/plugin", "plugins/cache/hivemesh/hivemesh/{version}
 _TIMEOUTS_S = {"PermissionRequest": PROMPT_TIMEOUT_S, "SessionEnd": 3, "Interrupt": 3}
 MANAGED_FOLDER = "/etc/codex"
 _MANAGED_FILES = ("requirements.toml", "managed_config.toml", "config.toml")
+_COUNTED_MAX = 100
+_RESTART = "run `codex app-server daemon restart`, which interrupts Codex's running work"
 _OUTSIDE = "It needs a local socket, so ask to run it outside the sandbox."
 
 
@@ -48,7 +51,8 @@ class _Plugin(PluginPart):
     used_sign = "sessions"
     settings_file = "config.toml"
     registration = config
-    trust = "in Codex, run /hooks once and trust them"
+    # In 0.177, `/hooks` of an open session stores no trust in the plugin's files, and shows failing hooks as active.
+    trust = 'start a new `codex` and choose "Trust all and continue" (/hooks is not enough)'
     trusted_folders = ("plugins/cache/hivemesh", _SOURCE)
 
     def files(self, starts: Starts) -> dict[str, str]:
@@ -90,8 +94,26 @@ class _Plugin(PluginPart):
             return Problem("Codex does not load the hooks", mend)
         running = sum(map(_is_running, hooks))
         if running < (wanted := len(HOOK.events)):
-            return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {folder}", self.trust)
+            mend = f"{_RESTART}; then {self.trust}" if _serves_other_hooks(folder, hooks) else self.trust
+            return Problem(f"Codex trusts and runs only {running} of the {wanted} hooks in {folder}", mend)
         return None
+
+    def count_open_sessions(self, folder: Path) -> int:
+        threads = at(_ask_running_server(folder, "thread/loaded/list", {}), "data")
+        if not isinstance(threads, list) or len(threads) > _COUNTED_MAX:
+            return 0
+        count = 0
+        for thread in threads:
+            about = at(_ask_running_server(folder, "thread/read", {"threadId": thread}), "thread")
+            # Codex also loads threads of its own, as for a session's title.
+            if at(about, "ephemeral") is False and not at(about, "parentThreadId"):
+                count += 1
+        return count
+
+    def reload(self, folder: Path) -> None:
+        # The server outlives its terminals and keeps the plugin that it has read, so a new `codex` would offer the
+        # old hooks for trust. A write without edits makes it read the plugin again, and interrupts no turn.
+        _ask_running_server(folder, "config/batchWrite", {"edits": [], "reloadUserConfig": True})
 
     def trusts_any_hook(self, folder: Path, environ: Mapping[str, str], program: str) -> bool:
         return not self.why_off(folder) and any(map(_is_running, _list_hooks(folder, environ, program)))
@@ -109,6 +131,28 @@ def _list_hooks(folder: Path, environ: Mapping[str, str], program: str) -> list[
     from node.base.agents.codex.server import ask_new_server
 
     answer = trio.run(ask_new_server, folder, environ, "hooks/list", {"cwds": [str(folder)]}, program)
+    return _own_hooks(answer)
+
+
+def _ask_running_server(folder: Path, method: str, params: dict[str, Any]) -> Any:
+    """Ask Codex's background server; None if none runs, or if it refuses."""
+    import trio
+
+    from node.base.agents.codex.server import ask_background_server
+
+    try:
+        return trio.run(ask_background_server, folder, method, params)
+    except Refused:
+        return None
+
+
+def _serves_other_hooks(folder: Path, hooks: list[Any]) -> bool:
+    """Tell whether the background server offers other hooks for trust than those in the plugin's files."""
+    served = _own_hooks(_ask_running_server(folder, "hooks/list", {"cwds": [str(folder)]}))
+    return bool(served) and [at(hook, "currentHash") for hook in served] != [at(hook, "currentHash") for hook in hooks]
+
+
+def _own_hooks(answer: Any) -> list[Any]:
     listed = at(answer, "data", 0, "hooks")
     return [hook for hook in listed if at(hook, "pluginId") == config.PLUGIN_ID] if isinstance(listed, list) else []
 

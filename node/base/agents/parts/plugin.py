@@ -129,6 +129,13 @@ class PluginPart(ABC):
         """Return the folder from which the agent loads plugins, given the one with its sessions."""
         return sessions_folder
 
+    def count_open_sessions(self, folder: Path) -> int:
+        """With ``trust``, count the sessions that a change of the plugin leaves unguarded; 0 if that is unknown."""
+        return 0
+
+    def reload(self, folder: Path) -> None:  # noqa: B027
+        """Have a server of the agent that outlives its sessions read the changed plugin, if one runs."""
+
     def gate_files(self, command: str, timeout_s: int) -> dict[str, bytes]:
         """Build the files, by path in a task's home, that run one shell line before each call; for ``task``."""
         raise AssertionError("only the agent's own part `task` asks for these")
