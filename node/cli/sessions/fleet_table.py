@@ -291,6 +291,8 @@ def _notes(row: FleetRow) -> str:
 
 def _flags(row: FleetRow, without: Sequence[str] = ()) -> str:
     words = [word for word in row["health"] if word not in without]
+    if row.get("guarded_again"):
+        words = ["was unguarded" if word == "unguarded" else word for word in words]
     return f"[{', '.join(words)}] " if words else ""
 
 

@@ -363,17 +363,21 @@ async def _steps(ask: Ask) -> dict[str, tuple[str, str]]:
         return {}
 
 
+def _lacks_hooks(row: Row) -> bool:
+    return "unguarded" in row["health"] and not row.get("guarded_again")
+
+
 async def _without_hooks(ask: Ask, paused: Collection[Row]) -> list[str]:
     warnings = [
         f"{_label(row)} runs without hooks, so it goes on; to interrupt it: hivemesh open {_name(row)}"
         for row in paused
-        if "unguarded" in row["health"]
+        if _lacks_hooks(row)
     ]
     warnings += [
         f"the turn goes on in {_label(row)}, whose agent cannot be interrupted: its calls are denied, "
         "and the inbox offers to end it if it keeps spending"
         for row in paused
-        if row.get("turn_goes_on") and "unguarded" not in row["health"] and row["status"] != "your_turn"
+        if row.get("turn_goes_on") and not _lacks_hooks(row) and row["status"] != "your_turn"
     ]
     names = {row["name"] for row in paused}
     machines = await ask("inbox.hooks", {}) if names else ()

@@ -78,6 +78,8 @@ def hook_gaps(
     installed_ms = installed_since_ms(home)
 
     def is_unguarded(state: SessionState) -> bool:
+        if state.body.guarded_again:
+            return False
         if "unguarded" in state.body.health or state in outdated:
             return True
         # An agent reads hooks only at its start, and is marked only after a call has escaped.

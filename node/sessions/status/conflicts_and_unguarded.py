@@ -73,12 +73,17 @@ def conflicts(edits: Iterable[FileEdit], now_ms: int) -> dict[Key, FileEdit]:
 
 
 class MissedCall(NamedTuple):
-    """A call without a hook event; its id is empty while it runs."""
+    """A call without a hook event; its id is empty while it runs.
+
+    Attributes:
+        is_past: The hook has checked a later call of the session, and none was missed since.
+    """
 
     call_id: str
     at_ms: int
     ended_ms: int
     noticed_ms: int
+    is_past: bool = False
 
 
 class GuardCheck:
@@ -152,8 +157,11 @@ class GuardCheck:
         if not found:
             return False
         at_ms, call_id, ended_ms = max(found, key=lambda call: (bool(call[1]), call[0]))
-        self._missed[key] = missed = MissedCall(call_id, at_ms, ended_ms, missed.noticed_ms if missed else now_ms)
-        return now_ms - missed.noticed_ms >= GRACE_MS
+        noticed_ms = missed.noticed_ms if missed else now_ms
+        heard_ms = self._last_ms.get(key, 0)
+        is_past = all(heard_ms > max(start_ms, end_ms) for start_ms, _, end_ms in found)
+        self._missed[key] = MissedCall(call_id, at_ms, ended_ms, noticed_ms, is_past)
+        return now_ms - noticed_ms >= GRACE_MS
 
     def _unheard(self, key: Key, evidence: Evidence, now_ms: int) -> Iterator[tuple[int, str, int]]:
         """List start, id and end of the calls without a hook event; the id is empty for one that has not finished."""

@@ -468,6 +468,9 @@ class Listing:
             overdue=overdue,
         )
         facts = replace(facts, findings=findings) if findings else facts
+        missed = self.guard.missed_call(key)
+        if found["unguarded"] and missed and missed.is_past:
+            facts = replace(facts, guarded_again=True)
         if session.built is None or session.repriced or session.built[0] != facts:
             session.built, session.repriced = (facts, state_of(facts, self._prices, self._redact)), False
         elif self._can_rest(key, session, status, now_ms):

@@ -135,6 +135,7 @@ class SessionBody:
         opened: It is at ``your_turn`` because it was opened or resumed, and has had no turn since.
         cut_off: The command in the ``background`` is one of the last turn, which was interrupted.
         turn_goes_on: A pause or limit denies its calls, but cannot end its turn.
+        guarded_again: It is marked ``unguarded`` for an earlier call, and the hook has checked a later one.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -173,6 +174,7 @@ class SessionBody:
     opened: bool = field(default=False, metadata=LATER)
     cut_off: bool = field(default=False, metadata=LATER)
     turn_goes_on: bool = field(default=False, metadata=LATER)
+    guarded_again: bool = field(default=False, metadata=LATER)
 
     @property
     def is_stopping(self) -> bool:
@@ -251,6 +253,7 @@ class SessionFacts:
     repository: str = ""
     opened: bool = False
     cut_off: bool = False
+    guarded_again: bool = False
 
 
 class UsageFields(TypedDict):
@@ -323,6 +326,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         background=facts.status.background,
         opened=facts.opened,
         cut_off=facts.cut_off,
+        guarded_again=facts.guarded_again,
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
@@ -523,6 +527,7 @@ def fleet_row(
         **({"stopping": True} if body.is_stopping else {}),
         **({"opened": True} if body.opened else {}),
         **({"turn_goes_on": True} if body.turn_goes_on else {}),
+        **({"guarded_again": True} if body.guarded_again else {}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }
 

@@ -118,6 +118,9 @@ class Session(TypedDict):
         Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]
     ]
     turn_goes_on: NotRequired[Annotated[bool, "A pause or limit denies the session's calls, but cannot end its turn."]]
+    guarded_again: NotRequired[
+        Annotated[bool, "The session is `unguarded` for an earlier call, and the hook has checked a later one."]
+    ]
     opened: NotRequired[Annotated[bool, "The session has had no turn since it was opened or resumed."]]
     overdue: NotRequired[
         Annotated[

@@ -44,9 +44,17 @@ def plugin(tmp_path, monkeypatch) -> Plugin:
 )
 def test_a_running_session(plugin, agent, health, began_before_hooks, heard, wanted):
     plugin.install(int(1_000 * time.time()) + 60_000 if began_before_hooks else 1)
-    session = SimpleNamespace(pid=os.getpid(), body=SimpleNamespace(agent=agent, session="one", health=health))
+    body = SimpleNamespace(agent=agent, session="one", health=health, guarded_again=False)
+    session = SimpleNamespace(pid=os.getpid(), body=body)
     found = hook_gaps(plugin.home, load_settings(plugin.home, os.environ), [], [session], heard, [])
     assert list(map(astuple, found)) == wanted
+
+
+def test_a_session_that_is_guarded_again_is_no_gap(plugin):
+    plugin.install(1)
+    body = SimpleNamespace(agent="claude", session="one", health=("unguarded",), guarded_again=True)
+    session = SimpleNamespace(pid=os.getpid(), body=body)
+    assert hook_gaps(plugin.home, load_settings(plugin.home, os.environ), [], [session], ["one"], []) == []
 
 
 def test_hooks_that_are_unchecked_missing_working_or_switched_off(plugin):

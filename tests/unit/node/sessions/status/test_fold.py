@@ -310,6 +310,16 @@ def test_a_call_without_its_hook_marks_the_session_until_it_starts_anew():
     assert machine.body.health == ()
 
 
+def test_a_marked_session_is_guarded_again_from_its_next_checked_call_until_one_is_missed():
+    machine = asking()
+    machine.file("results", 5, finished=(FinishedCall("b", "Bash", ms(4), ms(5), True),))
+    assert (machine.health(6), machine.body.guarded_again) == (("unguarded",), False)
+    machine.hook("PreToolUse", 8, call_id="c", **MAKE)
+    assert (machine.health(9), machine.body.guarded_again) == (("unguarded",), True)
+    machine.file("results", 11, finished=(FinishedCall("d", "Bash", ms(10), ms(11), True),))
+    assert (machine.health(12), machine.body.guarded_again) == (("unguarded",), False)
+
+
 def test_a_call_that_still_runs_is_marked_too():
     machine = Machine()
     machine.file("reply", 1, pending=pending("a", 1))
