@@ -23,7 +23,7 @@ from node.hooks.plugins.logins import ADD_LOGINS, further_logins, named_folders
 from node.hooks.plugins.upgrade import check_age
 from node.hooks.plugins.verify import check_consent, check_files, probe_hook, probe_tools
 from node.hooks.protocol import TRIAL_COMMAND
-from node.machines.doctor.lapses.record import AgentRecord, describe, open_records
+from node.machines.doctor.lapses.record import AgentRecord, describe, likely_causes, open_records
 
 _TROUBLES = {"plugin": "plugin", "gate": "plugin", "tools": None, "trust": "trust"}
 
@@ -99,6 +99,9 @@ def _check_records(console: Console, plugins: list[Plugin]) -> list[Check]:
             found = f"{title_of(agent)} {version} last obeyed a denial {age(time.time() - record.obeyed_ms / 1000)} ago"
         rows.append(Check("denial", "ok", found, trial))
     for agent, record in records.items():
+        if any(lapse.kind == "unguarded" for lapse in record.lapses):
+            causes = f"{agent}: likely causes of the unguarded call: {likely_causes(agent)}"
+            rows.append(Check("hooks", "warn", causes, trial))
         if record.lapses and not has_node:
             mend = "to dismiss this: hivemesh up -d, then hivemesh inbox"
             rows.append(Check("warning", "warn", f"{describe(agent, record.lapses)}; {mend}"))

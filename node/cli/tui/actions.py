@@ -21,6 +21,7 @@ from node.cli.tui.state import Row
 from node.cli.tui.stop_actions import StopActions
 from node.cli.tui.task_actions import TaskActions
 from node.cli.tui.tree import Entry, actions_of, halts_of, is_task
+from node.inbox.items.offers import is_only_dismissed
 from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", *names_with("terminal"))
@@ -41,6 +42,8 @@ def _id(row: Mapping[str, Any]) -> str:
 
 def _why_not(do: str, entry: Entry) -> str:
     """Explain an action that a row does not list."""
+    if do == "allow" and is_only_dismissed(entry.row):
+        return "there is nothing to allow; N dismisses it"
     if do in ("allow", "deny"):
         return f"{entry.name} asks for nothing"
     if do == "resume":
@@ -226,6 +229,13 @@ class Actions(TaskActions, StopActions):
         items = self._state.items_of(entry.row)
         if not items:
             await self._refuse("deny", f"no request of {entry.name} is in the inbox")
+            return
+        if is_only_dismissed(items[0]):
+            text = f"{items[0]['what']}\n\n{items[0]['command']}"
+            await self._app.ask(
+                Alert(text, "Dismiss", "Enter dismiss · Esc cancel"),
+                lambda _: self._answer(items[0], {"answer": "deny"}, f"dismissed: {items[0]['what']}"),
+            )
             return
         about = ": ".join(part for part in (items[0]["what"], " ".join(items[0]["command"][:400].split())) if part)
         heading = f"Deny {self._named(entry)}"

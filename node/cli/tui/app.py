@@ -31,6 +31,7 @@ from node.cli.tui.options import Options
 from node.cli.tui.sidebar import WIDTH_MAX, WIDTH_MIN, Sidebar
 from node.cli.tui.state import INBOX_ARGS, FleetState, Row, run_poll, run_ready, run_watch
 from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_of
+from node.inbox.items.offers import is_only_dismissed
 
 if TYPE_CHECKING:
     from node.cli.tui.actions import Actions
@@ -387,7 +388,9 @@ class FleetApp(App[None], inherit_bindings=False):
                     columns,
                 )
             ]
-        return [keys.list_hints(self._allowed(entry), columns, self.list_keys, is_held=self.state.held() == "HELD")]
+        is_held = self.state.held() == "HELD"
+        dismisses = entry is not None and is_only_dismissed(entry.row)
+        return [keys.list_hints(self._allowed(entry), columns, self.list_keys, is_held=is_held, dismisses=dismisses)]
 
     def _allowed(self, entry: Entry | None) -> list[str]:
         """List the actions of an entry that hints and help suggest: no yes to a dangerous call or a question, and no

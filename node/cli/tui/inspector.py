@@ -22,7 +22,7 @@ from node.cli.tui.lines import Line, clipped, diff_style, folded, spread
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields
-from node.inbox.items.offers import action_of, offered
+from node.inbox.items.offers import action_of, is_only_dismissed, offered
 
 LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
@@ -143,6 +143,8 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
         return [((part, "bold cyan"),) for part in folded(changed + how, columns)]
     if items := state.items_of(row):
         how = "Enter shows all of it, to answer it" if entry.kind == "item" else _how(items, columns, rows)
+        if is_only_dismissed(items[0]):
+            how = "Enter shows all of it, N dismisses it"
         style = "bold red" if items[0].get("dangerous") else "bold cyan"
         lines, keys = request_lines(items[0], columns), [((one, style),) for one in folded(how, columns)]
         if items[0]["kind"] == "question":

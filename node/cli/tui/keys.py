@@ -205,9 +205,13 @@ def hint_line(
     return tuple(span for key, word in parts for span in ((f" {key}", "bold"), (f" {word} ", "dim")))
 
 
-def list_hints(allowed: Sequence[str], columns: int, table: Sequence[Key], *, is_held: bool) -> Line:
+def list_hints(
+    allowed: Sequence[str], columns: int, table: Sequence[Key], *, is_held: bool, dismisses: bool = False
+) -> Line:
     """Format the hints of the list or the overview, given the actions that the chosen entry allows."""
-    of_row = [("enter", "go there"), *((f"do:{do}", do) for do in _FIRST[:-2] if do in allowed), ("menu", "actions")]
+    words = {"deny": "dismiss"} if dismisses else {}
+    actions = [(f"do:{do}", words.get(do, do)) for do in _FIRST[:-2] if do in allowed]
+    of_row = [("enter", "go there"), *actions, ("menu", "actions")]
     hints = of_row if allowed else []
     if is_held:
         hints.append(("resume_all", "resume all"))

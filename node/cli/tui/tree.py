@@ -12,6 +12,7 @@ from node.base.operations.task_command import command_title
 from node.cli.sessions.fleet_table import STATUSES, STOPPING, in_order, status_of
 from node.cli.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
+from node.inbox.items.offers import is_only_dismissed
 
 GROUPS = ("project", "machine", "status")
 SORTS = ("name", "status", "activity", "cost", "context")
@@ -411,8 +412,8 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     listed = entry.row["actions"] if entry.kind == "session" else []
     labels = {"show": "Show it"} if entry.kind in ("subagent", "task", "item", "ready") else {}
     # A request can be in the inbox before its session's status says so.
-    if entry.kind in ("session", "task", "item") and state.items_of(entry.row):
-        labels |= {"allow": "Allow", "deny": "Deny"}
+    if entry.kind in ("session", "task", "item") and (items := state.items_of(entry.row)):
+        labels |= {"deny": "Dismiss"} if is_only_dismissed(items[0]) else {"allow": "Allow", "deny": "Deny"}
     if (
         entry.kind == "session"
         and entry.row["session"]

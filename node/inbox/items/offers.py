@@ -61,6 +61,11 @@ def answer_arguments(row: Row, action: Row, given: Row) -> dict[str, Any]:
     return args
 
 
+def is_only_dismissed(row: Row) -> bool:
+    """Tell whether an item reports something that has happened, so that there is nothing to allow or deny."""
+    return row.get("mode") == PROBLEM
+
+
 def action_of(row: Row, do: str) -> Row | None:
     """Return an item's action with a name, even if it is refused; None if it has none."""
     return next((one for one in row["actions"] if one["do"] == do), None)
@@ -100,7 +105,7 @@ def _question_json(row: Row, question: Asked) -> dict[str, Any]:
 
 
 def _summary(row: Row, questions: Sequence[Asked]) -> str:
-    if row.get("mode") in (DECISION, PROPOSAL):
+    if row.get("mode") in (DECISION, PROPOSAL, PROBLEM):
         return str(row["what"])
     lines = (questions[0].text if questions else row["command"]).split("\n")
     if questions:  # An explanation, or in a terminal earlier output, can stand before the question.

@@ -76,6 +76,10 @@ def test_unguarded_runs_leave_one_item_until_it_is_dismissed(tmp_path: Path, age
         until("both runs are counted", lambda: "and in 1 more" in str(warnings()))
         (item,) = problems(node)
         assert "and in 1 more" in str(doctor(node, "warning"))
+        example = {"claude": "`claude --bare`", "codex": "`codex --disable=hooks`"}[agent]
+        assert example in item["command"]
+        assert example in str(doctor(node, "hooks"))
+        assert item["summary"].startswith(f"{agent} ran unguarded")
         node.end()
         assert "ran unguarded" in str(doctor(node, "warning"))
         node.up()

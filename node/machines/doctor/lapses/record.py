@@ -10,7 +10,7 @@ import msgspec
 from msgspec.structs import replace
 
 from node.base.agents.formats import sessions_of
-from node.base.agents.registry import names_with, title_of
+from node.base.agents.registry import get_agent, names_with, plugin_of, title_of
 from node.base.home.paths import Home
 from node.base.storage.state_file import StateFile
 
@@ -91,6 +91,21 @@ def worst(lapses: Sequence[Lapse]) -> Lapse:
 def shown_time(at_ms: int) -> str:
     """Write a time for a text that machines in other time zones show too."""
     return time.strftime("%Y-%m-%d %H:%M UTC", time.gmtime(at_ms // 1000))
+
+
+def likely_causes(agent: str) -> str:
+    """List the usual reasons for which a call of an agent runs without its hook."""
+    record = get_agent(agent)
+    causes = []
+    if record.hookless_commands:
+        example = record.hookless_commands[0].partition("|")[0]
+        causes.append(f"it was started without hooks, as by `{example}`")
+    causes.append("its settings switched the hooks off")
+    if plugin_of(agent).trust:
+        causes.append("the hooks were not trusted")
+    causes.append("the session began before the plugin was installed")
+    causes.append("HiveMesh or its Python was gone")
+    return "; ".join(causes)
 
 
 def describe(agent: str, lapses: Sequence[Lapse]) -> str:

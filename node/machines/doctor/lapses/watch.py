@@ -28,6 +28,7 @@ from node.machines.doctor.lapses.record import (
     Records,
     describe,
     dismissed,
+    likely_causes,
     open_records,
     shown_time,
     with_lapse,
@@ -43,11 +44,8 @@ FRESH_MS = 30_000
 """Age up to which a denial is fresh; after it, only a change of the sessions brings a look."""
 _ACTIONS = {"unguarded": "ran unguarded", "disobeyed": "ran a denied call"}
 _TEXTS = {
-    "unguarded": (
-        "At {}, a tool call ran without HiveMesh's hook: no rule or limit was checked, and undo has no copy. "
-        "The agent may have been started without its hooks or plugins."
-    ),
-    "disobeyed": "At {}, HiveMesh denied a tool call, and the agent ran it. Do not rely on rules with this version.",
+    "unguarded": "A tool call ran without HiveMesh's hook at {}: no rule or limit was checked, and undo has no copy.",
+    "disobeyed": "The agent ran a tool call that HiveMesh had denied, at {}. Do not rely on rules with this version.",
 }
 _LATER = "`hivemesh status` counts further such sessions of this agent."
 
@@ -179,7 +177,10 @@ class LapseWatch:
                 self._open[agent] = (lapse.kind, lapse.session), item
 
     def _make_item(self, agent: str, lapse: Lapse) -> OpenItem:
-        text = CallText(_ACTIONS[lapse.kind], "text", f"{_TEXTS[lapse.kind].format(shown_time(lapse.at_ms))} {_LATER}")
+        sentences = [_TEXTS[lapse.kind].format(shown_time(lapse.at_ms))]
+        if lapse.kind == "unguarded":
+            sentences.append(f"Likely causes: {likely_causes(agent)}.")
+        text = CallText(_ACTIONS[lapse.kind], "text", " ".join([*sentences, _LATER]))
         request = SessionRequest(PROBLEM, agent, "" if lapse.project == NO_PROJECT else lapse.project, lapse.folder)
         # The id follows from the lapse, so that it outlives a restart.
         subject = f"{agent} {lapse.kind} {lapse.session} {self._record(agent).dismissed_ms}"
@@ -192,7 +193,10 @@ class LapseWatch:
         running = [
             state.body.session
             for state in self._watcher.listed()
-            if state.body.agent == agent and "unguarded" in state.body.health and state.body.status != "ended"
+            if state.body.agent == agent
+            and "unguarded" in state.body.health
+            and not state.body.guarded_again
+            and state.body.status != "ended"
         ]
         before = self._record(agent)
         self._records[agent] = dismissed(before, running, self._items.now_ms())

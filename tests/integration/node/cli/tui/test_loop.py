@@ -69,6 +69,23 @@ async def test_no_hint_suggests_allowing_a_dangerous_call():
 
 
 @on_asyncio
+async def test_a_problem_says_what_happened_and_is_only_dismissed():
+    what = "claude ran unguarded"
+    problem = item(row("a"), "A tool call ran without its hook.", kind="problem", mode="problem", what=what)
+    state = state_of(inbox=(problem,))
+    assert [entry.name for entry in entries(state, View(), NOW_S, 300)] == ["Needs you", what]
+    app = app_of(state)
+    app.client.answers["answer"] = {"note": None}
+    async with app.run_test(size=(80, 24)):
+        await shows(app, "N dismisses", "N dismiss ")
+        assert "allow" not in text_of(app)
+        await press(app, "N")
+        await shows(app, "Enter dismiss")
+        await press(app, "enter")
+        await shows(app, f"dismissed: {what}")
+
+
+@on_asyncio
 async def test_a_terminal_shows_its_picture_where_it_fits_and_else_its_conversation():
     app = app_of(state_of(row("a")))
     app.client.answers["terminal.screen"] = {"cols": 80, "lines": ["\x1b[31mpicture\x1b]52;c;aGk=\x07", "", ""]}
