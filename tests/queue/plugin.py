@@ -98,6 +98,8 @@ class _Events:
 
     def pytest_keyboard_interrupt(self, excinfo: pytest.ExceptionInfo[BaseException]) -> None:
         self._is_cut = str(excinfo.value) == OUT_OF_TIME
+        if not self._is_cut:
+            record(self._config, "problem", text="pytest was interrupted")
 
     def pytest_unconfigure(self) -> None:
         record(self._config, "end", is_cut=self._is_cut)

@@ -349,7 +349,7 @@ def test_a_released_worker_is_refused_new_flags_and_runs_what_it_can_of_a_stored
     laptop, shop = fleet.laptop, repository(fleet.laptop, "answered-with-m")
     until("they are linked", lambda: laptop.sees(fleet.mini))
     if is_at_least(fleet, V0_4_0):
-        assert laptop.ask("run", "mini", "--as-me", "--", "true", cwd=shop)["as_me"]
+        assert laptop.ask("run", "mini", "--keep-dirty", "--with=a.txt", "--", "true", cwd=shop)["state"] == "done"
         return
     for flag in ("--as-me", "--isolated", "--gpu", "--reach=5432", "--with=a.txt", "--keep-dirty"):
         assert laptop.fault("run", "mini", flag, "--", "true", cwd=shop, code=125)["reason"] == "version"
@@ -379,7 +379,7 @@ def test_a_limit_for_all_machines_names_a_released_one_and_does_not_disturb_it(f
     until("they are linked", lambda: laptop.sees(mini))
     ran = laptop.run(*line)
     if is_at_least(fleet, V0_4_0):
-        assert "mini" in ran.out.partition("binds")[2]
+        assert "on mini:\n  no hooks for sessions started by hand" in ran.err
     elif is_at_least(fleet, V0_3_0):
         assert "on mini:\n  it runs 0.3.0" in ran.err
     else:

@@ -82,6 +82,9 @@ def test_slash_commands_take_text_and_a_mode_of_the_gate_waits_for_a_person(flee
 
 def test_init_binds_a_role_doctor_proves_the_tools_and_remove_keeps_the_role(fleet: Fleet):
     node = fleet.nodes[0]
+    # While the session of an earlier test is on record, the plugin's empty folder would stay for it.
+    for record in node.user.glob(".claude/sessions/*.json"):
+        record.unlink()
     shop, other = repository(node, "with-option"), repository(node, "with-question")
     before = [tree(node.user / name) for name in (".claude", ".codex")]
     node.run("init", "--yes", "--role", "no role", cwd=shop, code=2)
