@@ -98,6 +98,7 @@ def main() -> int:
     commit = changes.find_commit(ROOT, "HEAD")
     queue = plan(options, remembered, commit)
     if options.list:
+        signal.signal(signal.SIGPIPE, signal.SIG_DFL)  # The reader may be `head`.
         print("\n".join(queue.files))
         return 0
     out = options.out.absolute()
