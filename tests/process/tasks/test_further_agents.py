@@ -67,8 +67,14 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         laptop, mini = network.node("laptop"), network.node("mini")
         laptop.namespace = mini.namespace = namespace
         agents = cleaning.enter_context(open_agent(mini, "gemini"))
-        mini.environ |= agents.set_up("copilot") | agents.set_up("pi") | agents.set_up("opencode")
+        of_pi = agents.set_up("pi")
+        mini.environ |= agents.set_up("copilot") | of_pi | agents.set_up("opencode")
         network.pair(laptop.up(), mini.up("--runs", "mine"))
+        # Only pi gets the newer Node.js on its PATH.
+        pi = mini.user / "bin/pi"
+        write(pi, f"#!/bin/sh\nPATH='{of_pi['PATH']}' exec pi \"$@\"\n")
+        pi.chmod(0o755)
+        mini.run("config", "set", "agents.pi", str(pi))
         ask(mini, "config.set", key="tasks.sandbox", value="auto")
         ask(mini, "config.set", key="terminals.allow", value="mine")
         mini.run("config", "add", "sessions.answer_from", "laptop")
