@@ -12,7 +12,8 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
-_NAME_CHARS_MAX = 1024
+_LONG_CHARS = 1024
+"""Length beyond which a mention is normalised, and is no pattern."""
 _PUNCTUATION = ",;:!?()[]{}<>\"'`#。、，；！？"
 _PATHS_AT_ONCE = 100
 
@@ -51,21 +52,23 @@ def mentioned_paths(prompt: str) -> list[str]:
     paths = []
     for opening in ('@"', '<file name="'):  # The second is how pi hands on an argument `@FILE`.
         for rest in prompt.split(opening)[1:]:
-            name = rest[:_NAME_CHARS_MAX].partition('"')[0]
+            name = rest.partition('"')[0]
             paths += [name, name.partition("#")[0]]
     for word in prompt.replace("\\ ", "\0").split():
         if "@" not in word:
             continue
-        whole = word.partition("@")[2][:_NAME_CHARS_MAX].replace("\0", " ")
+        whole = word.partition("@")[2].replace("\0", " ")
         for name in (whole, *whole.split("@")):
             end = next((at for at, character in enumerate(name) if character in _PUNCTUATION), len(name))
             paths += [name, name.partition("#")[0], name.rstrip(_PUNCTUATION + ".*_-"), name[:end].rstrip(".")]
+    # An agent may normalise a path before it opens it, so one that is padded with `./` can name a file at any length.
+    paths = [os.path.normpath(path) if len(path) > _LONG_CHARS else path for path in paths]
     return [path for path in dict.fromkeys(paths) if path and "\0" not in path]
 
 
 def _may_exist(path: str, cwd: str) -> bool:
     """Tell a file from a person's name or a decorator."""
-    if is_glob(path) and path.strip("*/"):
+    if len(path) <= _LONG_CHARS and is_glob(path) and path.strip("*/"):
         from glob import iglob
 
         return any(iglob(os.path.join(cwd, os.path.expanduser(path))))

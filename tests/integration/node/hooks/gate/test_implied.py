@@ -104,3 +104,11 @@ def test_a_prompt_attaches_no_denied_file(gate: Gate, prompt: str, is_refused: b
         gate.dir, read_compiled(gate.dir), prompt, agent="claude", session="s1", cwd=str(gate.shop)
     )
     assert ("it would attach a file that is denied by rule" in refusal) == is_refused
+
+
+@pytest.mark.parametrize("form", ["@{}.env", '@"{}.env"'])
+@pytest.mark.parametrize("padding", ["./" * 600, "a/../" * 2000], ids=["dots", "parents"])
+def test_a_padded_mention_attaches_no_denied_file(gate: Gate, form: str, padding: str):
+    compiled = read_compiled(gate.dir)
+    where = {"agent": "claude", "session": "s1", "cwd": str(gate.shop)}
+    assert "is denied by rule" in attachment_refusal(gate.dir, compiled, form.format(padding), **where)
