@@ -111,7 +111,7 @@ class Agent:
 
     @property
     def pause_ends_turn(self) -> Literal["hook", "server", ""]:
-        """What ends a paused session's turn: the reply to its next call, the agent's shared server, or nothing."""
+        """The way to end a paused turn: the reply to the next call, the agent's shared server, or none."""
         if self.hook and self.hook.can("PreToolUse", "end_turn"):
             return "hook"
         return "server" if self.sessions and self.sessions.interrupts else ""

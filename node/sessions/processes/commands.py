@@ -37,7 +37,7 @@ _SHELL_TOOLS = frozenset({"bash", "shell", "shell_command", "exec_command", "run
 
 @dataclass(frozen=True, slots=True)
 class SessionCalls:
-    """What is known about the calls of one session.
+    """The shell calls of one session, with its agent's process.
 
     Attributes:
         process: The agent's process.

@@ -20,7 +20,7 @@ STARTS_MAX = 32
 
 @dataclass(slots=True)
 class Told:
-    """What the user of one workspace was told."""
+    """The notes that the user of one workspace has seen."""
 
     _notes: set[int] = field(default_factory=set)
     _differences: set[int] = field(default_factory=set)
@@ -44,7 +44,7 @@ class Told:
 
 @dataclass(slots=True)
 class Start:
-    """What was known here when a task was submitted.
+    """A task's unsent files and held-back notes at its submission.
 
     Attributes:
         unsent: The ignored files that it did not get; None if they were not listed.

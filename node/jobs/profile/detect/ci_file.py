@@ -49,7 +49,7 @@ class Script(NamedTuple):
 
 @dataclass(slots=True)
 class CiFile:
-    """What was read of a CI file.
+    """The scripts of a CI file, and the parts that were not understood.
 
     Attributes:
         unread: The reason for each part that was not understood; the empty name stands for the file, or its rest.

@@ -33,7 +33,7 @@ class Lapse(msgspec.Struct, frozen=True):
 
 
 class AgentRecord(msgspec.Struct, frozen=True):
-    """What one agent was seen to do.
+    """One agent's lapses and its last obeyed denial.
 
     Attributes:
         lapses: In the order in which they were noticed.
