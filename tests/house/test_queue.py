@@ -47,6 +47,8 @@ def test_the_workflow_runs_every_shard():
         ("node/jobs/steps/budget.py", {"jobs"}),
         ("node/cli/jobs/start.py", {"cli", "jobs"}),
         ("node/tasks/terminals/pty.py", {"tasks", "terminals"}),
+        ("node/base/git/snapshot.py", {"base", "tasks"}),
+        ("pyproject.toml", ROOMS),
         ("node/app.py", {"base"}),
         ("mesh/base/db.py", {"mesh"}),
         ("docs/guides/jobs.md", {"docs"}),
@@ -59,24 +61,40 @@ def test_a_path_names_its_rooms(path: str, rooms: set[str]):
     assert rooms_of(path) == rooms
 
 
-def test_failures_and_changed_tests_go_before_changed_rooms_and_those_before_the_oldest_pass():
+def test_failures_and_changed_tests_go_before_changed_rooms():
     passes = {JOB: 9, JOB_UNIT: 8, PAGE: 7, TASK: 6, MAIL: 5}
     known = Memory(files={file: FileRecord(passed_at) for file, passed_at in passes.items()})
     assert make_queue(FILES, [], known, "").files == [MAIL, TASK, PAGE, JOB_UNIT, JOB]
     known.files[PAGE].has_failed = True
     queue = make_queue(FILES, ["node/jobs/engine.py", TASK, "tests/process/test_deleted.py"], known, "")
-    assert queue == Queue([PAGE, TASK, JOB_UNIT, JOB, MAIL], ["jobs"], {TASK, JOB_UNIT, JOB})
+    assert queue == Queue([PAGE, TASK, MAIL, JOB_UNIT, JOB], ["jobs"], {TASK, JOB_UNIT, JOB})
+
+
+def test_the_oldest_passes_get_a_quarter_of_the_time_after_a_large_change():
+    changed = {f"tests/process/jobs/test_{number}.py": FileRecord(9, 10) for number in range(400)}
+    old = {f"tests/process/inbox/test_{number}.py": FileRecord(1, 25) for number in range(100)}
+    known = Memory(files=changed | old)
+    order = make_queue(list(known.files), ["node/jobs/engine.py"], known, "").files
+    for count in (100, 200, 300):
+        total_s = sum(known.of(file).time_s for file in order[:count])
+        old_s = sum(known.of(file).time_s for file in order[:count] if file in old)
+        assert old_s == pytest.approx(total_s / 4, abs=25)
+
+
+def order_of_rooms(files: list[str], changed: list[str]) -> list[str]:
+    """Order the files when the oldest pass is that of another room."""
+    known = Memory(files={file: FileRecord(passed_at=1) for file in files if file != MAIL})
+    queue = make_queue(files, changed, known, "")
+    return [file for file in queue.files if file in queue.concerned]
 
 
 def test_changed_rooms_take_turns_and_begin_with_their_quick_folders():
-    queue = make_queue(FILES, ["node/jobs/engine.py", "node/web/routes.py"], Memory(), "")
-    assert queue.files[:3] == [JOB_UNIT, PAGE, JOB]
+    assert order_of_rooms(FILES, ["node/jobs/engine.py", "node/web/routes.py"]) == [JOB_UNIT, PAGE, JOB]
 
 
 def test_a_room_begins_with_the_tests_that_are_named_like_its_change():
     near = "tests/process/jobs/test_job_history.py"
-    queue = make_queue([*FILES, near], ["node/jobs/history_handlers.py"], Memory(), "")
-    assert queue.files[:3] == [near, JOB_UNIT, JOB]
+    assert order_of_rooms([*FILES, near], ["node/jobs/history_handlers.py"]) == [near, JOB_UNIT, JOB]
 
 
 def test_without_a_memory_any_file_can_be_the_first():
@@ -134,31 +152,49 @@ def test_a_run_without_a_passed_test_is_red():
     assert report_of(Result(is_cut=True)).is_red
 
 
-def test_three_failed_tests_that_pass_alone_are_flaky():
-    report = report_of(Result(passed=1, failed=["a", "b", "c"]))
-    for test in report.tests_to_rerun():
-        report.add_rerun(test, Result(passed=1))
+def test_three_failed_tests_whose_files_pass_are_flaky_and_go_first_next_time():
+    report = report_of(Result(passed=1, failed=["a::1", "a::2", "b::1"], tests_left={"a": 0, "b": 0}))
+    assert report.files_to_rerun() == ["a", "b"]
+    report.add_rerun(Result(passed=3, tests_left={"a": 0, "b": 0}))
     assert not report.is_red
-    assert "FLAKY a\nFLAKY b\nFLAKY c\n" in report.text(Memory(), 0)
+    assert "FLAKY a::1\nFLAKY a::2\nFLAKY b::1\n" in report.text(Memory(), 0)
+    known = Memory()
+    report.remember(known)
+    assert known.of("a").has_failed
+
+
+def test_a_test_that_is_cut_off_is_named_and_goes_first_next_time():
+    report = report_of(Result(passed=1, running={f"{JOB}::a": 0}, is_cut=True))
+    known = Memory()
+    report.remember(known)
+    assert not report.is_red
+    assert f"UNFINISHED {JOB}::a" in report.text(known, 0)
+    assert make_queue(FILES, [TASK], known, "").files[0] == JOB
 
 
 def test_four_failed_tests_are_red_without_a_rerun():
     report = report_of(Result(passed=1, failed=["a", "b", "c", "d"]))
-    assert (report.tests_to_rerun(), report.is_red) == ([], True)
+    assert (report.files_to_rerun(), report.is_red) == ([], True)
 
 
 @pytest.mark.parametrize(
     "rerun",
-    [Result(), Result(passed=1, failed=["a"]), Result(passed=1, problems=["hung"]), Result(passed=1, is_cut=True)],
+    [
+        Result(tests_left={JOB: 0}),
+        Result(passed=1, tests_left={JOB: 1}),
+        Result(passed=1, tests_left={JOB: 0}, failed=[f"{JOB}::another"]),
+        Result(passed=1, tests_left={JOB: 0}, problems=["hung"]),
+        Result(passed=1, tests_left={JOB: 0}, is_cut=True),
+    ],
 )
 def test_only_a_clean_pass_excuses_a_failure(rerun: Result):
     report, known = report_of(Result(passed=1, failed=[f"{JOB}::a"], tests_left={JOB: 0})), Memory()
-    report.add_rerun(f"{JOB}::a", rerun)
+    report.add_rerun(rerun)
     report.remember(known)
     assert (report.flaky, report.is_red, known.files) == ([], True, {JOB: FileRecord(has_failed=True)})
 
 
 def test_no_rerun_excuses_a_problem():
     report = report_of(Result(passed=1, failed=["a"], problems=["a worker crashed"]))
-    report.add_rerun("a", Result(passed=1))
+    report.add_rerun(Result(passed=1, tests_left={"a": 0}))
     assert report.is_red

@@ -70,7 +70,8 @@ def test_errors_in_fixtures_count_as_failed_tests():
     result = result_of("-n1", "--dist=loadfile")
     assert result.failed == [f"test_a.py::test_{name}" for name in ("early", "late", "twice")]
     assert "ZeroDivisionError" in result.tracebacks["test_a.py::test_early"]
-    assert (result.problems, result.complete_files()) == ([], {"test_a.py"})
+    assert result.problems == [f"the teardown of test_a.py::test_{name} failed" for name in ("late", "twice")]
+    assert result.complete_files() == {"test_a.py"}
 
 
 @pytest.mark.parametrize(

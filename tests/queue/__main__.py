@@ -24,10 +24,11 @@ from tests.queue.runs import RUNS, list_files
 
 WORKERS = 4
 """More than cores, since many tests wait for other processes."""
+RERUN_WORKERS = 2
 FINISH_S = 3 * 60
 """Time that the last tests have to end."""
-RERUN_S = 6 * 60
-"""Time that is kept for running failed tests again."""
+RERUN_S = 20 * 60
+"""Further time for running the files of failed tests again."""
 
 
 def parse_options() -> argparse.Namespace:
@@ -37,7 +38,7 @@ def parse_options() -> argparse.Namespace:
         type=float,
         default=math.inf,
         metavar="S",
-        help="end within S seconds; no test begins in the last 540",
+        help=f"end within S seconds, unless a file is rerun; no test begins in the last {FINISH_S}",
     )
     parser.add_argument("--all-releases", action="store_true", help="test against every released version")
     parser.add_argument(
@@ -58,8 +59,8 @@ def parse_options() -> argparse.Namespace:
     options = parser.parse_args()
     if options.since and not changes.find_commit(ROOT, options.since):
         parser.error(f"there is no commit {options.since}")
-    if not options.limit > FINISH_S + RERUN_S:
-        parser.error(f"the limit must be over {FINISH_S + RERUN_S} s, in which no test begins")
+    if not options.limit > FINISH_S:
+        parser.error(f"the limit must be over {FINISH_S} s, in which no test begins")
     return options
 
 
@@ -111,13 +112,13 @@ def main() -> int:
     signal.signal(signal.SIGINT, lambda *_: None)
     begun_at = time.time()
     end_at = begun_at + options.limit
-    flags = ["--full"]
+    flags = ["--full", "--rest", "--dist=loadfile"]
     if options.all_releases:
         flags.append("--all-releases")
     if options.agents:
         flags.append(f"--agents={options.agents}")
-    arguments = [*flags, "--rest", f"-n{WORKERS}", "--dist=loadfile", f"--stop-at={end_at - RERUN_S - FINISH_S}"]
-    run = Run([*arguments, *queue.files], out / "queue", options.limit - RERUN_S)
+    arguments = [*flags, f"-n{WORKERS}", f"--stop-at={end_at - FINISH_S}"]
+    run = Run([*arguments, *queue.files], out / "queue", options.limit)
     report = Report(queue, run.result, begun_at)
 
     def save() -> None:
@@ -125,10 +126,10 @@ def main() -> int:
         memory.save(memory_file, remembered)
 
     follow(run, save)
-    for number, test in enumerate(report.tests_to_rerun(), 1):
-        rerun = Run([*flags, test], out / f"rerun-{number}", end_at - time.time())
+    if files := report.files_to_rerun():
+        rerun = Run([*flags, f"-n{RERUN_WORKERS}", *files], out / "rerun", end_at + RERUN_S - time.time())
         follow(rerun, lambda: None)
-        report.add_rerun(test, rerun.result)
+        report.add_rerun(rerun.result)
     # After a red run, or a part of the queue, the same rooms still count as changed.
     if not report.is_red and not options.shards:
         remembered.commit = commit

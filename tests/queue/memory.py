@@ -15,7 +15,7 @@ class FileRecord:
     Attributes:
         passed_at: Start of the last run in which all its tests passed, in seconds since 1970; 0 if there was none.
         time_s: How long its tests took then.
-        has_failed: A test has failed since.
+        has_failed: A test has failed since, even if a rerun excused it, or was cut off.
     """
 
     passed_at: float = 0

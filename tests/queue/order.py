@@ -15,6 +15,10 @@ from tests.queue.runs import FOLDERS, folder_of
 
 SHARDS = 16
 """Parts into which the workflow divides the queue, to run them side by side."""
+OLDEST_SHARE = 1 / 4
+"""The part of the time that goes to the files that passed longest ago, however much has changed."""
+USUAL_FILE_S = 30
+"""The time that is assumed for a file without a recorded pass."""
 
 
 @dataclass(frozen=True)
@@ -51,8 +55,28 @@ def _nearest_first(room: str, files: Sequence[str], changed: Sequence[str]) -> l
     return sorted((file for file in files if room in rooms_of(file)), key=shared_words, reverse=True)
 
 
+def _share_time(urgent: Sequence[str], oldest: Sequence[str], memory: Memory) -> list[str]:
+    """Merge two orders, so that the second has its share of the time wherever the run ends."""
+    waiting = dict.fromkeys(oldest)
+    merged = []
+    total_s = 0.0
+    oldest_s = 0.0
+    while waiting:
+        file = next((file for file in urgent if file in waiting), None)
+        is_turn_of_oldest = file is None or oldest_s < total_s * OLDEST_SHARE
+        if is_turn_of_oldest:
+            file = next(iter(waiting))
+        time_s = memory.of(file).time_s or USUAL_FILE_S
+        total_s += time_s
+        if is_turn_of_oldest:
+            oldest_s += time_s
+        del waiting[file]
+        merged.append(file)
+    return merged
+
+
 def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, commit: str) -> Queue:
-    """Order the files: last failures, changed files, those of changed rooms, and then by the age of their last pass."""
+    """Order the files: last failures, changed files and those of changed rooms; between them the oldest passes."""
     changed = set(changed)
     sources = [path for path in changed if not is_test_file(path)]
     rooms = sorted({room for path in sources for room in rooms_of(path)})
@@ -71,5 +95,5 @@ def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, com
     by_room = [_nearest_first(room, ranked, sources) for room in rooms]
     # The rooms take turns, so that a large one does not use up the time of the others.
     of_rooms = [file for turn in zip_longest(*by_room) for file in turn if file]
-    rest = sorted(files, key=oldest_then_by_lot)
-    return Queue(list(dict.fromkeys([*failed, *edited, *of_rooms, *rest])), rooms, {*edited, *of_rooms})
+    oldest = sorted(set(files).difference(failed), key=oldest_then_by_lot)
+    return Queue([*failed, *_share_time([*edited, *of_rooms], oldest, memory)], rooms, {*edited, *of_rooms})

@@ -84,6 +84,9 @@ class _Events:
     def pytest_runtest_logreport(self, report: pytest.TestReport) -> None:
         text = report.longreprtext[-TRACEBACK_CHARS_MAX:] if report.failed else ""
         record(self._config, report.outcome, test=report.nodeid, when=report.when, time_s=report.duration, text=text)
+        # The checks for leaked secrets and tracebacks run when a file's nodes end. What they find is never luck.
+        if report.failed and report.when == "teardown":
+            record(self._config, "problem", text=f"the teardown of {report.nodeid} failed")
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         record(self._config, "ended", test=nodeid)

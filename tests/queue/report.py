@@ -6,7 +6,7 @@ from dataclasses import dataclass, field, replace
 
 from tests.queue.memory import FileRecord, Memory
 from tests.queue.order import Queue
-from tests.queue.result import Result
+from tests.queue.result import Result, file_of
 
 RERUNS_MAX = 3
 """With more failed tests than these, none is run again."""
@@ -25,29 +25,36 @@ class Report:
     def is_red(self) -> bool:
         return bool(self.result.failed or self.result.problems or not self.result.passed)
 
-    def tests_to_rerun(self) -> list[str]:
+    def files_to_rerun(self) -> list[str]:
+        """Return whole files: their tests share nodes, so an earlier test may have caused a failure."""
         if self.result.problems or len(self.result.failed) > RERUNS_MAX:
             return []
-        return list(self.result.failed)
+        return sorted(self.result.failed_files())
 
-    def add_rerun(self, test: str, rerun: Result) -> None:
-        """Excuse a failed test if it passed cleanly when it ran alone."""
-        if rerun.passed and not (rerun.failed or rerun.problems or rerun.is_cut):
-            self.result.failed.remove(test)
-            self.flaky.append(test)
+    def add_rerun(self, rerun: Result) -> None:
+        """Excuse the failed tests whose whole file has passed now."""
+        self.result.problems += rerun.problems
+        if rerun.problems or rerun.is_cut or not rerun.passed:
+            return
+        passed_files = rerun.complete_files() - rerun.failed_files()
+        self.flaky = [test for test in self.result.failed if file_of(test) in passed_files]
+        self.result.failed = [test for test in self.result.failed if test not in self.flaky]
 
     def remember(self, memory: Memory) -> None:
         """Add the files that have passed or failed so far."""
         failed = self.result.failed_files()
         for file in self.result.complete_files() - failed:
             memory.files[file] = FileRecord(self.begun_at, self.result.files_s[file])
-        for file in failed:
+        # These go first next time, where a fault has a second chance to show, and a hang has the time for it.
+        doubtful = {file_of(test) for test in (*self.flaky, *self.result.unfinished())}
+        for file in failed | doubtful:
             memory.files[file] = replace(memory.of(file), has_failed=True)
 
     def text(self, memory: Memory, now: float, files_max: int | None = None) -> str:
         result = self.result
         lines = ["slowest files:"]
         lines += [f"{time_s:7.1f} s  {file}" for file, time_s in result.files_s.most_common(files_max)]
+        lines += [f"UNFINISHED {test}" for test in result.unfinished()]
         lines += [f"FLAKY {test}" for test in self.flaky]
         lines += [f"FAILED {test}" for test in result.failed]
         lines += [f"ERROR {problem}" for problem in result.problems]

@@ -63,5 +63,9 @@ class Result:
         """Return the files whose tests have all ended."""
         return {file for file, count in self.tests_left.items() if count == 0}
 
+    def unfinished(self) -> list[str]:
+        """Return the tests that were running when pytest was killed."""
+        return list(self.running) if self.is_cut else []
+
     def failed_files(self) -> set[str]:
         return {file_of(test) for test in self.failed}

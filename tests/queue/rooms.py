@@ -29,6 +29,10 @@ def rooms_of(path: str) -> set[str]:
         return {top}
     if top in ("docs", "README.md"):
         return {"docs"}
+    if top == "pyproject.toml":
+        return set(ROOMS)
+    if path.startswith("node/base/git/"):
+        return {"base", "tasks"}
     if top == "node":
         # The commands of a room are in a folder of that name below node/cli.
         return ROOMS.intersection(rest[:2]) or {"base"}
