@@ -68,6 +68,10 @@ async def _stop_all(request: Request) -> Outcome:
     return _with_missing_right(request, outcome)
 
 
+async def _background(request: Request) -> object:
+    return await request.call("session.background", request.args)
+
+
 async def _resume_all(request: Request) -> Outcome:
     return await resume_all(request.call)
 
@@ -103,7 +107,9 @@ def stop_routes() -> list[Route]:
         ("/api/resume", "manage", _resume_all, "End the holds of the fleet and of all sessions."),
     )
     fields = {_stop_session: {"now": bool}, _stop_all: {"now": bool}}
-    return [
+    routes = [
         Route("POST", path, right, partial(_finished, work), summary, fields.get(work, {}))
         for path, right, work, summary in table
     ]
+    summary = "List the commands that a session has left in the background. With `pid`, first end that one."
+    return [*routes, Route("POST", "/api/sessions/{session}/background", "manage", _background, summary, {"pid": int})]

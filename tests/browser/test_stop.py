@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import subprocess
 from functools import partial
 
+import psutil
 import pytest
 
 from node.base.home.paths import find_home
@@ -82,3 +84,40 @@ async def test_the_tui_stops_and_resumes_a_session_and_cancels_a_task(machines: 
         await keys("escape", "U", "y")
         await shows(app, "waits for your message")
         expect(agent, paused=False)
+
+
+def leave_server(node: Node, title: str) -> psutil.Process:
+    """Start a session whose turn has ended, and return the shell of the command that it has left running."""
+    process = subprocess.Popen(["sh", "-c", "setsid sh -c 'sleep 201 && pwd -P >/dev/null'; exec sleep 3600"])
+    [shell] = until("the command runs", psutil.Process(process.pid).children)
+    Agent(node, "/srv/shop", title).reply("It runs. Shall I go on?").write("shell", process)
+    return shell
+
+
+def test_the_page_ends_the_server_of_an_ended_turn(page: Page, machines: list[Node]):
+    shell = leave_server(machines[1], "Serve the shop")
+    page.browser.emulate(390, 844)
+    page.click("a.session", "Serve the shop")
+    page.find(".detail .badge", "your turn")
+    page.browser.evaluate("void (window.confirm = (question) => question.includes('sleep 201'))")
+    page.click(".detail button", "End command")
+    page.find(".banners", "ended: sleep 201")
+    until("it is gone", lambda: not shell.is_running())
+
+
+@on_asyncio
+async def test_the_tui_ends_the_server_of_an_ended_turn(machines: list[Node]):
+    laptop, mini = machines
+    shell = leave_server(mini, "Preview")
+    home = find_home(str(laptop.home), {})
+    app = FleetApp(NodeClient(home), read_state(home), lambda: OPTIONS, str(laptop.user))
+    async with app.run_test(size=(120, 24)):
+        await shows(app, "Preview")
+        await press(app, "/", *"Preview", "enter")
+        await shows(app, "in the background")
+        await press(app, ".", *"background", "enter")
+        await shows(app, "sleep 201")
+        assert shell.is_running()
+        await press(app, "y")
+        await shows(app, "ended: sleep 201")
+    until("it is gone", lambda: not shell.is_running())

@@ -25,7 +25,9 @@ COMMANDS_MAX = 6
 """Commands of a session that a stop names in one list; further ones are counted."""
 COMMAND_BYTES_MAX = 120
 """Bytes of a command that a stop names; the rest is cut off."""
+PID_MAX = (1 << 31) - 1
 
+Pid = Annotated[int, Range(2, PID_MAX)]
 HoldId = Annotated[bytes, Size(8, 8)]
 Round = Annotated[int, Range(1, ROUND_MAX)]
 Commands = Annotated[tuple[Annotated[str, Size(0, COMMAND_BYTES_MAX)], ...], Count(COMMANDS_MAX)]
@@ -102,17 +104,28 @@ class Waiting:
 
 @dataclass(frozen=True, slots=True)
 class EndCommands:
-    """Order to end the running commands of the session ``AGENT:SESSION``, or with ``only_list`` to name them."""
+    """Order to end the running commands of the session ``AGENT:SESSION``, or with ``only_list`` to name them.
+
+    Attributes:
+        background: Process of a command in the background that ends in spite of ``only_list``, as an earlier reply
+            named it. A machine before 0.6.0 ignores it, and so ends nothing.
+    """
 
     target: Annotated[str, Size(1, TARGET_BYTES_MAX)]
     only_list: bool = False
+    background: Pid | None = field(default=None, metadata=LATER)
+
+    @property
+    def ends_nothing(self) -> bool:
+        """It only asks for names."""
+        return self.only_list and self.background is None
 
 
 @dataclass(frozen=True, slots=True)
 class LeftProcess:
     """The process that a person signals to end a command in the background, or with ``is_group`` a process group."""
 
-    pid: Annotated[int, Range(2, (1 << 31) - 1)]
+    pid: Pid
     is_group: bool
 
 

@@ -64,6 +64,13 @@ def start_time(pid: int) -> int:
     return state_and_start(pid)[1]
 
 
+def ignores_signal(pid: int, number: int) -> bool:
+    """Tell whether a process is known to ignore a signal; only Linux says so."""
+    fields = stat_fields(pid)
+    ignored = int(fields[30]) if fields else 0  # "sigignore" in proc_pid_stat(5).
+    return bool(ignored & (1 << (number - 1)))
+
+
 def boot_id() -> str:
     """Return the id of this start of the machine; empty if it is unknown."""
     if DARWIN:

@@ -24,6 +24,7 @@ from node.cli.sessions.fleet_table import (
     FleetRow,
     addresses,
     in_order,
+    on_screen,
     pipe_lines,
     screen_lines,
     states_of,
@@ -149,7 +150,7 @@ def _record_look(console: Console) -> None:
 
 def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> tuple[list[str], list[str]]:
     """Return the lines of the table, and those below it: the totals, and how to answer the longest waiting session."""
-    rows = labelled(console, found)
+    rows = [on_screen(row) for row in labelled(console, found)]
     columns = console.columns or 80
     below = [totals_line(rows)]
     if tree:

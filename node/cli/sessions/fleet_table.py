@@ -170,6 +170,11 @@ def addresses(rows: Sequence[FleetRow]) -> list[str]:
     return [address(row) for row in rows]
 
 
+def on_screen(row: FleetRow) -> FleetRow:
+    """Return a row as screens show it: a turn has ended even if it left a command running. Pipes keep ``working``."""
+    return {**row, "status": "your_turn"} if row.get("background") else row
+
+
 def status_of(row: FleetRow) -> str:
     """Return the status that people are shown."""
     if row.get("stopping"):

@@ -17,7 +17,7 @@ from node.cli.names.any_name import with_any_name
 from node.cli.names.labels import labelled
 from node.cli.names.resolve import session_named
 from node.cli.sessions.fleet import answer_hint
-from node.cli.sessions.fleet_table import status_of, subagent_line, tokens_used
+from node.cli.sessions.fleet_table import on_screen, status_of, subagent_line, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
 from node.cli.sessions.turns import turn_lines
@@ -121,6 +121,8 @@ def _show_session(arguments: argparse.Namespace, console: Console, named: str) -
     if found["state"]:
         (found["state"],) = labelled(console, [found["state"]])
     state = found["state"] or {}
+    if state and console.on_terminal:
+        found = {**found, "state": on_screen(state)}
     for head, text in [*_fields(found), *_pause_fields(console, state), ("to do", answer_hint(console, state))]:
         if text:
             console.text(f"{head:<9}  {shown(text)}", indent=11)

@@ -8,7 +8,7 @@ from typing import Any
 from node.cli.client import call
 from node.cli.console import Console
 from node.cli.lists import Listing, fields
-from node.cli.sessions.fleet_table import STATES, addresses, in_order, states_of, status_of, title_of
+from node.cli.sessions.fleet_table import STATES, addresses, in_order, on_screen, states_of, status_of, title_of
 from node.cli.table import Column, machine, print_table
 from node.cli.unheard import empty_note
 
@@ -53,7 +53,7 @@ def _print_terminals(console: Console, found: Any, names: dict[str, str]) -> Non
     rows = [
         (
             names[row["terminal"]],
-            "stale" if row["stale"] else status_of(row),
+            "stale" if row["stale"] else status_of(on_screen(row) if console.on_terminal else row),
             machine(row),
             row["project"],
             row["agent"],

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from node.cli.sessions.fleet_table import on_screen
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState, Row
 
@@ -27,7 +28,7 @@ class Alerts:
 
     def see_rows(self, rows: Sequence[Row]) -> None:
         """Take a list of ``fleet``."""
-        for row in rows:
+        for row in map(on_screen, rows):
             if row["task"] or row["stale"] or "shared_by" in row or row["status"] == "unknown":
                 continue
             before = self._note(f"{row['node']}/{row['session']}", row["status"])

@@ -13,7 +13,7 @@ from typing import Any
 from mesh.base.printable import escaped_exactly
 from node.base.operations.unheard import away_names, unheard_note
 from node.cli.console import age, counted, shown
-from node.cli.sessions.fleet_table import context_text, cost_text, short_id, status_of, tokens_used
+from node.cli.sessions.fleet_table import context_text, cost_text, on_screen, short_id, status_of, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
 from node.cli.sessions.health_text import health_fields
 from node.cli.tasks import task_report
@@ -189,7 +189,7 @@ def overview_lines(
             for part in folded("Nothing matches; Esc shows everything again." if view.filtered else empty, columns)
         ]
     below = [entry for entry in listed if entry.parent == group.key]
-    statuses = Counter(in_words(status_of(entry.row)) for entry in below if entry.kind == "session")
+    statuses = Counter(in_words(status_of(on_screen(entry.row))) for entry in below if entry.kind == "session")
     total = (
         f"{group.hidden} folded away"
         if group.hidden

@@ -11,7 +11,17 @@ from node.cli.tui.calls import Calls
 from node.cli.tui.dialogs import Alert, Confirmation
 from node.cli.tui.state import HOLD_ARGS
 from node.cli.tui.tree import Entry, is_task
-from node.limits.hold.stop import Ask, Outcome, pause_session, resume_all, resume_session, stop_all, stop_task
+from node.limits.hold.stop import (
+    Ask,
+    BackgroundCommand,
+    BackgroundCommands,
+    Outcome,
+    pause_session,
+    resume_all,
+    resume_session,
+    stop_all,
+    stop_task,
+)
 
 STEP_S = 180.0
 """Time in which the node must answer one operation of a stop."""
@@ -29,6 +39,25 @@ class StopActions(Calls):
 
     async def _do_resume(self, entry: Entry) -> None:
         self._carry_out("resuming a session", partial(resume_session, row=entry.row))
+
+    async def _do_end_command(self, entry: Entry) -> None:
+        def listed(reply: BackgroundCommands, inputs: int) -> None:
+            if not reply["commands"]:
+                self._app.tell("no command was found in the background")
+            elif self._app.inputs == inputs:
+                self._app.start(partial(self._offer_to_end, entry, *reply["commands"]))
+
+        self._call("session.background", {"session": entry.row["session"]}, listed)
+
+    async def _offer_to_end(self, entry: Entry, first: BackgroundCommand, *others: BackgroundCommand) -> None:
+        def answered(yes: bool) -> None:
+            if yes:
+                args = {"session": entry.row["session"], "pid": first["pid"]}
+                self._call("session.background", args, f"ended: {first['command']}")
+            if others:
+                self._app.start(partial(self._offer_to_end, entry, *others))
+
+        await self._app.ask(Confirmation("End this command?", first["command"], takes_no=True), answered)
 
     async def stop_all(self) -> None:
         """Ask, then stop every agent of the fleet."""

@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
-from node.cli.sessions.fleet_table import STATUSES, STOPPING, in_order, status_of
+from node.cli.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of
 from node.cli.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
@@ -171,12 +171,12 @@ def halts_of(row: Mapping[str, Any]) -> list[str]:
 
 def status_words(row: Mapping[str, Any]) -> list[str]:
     """Return a session's status in words, and its pause unless the status says that."""
-    return list(dict.fromkeys([in_words(status_of(row)), *halts_of(row)]))
+    return list(dict.fromkeys([in_words(status_of(on_screen(row))), *halts_of(row)]))
 
 
 def _listed_status(row: Mapping[str, Any]) -> str:
     """Return the status that decides a session's glyph and group."""
-    return status_of(row) if halts_of(row) else str(row["status"])
+    return status_of(row) if halts_of(row) else str(on_screen(row)["status"])
 
 
 def is_task(entry: Entry) -> bool:
@@ -429,6 +429,8 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     # Likewise a hold is known here before the session's machine reports the pause.
     if entry.kind == "session" and entry.row["session"] in {one.get("session") for one in state.holds} - {None}:
         labels["resume"] = "Resume"
+    if entry.kind == "session" and entry.row.get("background") and not entry.row.get("task"):
+        labels["end_command"] = "End a command in the background"
     if any(one["do"] == "diff" and not one["refused"] for one in listed):
         labels |= {"apply": "Apply its changes", "undo": "Undo its changes"}
     elif entry.kind == "task":

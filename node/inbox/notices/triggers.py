@@ -50,6 +50,7 @@ class Trigger:
         times: Notices for one session. ``say`` has a default, because each of its texts starts a turn that fires it
             again.
         tells_of_turns: It sends a notice of a finished turn, and does nothing to the session.
+        background_wait_s: Time for which such a notice waits for the commands that the turn has left running.
     """
 
     def __init__(self, rule: Rule, clones_of: Callable[[str], Sequence[str]] = names_of) -> None:
@@ -68,6 +69,7 @@ class Trigger:
         self.wait_s = int(wait.rstrip("smhd")) * _UNITS_S.get(wait[-1], 1)
         self.times = float(rule.pairs.get("times", 1 if self.kind == "say" else math.inf))
         self.tells_of_turns = rule.pairs.get("status") == "your_turn" and self.kind not in ("say", *SESSION_ACTS)
+        self.background_wait_s = BACKGROUND_WAIT_S
 
     def holds(self, row: Row) -> bool:
         """Return whether a session meets all conditions; an unknown value meets none."""
@@ -204,7 +206,8 @@ def _follow(watch: _Watch, trigger: Trigger, row: Row, sent: Sent | None, now: N
         watch.old_status, watch.status = watch.status, row["status"]
     wait_s = trigger.wait_s
     if trigger.tells_of_turns and row.get("background"):
-        row, wait_s = {**row, "status": "your_turn", "since": row["last_active"]}, max(wait_s, BACKGROUND_WAIT_S)
+        row = {**row, "status": "your_turn", "since": row["last_active"]}
+        wait_s = max(wait_s, trigger.background_wait_s)
     if not trigger.holds(row):
         watch.period = None
         return

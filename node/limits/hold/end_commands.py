@@ -43,17 +43,17 @@ class CommandEnder:
                 while not self.holds.pauses.of(agent, session):
                     await self.holds.synced().wait()
             commands = await self._wait_commands(agent, session)
-            # A caller that leaves must not keep SIGKILL from a command that ignores SIGTERM.
-            with trio.CancelScope(shield=True):
-                ended = await _end_all([command for command in commands if not command.is_background])
-        if ended:
-            self.holds.journal.record("session.commands_ended", agent=agent, session=session, by=by, count=len(ended))
+            ended = await _end_all([command for command in commands if not command.is_background])
         running = [command.text for command in commands if not command.is_background and command not in ended]
         if not (ended or running):
             running = self._doing(agent, session)
         background = [command for command in commands if command.is_background]
         if calls := self.watcher.calls_of(agent, session):
             background += await trio.to_thread.run_sync(find_detached, process_table(), calls)
+        ended += await _end_all([command for command in background if command.process.pid == order.background])
+        background = [command for command in background if command not in ended]
+        if ended:
+            self.holds.journal.record("session.commands_ended", agent=agent, session=session, by=by, count=len(ended))
         named = background if len(background) <= COMMANDS_MAX else background[: COMMANDS_MAX - 1]
         return CommandsEnded(
             _named([command.text for command in ended]),
@@ -93,6 +93,8 @@ async def _end_all(commands: Sequence[Command]) -> list[Command]:
             gone.add(command)
 
     async with trio.open_nursery() as nursery:
+        # A caller that leaves must not keep SIGKILL from a command that ignores SIGTERM.
+        nursery.cancel_scope.shield = True
         for command in commands:
             nursery.start_soon(end, command)
     return [command for command in commands if command in gone]

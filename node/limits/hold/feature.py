@@ -62,6 +62,7 @@ HOLDS: Feature[HoldHandlers] = Feature(
     _open,
     operations=(
         Operation("hold.on", "on", agents="allowed", person_only={"sessions": "--sessions", "now": "--now"}),
+        Operation("session.background", "background", agents="refused"),
         Operation("hold.off", "off", agents="refused"),
         Operation("hold.status", "status", agents="allowed"),
     ),

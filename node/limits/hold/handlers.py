@@ -19,6 +19,7 @@ from node.base.messages.hold import (
     COMMAND_BYTES_MAX,
     FLEET,
     MACHINE,
+    PID_MAX,
     PROJECT,
     REASON_BYTES_MAX,
     SESSION,
@@ -35,6 +36,7 @@ from node.limits.hold.merge import Published, agrees, covering, is_wide, shared
 from node.limits.hold.records import plain
 from node.limits.hold.remote import count_waiting, end_commands
 from node.limits.hold.service import SOURCE, Holds, hold_json
+from node.limits.hold.stop import BackgroundCommand, BackgroundCommands
 from node.sessions.fleet.filter import FleetRow
 from node.tasks.service import Tasks
 from node.tasks.state.holds import StoredHolds
@@ -119,6 +121,27 @@ class HoldHandlers:
             # A session can end with its command, and is then listed no more.
             "row": {key: row.get(key) for key in ("session", "name", "terminal", "terminal_name")},
         }
+
+    async def background(self, call: Call) -> BackgroundCommands:
+        """List the commands in a session's background, after ending the one with ``pid``. It pauses nothing."""
+        session = call.text("session", bytes_max=256)
+        pid = call.optional_integer("pid", low=2, high=PID_MAX)
+        row = next((row for row in self.sessions() if row["session"] == session and not row["task"]), None)
+        machine = self.holds.context.directory.member(NodeId(unbase32(row["node"]))) if row else None
+        if row is None or machine is None:
+            raise Usage("no session of yours has this id", reason=NOT_FOUND, hint="see hivemesh fleet")
+        order = EndCommands(self._find_session(session), only_list=True, background=pid)
+        report = await end_commands(self.holds, self.ender, machine, order)
+        if report.refused:
+            raise Refused(plain(report.refused, 512))
+        commands = []
+        for command, process in zip(report.background, report.processes, strict=False):
+            if process.pid == pid:
+                hint = f"type there: kill -TERM {-pid if process.is_group else pid}"
+                raise Refused(f"{machine.name} did not end it; a version before 0.6.0 cannot", hint=hint)
+            commands.append(BackgroundCommand(command=plain(command, COMMAND_BYTES_MAX), pid=process.pid))
+        ended = [plain(command, COMMAND_BYTES_MAX) for command in report.ended]
+        return BackgroundCommands(ended=ended, commands=commands)
 
     async def off(self, call: Call) -> object:
         """End the holds that the options name: without any, those of the fleet and of this machine, and if there are

@@ -77,7 +77,7 @@ async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, order
             PURPOSE_END_COMMANDS,
             HOLD_MESSAGES,
             order,
-            wait_s=ASK_S if order.only_list else END_S,
+            wait_s=ASK_S if order.ends_nothing else END_S,
             lack="that can only pause; update hivemesh there",
             bytes_max=MESSAGE_BYTES_MAX,
         ) as conversation:
@@ -96,7 +96,7 @@ async def answer_end_commands(holds: Holds, ender: CommandEnder, incoming: Incom
     order = request_of(incoming, HOLD_MESSAGES, EndCommands, bytes_max=MESSAGE_BYTES_MAX)
     directory = holds.context.directory
     sender = directory.member(incoming.channel.peer)
-    right = may(READ if order.only_list else SPEAK, directory.me, sender, holds.rights())
+    right = may(READ if order.ends_nothing else SPEAK, directory.me, sender, holds.rights())
     if right and sender is not None:
         reply = await ender.obey(order, sender.name)
     else:

@@ -11,7 +11,7 @@ from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from shlex import quote
-from typing import Any, Literal
+from typing import Any, Literal, TypedDict
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import one_line
@@ -30,6 +30,20 @@ _DONE = {
     "ended": "has ended",
     "none": "does not run any more",
 }
+
+
+class BackgroundCommand(TypedDict):
+    """A command that a session has left running, and its topmost process."""
+
+    command: str
+    pid: int
+
+
+class BackgroundCommands(TypedDict):
+    """The commands in a session's background that were ended, and those that go on."""
+
+    ended: list[str]
+    commands: list[BackgroundCommand]
 
 
 @dataclass(frozen=True, slots=True)

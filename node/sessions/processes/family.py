@@ -4,13 +4,17 @@ from __future__ import annotations
 
 import os
 import signal
-from collections.abc import Container
+from collections.abc import Collection
 
 import trio
 
+from hive.shell.invocation import SHELLS
 from node.base.operations.caller import ProcessKey
-from node.base.system.processes import parents, send_signal, state_and_start
+from node.base.system.process_table import process_table
+from node.base.system.processes import ignores_signal, parents, send_signal, state_and_start
 
+INTERRUPT_S = 1.0
+"""Time in which the programs can cancel their work after SIGINT, as psql cancels its statement."""
 TERM_S = 1.5
 """Time in which the processes can clean up after SIGTERM; then they are killed."""
 KILL_S = 1.0
@@ -60,16 +64,22 @@ class ProcessFamily:
         self._known.update(members.values())
         return sorted(filter(is_running, members.values()), key=lambda process: (process.start_ticks, process.pid))
 
-    async def end(self, wrappers: Container[int] = ()) -> bool:
-        """Send SIGTERM, later SIGKILL; returns whether all members are gone.
+    async def end(self, wrappers: Collection[int] = ()) -> bool:
+        """Send SIGINT, later SIGTERM, and last SIGKILL; returns whether all members are gone.
 
         Args:
-            wrappers: Processes that get no SIGTERM, because their end would kill the others before those clean up.
+            wrappers: Processes that get only SIGKILL, because their end would kill the others before those clean up.
         """
+        shells = await trio.to_thread.run_sync(self._suspend_shells)
+        await self._interrupt(spared={*wrappers, *(shell.pid for shell in shells)})
         # Oldest first, so that no shell goes on to its next command when its child ends.
         for process in await trio.to_thread.run_sync(self.find_members):
             if process.pid not in wrappers:
                 _send(process, signal.SIGTERM)
+        # A shell acts on SIGTERM, and runs its traps, only once it continues. One that ignores it would just go on.
+        for shell in shells:
+            if not ignores_signal(shell.pid, signal.SIGTERM):
+                _send(shell, signal.SIGCONT)
         kill_s = trio.current_time() + TERM_S
         while members := await trio.to_thread.run_sync(self.find_members):
             if trio.current_time() >= kill_s + KILL_S:
@@ -79,6 +89,29 @@ class ProcessFamily:
                     _send(process, signal.SIGKILL)
             await trio.sleep(LOOK_S)
         return True
+
+    def _suspend_shells(self) -> list[ProcessKey]:
+        """Keep the shells from their next command, which they would start after a child that handles SIGINT."""
+        shells = [process for process in self.find_members() if _is_shell(process.pid)]
+        for shell in shells:
+            _send(shell, signal.SIGSTOP)
+        return shells
+
+    async def _interrupt(self, spared: Collection[int]) -> None:
+        """Interrupt the programs as Ctrl-C does, and wait for their end."""
+        members = await trio.to_thread.run_sync(self.find_members)
+        programs = [process for process in members if process.pid not in spared]
+        for program in programs:
+            _send(program, signal.SIGINT)
+        with trio.move_on_after(INTERRUPT_S):
+            while any(process in programs for process in members):
+                await trio.sleep(LOOK_S)
+                members = await trio.to_thread.run_sync(self.find_members)
+
+
+def _is_shell(pid: int) -> bool:
+    words, _ = process_table().command(pid)
+    return bool(words) and os.path.basename(words[0]).removeprefix("-") in SHELLS
 
 
 def _send(process: ProcessKey, number: int) -> None:

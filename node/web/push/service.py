@@ -38,7 +38,9 @@ LOOK_S = 3.0
 
 
 def _trigger(condition: str, value: str, wait_s: int) -> Trigger:
-    return Trigger(Rule("when", {condition: value, "for": f"{wait_s}s", "then": "push"}, ""))
+    trigger = Trigger(Rule("when", {condition: value, "for": f"{wait_s}s", "then": "push"}, ""))
+    trigger.background_wait_s = 0  # A turn that has left a server running may have ended with a question.
+    return trigger
 
 
 _NEEDS_YOU = (_trigger("inbox", "any", DESK_S),)

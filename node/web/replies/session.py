@@ -112,7 +112,7 @@ class Session(TypedDict):
     ]
     role: NotRequired[Annotated[str, "The session's mail address, such as `reviewer`."]]
     background: NotRequired[
-        Annotated[bool, "The status is `working` only because a background command is still running."]
+        Annotated[bool, "The turn has ended. The status is `working` only for a command in the background."]
     ]
     stopping: NotRequired[
         Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import os
 import re
 import subprocess
 import time
@@ -14,6 +15,7 @@ from typing import Any
 import pytest
 import trio
 
+from mesh.base.errors import MeshError
 from node.base.operations.caller import ProcessKey
 from node.base.system.processes import start_time
 from node.limits.hold.stop import stop_all
@@ -243,3 +245,30 @@ def test_a_child_that_a_command_starts_as_it_ends_is_ended_too(tmp_path: Path) -
         assert trio.run(ProcessFamily(ProcessKey(shell.pid, start_time(shell.pid))).end)
     assert (tmp_path / "late").exists()
     assert not is_alive(tmp_path, "late")
+
+
+def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fleet, folder: Path) -> None:
+    laptop, mini = fleet.nodes
+    [session] = fleet.codex(laptop, folder)
+    start(session, "server")
+    start(session, "database")
+    start(session, "foreign", CODEX_THREAD_ID="another")
+    session.stop()
+    until("its turn has ended", lambda: row_of(laptop, session).get("background"))
+    assert "working" in laptop.run("fleet", "--state", "working").out
+    with open_window(laptop.words("fleet"), laptop.environ) as window:
+        window.end()
+        assert b"1 your_turn" in window.shown
+        assert b"working" not in window.shown
+
+    listed = operate(mini, "session.background", session=session.id)["commands"]
+    pids = {entry["command"]: entry["pid"] for entry in listed}
+    assert set(pids) == {"sh loop.sh server", "sh loop.sh database"}
+    with pytest.raises(MeshError, match=r"sessions\.answer_from"):
+        operate(mini, "session.background", session=session.id, pid=pids["sh loop.sh database"])
+    foreign = os.getsid(int((folder / "foreign").read_text()))
+    assert operate(laptop, "session.background", session=session.id, pid=foreign)["ended"] == []
+    operate(laptop, "session.background", session=session.id, pid=pids["sh loop.sh server"])
+    assert [name for name in ("server", "database", "foreign") if not is_alive(folder, name)] == ["server"]
+    assert not is_paused(session)
+    end(laptop, session)

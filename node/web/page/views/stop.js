@@ -33,15 +33,39 @@ function questionBefore(one, row) {
   return row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
 }
 
+/** Ends each command in a session's background that the person confirms by its name. */
+async function endBackground(url) {
+  const { commands } = await post(url, {});
+  const lines = commands.length ? [] : ["no command was found in the background"];
+  for (const { command, pid } of commands) {
+    if (!confirm(`End this command?\n\n${command}`)) continue;
+    await post(url, { pid });
+    lines.push(`ended: ${command}`);
+  }
+  return lines.length > 0 ? { lines, warnings: [] } : null;
+}
+
+function backgroundButton(row) {
+  const url = path("sessions", row.session, "background");
+  // Only a stop finds a command that has left the agent's process.
+  const wasNamed = action(shown).result?.stopped?.some(({ id, background }) => background?.length && [row.session, row.terminal].includes(id));
+  function press() {
+    shown = url;
+    action(url).run(() => endBackground(url));
+  }
+  return may("manage") && !row.task && !row.stale && (row.background || wasNamed) && button("End command…", press, { key: url, disabled: action(url).blocked });
+}
+
 /** The buttons of a session or task. */
 export function stopButtons(row) {
   const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
   // A machine that is away cannot report the pause, but its hold is known here.
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
   const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
-  return actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
+  const buttons = actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
     control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] },
       one.do === "stop" && !row.task ? NOW : {}));
+  return [...buttons, row.session && backgroundButton(row)].filter(Boolean);
 }
 
 export function stopAllButton() {
