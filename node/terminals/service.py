@@ -113,6 +113,10 @@ class Terminals:
         """Return whether the agent that a terminal of this machine has started has not begun its session yet."""
         return terminal.agent != SHELL and terminal.id not in self._with_session
 
+    def is_isolated(self, terminal: Terminal) -> bool:
+        """Return whether a terminal of this machine works on a sandboxed copy that got no ignored or carried file."""
+        return terminal.sandboxed and self.task(terminal.id).spec.access.isolated
+
     def task(self, id_: str) -> Task:
         """Return the task of a terminal of this machine.
 

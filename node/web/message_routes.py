@@ -11,7 +11,7 @@ from typing import Any
 import trio
 
 from mesh.base.errors import Refused, Usage
-from node.sessions.say.typed import COMPACT
+from node.base.agents.prompt_text import COMPACT
 from node.web.route import Request, Route
 
 FILE_BYTES_MAX = 20_000_000

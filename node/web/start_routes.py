@@ -18,7 +18,8 @@ from node.web.tokens import ORDINARY_ONLY, START
 
 
 async def _pass_on(operation: str, request: Request) -> object:
-    return await request.call(operation, {**request.args, "sandbox": ORDINARY_ONLY in request.rights})
+    limits = {"sandbox": ORDINARY_ONLY in request.rights, "by_phone": "terminal" not in request.rights}
+    return await request.call(operation, {**request.args, **limits})
 
 
 async def _with_prompt(operation: str, request: Request) -> object:

@@ -74,6 +74,16 @@ class Agent:
     """Its commands that change these, as patterns of the danger table."""
     hookless_commands: tuple[str, ...] = ()
     """Its commands that start it without hooks."""
+    hooks_question: str = ""
+    """Regular expression for a dialog in which Escape starts it without hooks."""
+    hooks_menus: str = ""
+    """Regular expression for the dialogs in which a choice can turn hooks off."""
+    hooks_choice: str = ""
+    """The one choice in these that keeps all hooks on."""
+    prompt_command: str = r"[!/]|(?i:exit|quit|:w?q!?)\s*\Z"
+    """Regular expression for the start of a prompt that it carries out itself, in place of its model."""
+    prompt_mention: str = r"(?<!\\)@(?!@?\s)"
+    """Regular expression for an ``@`` by which a prompt attaches a file; empty if it attaches none."""
     caches: tuple[str, ...] = ()
     """Folders below the user's home folder whose parts it makes again."""
     instruction_files: tuple[str, ...] = ()

@@ -51,11 +51,14 @@ def mentioned_paths(prompt: str) -> list[str]:
     """List all that the mentions in a prompt may mean, since each agent ends a name at other characters."""
     paths = []
     for opening in ('@"', '<file name="'):  # The second is how pi hands on an argument `@FILE`.
-        for rest in prompt.split(opening)[1:]:
+        pieces = prompt.split(opening)
+        for at, rest in enumerate(pieces[1:]):
+            if opening == '@"' and pieces[at].endswith("\\"):
+                continue
             name = rest.partition('"')[0]
             paths += [name, name.partition("#")[0]]
     for word in prompt.replace("\\ ", "\0").split():
-        if "@" not in word:
+        if "@" not in word.replace("\\@", ""):  # No agent attaches a file for an escaped @.
             continue
         whole = word.partition("@")[2].replace("\0", " ")
         for name in (whole, *whole.split("@")):

@@ -15,6 +15,7 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import names_with
 from node.limits.checkpoints.checkpoint import restart_prompt
 from node.limits.checkpoints.service import Checkpoints
@@ -118,7 +119,7 @@ class Restarts:
             await trio.to_thread.run_sync(self.checkpoints.store.write, key[0], token, checkpoint)
         except OSError as error:
             raise OurFault(f"the checkpoint cannot be written: {error.strerror}") from None
-        return restart_prompt(checkpoint, token)
+        return prompt_for(key[0], restart_prompt(checkpoint, token), Author.OTHER)
 
     async def _suggest(self, key: Key) -> str:
         prompt = await self._first_prompt(key)

@@ -17,6 +17,7 @@ import trio
 from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.ports import Member
 from node.base.agents.catalog import JOB_AGENTS
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import get_agent, title_of
 from node.base.features import Node
 from node.base.git.repository import find_repository
@@ -78,13 +79,14 @@ class HandOver:
         return successors, "" if successors else "No other agent with quota left was found on your machines."
 
     async def start(self, state: SessionState, successor: Successor, *, isolated: bool) -> str:
-        """Start a successor, with ``isolated`` only in a sandbox; returns a note for the person."""
+        """Start a successor, with ``isolated`` only in an isolated copy; returns a note for the person."""
         body, terminal = state.body, self._own_copy(state)
         prompt = await self._prompt(state, successor.agent)
         goes_on = f"{title_of(successor.agent)} has started on {successor.machine}"
         if terminal is not None and not successor.gets_copy:
-            if isolated and not terminal.sandboxed:
-                raise Refused(f"{terminal.name} has no sandbox", reason="sandbox")
+            if isolated and not self.starter.terminals.is_isolated(terminal):
+                message = f"the copy of {terminal.name} is not isolated, so hand it over from one of your machines"
+                raise Refused(message, reason="sandbox")
             await self._replace_agent(terminal, successor.agent, prompt)
             return f"{goes_on}, in the same terminal"
         machine = self.starter.terminals.member(successor.node)
@@ -158,7 +160,7 @@ class HandOver:
             await trio.to_thread.run_sync(self.checkpoints.store.write, agent, token, checkpoint)
         except OSError as error:
             raise OurFault(f"the checkpoint cannot be written: {error.strerror}") from None
-        return hand_over_prompt(checkpoint, token, title_of(state.body.agent))
+        return prompt_for(agent, hand_over_prompt(checkpoint, token, title_of(state.body.agent)), Author.OTHER)
 
     async def _replace_agent(self, terminal: Terminal, agent: str, prompt: str) -> None:
         host, terminals = self.starter.host, self.starter.terminals

@@ -10,13 +10,12 @@ from collections.abc import Callable
 from typing import Literal, NamedTuple, Protocol
 
 from mesh.base.names import NodeId
+from node.base.agents.prompt_text import COMPACT
 from node.sessions.delivery.service import Key
 
 TYPED = "typed"
 """The way of a message that is typed. Each other way is the reason why a message goes as text."""
 AS_TEXT, NO_TERMINAL, NO_BOX, NO_RIGHT, NOT_READY = "as_text", "no_terminal", "no_box", "no_right", "not_ready"
-COMPACT = "/compact"
-"""The only message of a phone that is typed."""
 _COMMAND = re.compile(r"\s*(/[A-Za-z][\w:.-]*(?=\s|\Z)|!)")
 """Start of a slash command, which a path is not, or of a line that the agent gives to a shell."""
 _WHY_TEXT = {

@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId, base32
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_alternates, copy_objects, cut_history, make_bare
 from node.base.git.command import GitFailed
 from node.base.git.history import History
@@ -121,6 +122,8 @@ async def continue_conversation(
         raise Refused(
             "this task is a step of a job", reason="job", hint=f'hivemesh job say {step.job[:12]}/{step.step} "TEXT"'
         )
+    author = Author.OTHER if follow_up.calling_agent else Author.PERSON
+    follow_up = dataclasses.replace(follow_up, prompt=prompt_for(task.spec.agent.agent, follow_up.prompt, author))
     check_prompt(follow_up.prompt)
     before = newest_task(context, task)
     async with context.locks.hold(before.key):
@@ -147,7 +150,8 @@ async def _continue(
         origin = os.fsencode(follow_up.applied_in) if earlier and follow_up.applied_in else before.origin
         prompt = follow_up.prompt
         if earlier is not None:
-            prompt += await _edits_note(context, before, str(earlier.tree), folder / "sent")
+            note = await _edits_note(context, before, str(earlier.tree), folder / "sent")
+            prompt += prompt_for(agent_request.agent, note, Author.OTHER)
             if len(prompt.encode()) > PROMPT_BYTES_MAX:
                 prompt = follow_up.prompt
         earlier = earlier or await _with_agents_tree(context, before, folder)

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Awaitable, Callable
 from functools import partial
 
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_ATTACH
@@ -40,6 +41,7 @@ async def _wake(node: Node, outside: Callable[[Key, str], Awaitable[bool]], key:
     prompt, Codex does not read its queue.
     """
     agent, session = key
+    text = prompt_for(agent, text, Author.OTHER)
     was_interrupted = any(one.body.session == session and one.turn_unfinished for one in node.get(WATCHER).listed())
     for one in node.get(TERMINALS).local():
         if one.alive and one.session == session and (one.sandboxed or (one.agent == agent and was_interrupted)):

@@ -16,7 +16,9 @@ from mesh.base.names import unbase32
 from mesh.base.ports import Member
 from mesh.base.printable import truncate
 from node.base.agents.catalog import agent_of_process
+from node.base.agents.hook_dialogs import escape_skips_hooks
 from node.base.agents.parts.prompts import Decision
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.transcript import one_line
 from node.base.messages.inbox import DIALOG, INSIDE, OUTSIDE, QUESTION, SCREEN, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -267,7 +269,8 @@ class DialogWatch:
         terminal = next((one for one in self.terminals.local() if one.alive and one.session == key[1]), None)
         if terminal is None or self.items.of(key, DIALOG, THERE):
             return
-        if (dialog := await read_dialog(await self.server.pane(terminal.id))) is not None:
+        dialog = await read_dialog(await self.server.pane(terminal.id))
+        if dialog is not None and not escape_skips_hooks(key[0], dialog.shown()):
             await self._choose(terminal, dialog, None)
 
     async def _choose(self, terminal: Terminal, dialog: Dialog, choice: int | None) -> bool:
@@ -302,6 +305,7 @@ class DialogWatch:
             bodies = (state.body for state in self.watcher.listed() if state.body.session == key[1])
             return not ends_turn or all(body.turn_status == "your_turn" for body in bodies)
 
+        text = prompt_for(key[0], text, Author.OTHER)
         await tell_denial(self.guard, await self.server.pane(id_), text, is_ready)
 
     async def _answer(
@@ -316,6 +320,9 @@ class DialogWatch:
             if one.closed.is_set():
                 return None
             terminal, allowed = self.terminals.check(TYPE, id_, answerer.node), answer.decision == ALLOW
+            if not allowed and escape_skips_hooks(one.session[0], dialog.shown()):
+                note = "nothing was pressed, since Escape would start the agent without your rules; it still waits"
+                return Answered(True, "", "", note)
             choice = dialog.choice(answer.reason) if allowed else None
             if allowed and choice is None:
                 way = f"; for anything else: {self._opener(terminal)}"

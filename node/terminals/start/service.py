@@ -16,6 +16,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from mesh.base.printable import one_line, truncate
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import find_agent
 from node.base.features import Node
 from node.base.messages.prompt import PROMPT_BYTES_MAX
@@ -48,7 +49,7 @@ from node.terminals.start.recent import recent_uses
 
 OFFER_S = 10.0
 """Time in which a machine must name its agents and projects."""
-_NOT_SANDBOXED = "through a relay, a phone continues only sessions that run in a sandbox"
+_NOT_ISOLATED = "through a relay, a phone continues only sessions in an isolated copy; start a new session"
 _Reply = TypeVar("_Reply")
 
 
@@ -56,7 +57,7 @@ _Reply = TypeVar("_Reply")
 class Starter:
     """Starts and continues sessions on the owner's machines.
 
-    With the argument ``sandbox``, a handler starts nothing outside a sandbox.
+    With the argument ``sandbox``, a handler starts nothing outside an isolated copy.
     """
 
     node: Node
@@ -98,7 +99,7 @@ class Starter:
         agent, project = call.text("agent", bytes_max=32), call.text("project", bytes_max=64)
         model = call.optional_text("model", bytes_max=MODEL_BYTES_MAX) or ""
         name = call.optional_text("name", bytes_max=NAME_BYTES_MAX) or ""
-        prompt = call.optional_text("prompt", bytes_max=PROMPT_BYTES_MAX) or ""
+        prompt = _prompt(call, agent)
         check_terminal(TerminalSpec(agent, name, prompt, model, worktree=worktree))
         if not (agent and project):
             raise Usage("a session needs an agent and a project")
@@ -114,13 +115,14 @@ class Starter:
 
     async def resume(self, call: Call) -> object:
         """Continue an ended session on its machine, in its terminal if it still has one."""
-        sandbox, prompt = call.flag("sandbox"), call.optional_text("prompt", bytes_max=PROMPT_BYTES_MAX) or ""
+        sandbox = call.flag("sandbox")
         shown: Any = await self.node.handlers["session.show"](Call("session.show", {"session": call.text("session")}))
         row = shown["state"] or {"node": shown.get("node"), "terminal": None, "task": None, "status": "ended"}
         if "shared_by" in row or row["task"] or not shown["session"]:
             raise Usage("only a session of yours that is no task can be continued", hint="see hivemesh fleet --all")
         if row["status"] != "ended":
             raise Refused("this session still runs; write to it instead", reason="running")
+        prompt = _prompt(call, shown["agent"])
         check_terminal(TerminalSpec(shown["agent"], prompt=prompt))
         machine = self.terminals.member(NodeId(unbase32(row["node"]))) if row["node"] else self.node.replica.me
         if machine is None:
@@ -129,7 +131,7 @@ class Starter:
             wanted = ContinueTerminal(row["terminal"], prompt, sandbox)
             started = await self._ask(machine, wanted, TerminalStarted, REPLY_S)
         elif sandbox:
-            raise Refused(_NOT_SANDBOXED, reason="sandbox")
+            raise Refused(_NOT_ISOLATED, reason="sandbox")
         else:
             started = await self.open(machine, {"agent": shown["agent"], "resume": shown["session"], "prompt": prompt})
         return _started_json(machine, started)
@@ -218,13 +220,18 @@ class Starter:
 
     async def _continue(self, request: ContinueTerminal, peer: NodeId) -> TerminalStarted:
         terminal = self.terminals.check(TYPE, request.terminal, peer)
-        if request.only_in_sandbox and not terminal.sandboxed:
-            raise Refused(_NOT_SANDBOXED, reason="sandbox")
+        if request.only_in_sandbox and not self.terminals.is_isolated(terminal):
+            raise Refused(_NOT_ISOLATED, reason="sandbox")
         if terminal.alive or terminal.agent == SHELL:
             raise Refused(f"{terminal.name} has no ended agent", reason="running")
         check_terminal(TerminalSpec(terminal.agent, prompt=request.prompt))
         await self.host.restart(terminal.id, prompt=request.prompt)
         return TerminalStarted(terminal.id, terminal.name)
+
+
+def _prompt(call: Call, agent: str) -> str:
+    text = call.optional_text("prompt", bytes_max=PROMPT_BYTES_MAX) or ""
+    return prompt_for(agent, text, Author.PHONE if call.flag("by_phone") else Author.PERSON)
 
 
 def _chosen_folder(offer: StartOffer, wanted: StartInSandbox, machine: str) -> str:

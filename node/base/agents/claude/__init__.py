@@ -37,6 +37,10 @@ class _Claude(Agent):
         "claude mcp add*",
     )
     hookless_commands = ("claude --bare|*disableAllHooks*:*true*",)
+    hooks_menus = r"Continue\s+without\s+these\s+settings"
+    # It takes an @ after a space or East Asian punctuation. One after = or before a path is only text to it, but the
+    # check of mentions would refuse the whole prompt for a quoted `curl -F file=@.env`.
+    prompt_mention = r"(?<![!-<>-~])@(?!@?\s)|(?<!\\)@(?=[./~])"
     caches = (".claude/teams", ".claude/tasks")
     instruction_files = ("CLAUDE.md", "CLAUDE.local.md")
     works_in_jobs = True

@@ -25,6 +25,12 @@ class _Codex(Agent):
         "codex features disable",
     )
     hookless_commands = ("codex --disable=hooks|--disable=plugins", "codex ** features.hooks=false")
+    hooks_question = r"Continue\s+without\s+trusting\s+\(hooks|(?m:^Hooks need review$)"
+    # "Review hooks" sends the first prompt at once, without them.
+    hooks_menus = rf"{hooks_question}|Lifecycle\s+hooks\s+from|(?m:^[A-Z]\w+ hooks$)"
+    hooks_choice = "Trust all and continue"
+    prompt_command = "[!/]"
+    prompt_mention = ""
     instruction_files = ("AGENTS.md", "AGENTS.override.md")
     works_in_jobs = True
     project_paths = (".codex/",)

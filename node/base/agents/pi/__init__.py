@@ -19,6 +19,8 @@ class _Pi(Agent):
     )
     settings_commands = ("pi install|remove|uninstall|config", "pi mcp add")
     hookless_commands = ("pi --no-extensions", "pi -ne")
+    prompt_command = "[!/]"
+    prompt_mention = ""  # Only an argument that begins with @ is a file, and its terminal puts a space first.
     instruction_files = ("AGENTS.md", "AGENTS.override.md", "CLAUDE.md")
     project_paths = (".pi/",)
 
