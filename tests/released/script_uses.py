@@ -161,6 +161,31 @@ def wait_killed(script: Script, agent: str) -> None:
     script.run("id", "wait", terminal[:8])
 
 
+def stale_link(script: Script) -> object:
+    """Share an index whose project has moved on, and rebuild it from another branch."""
+    node = script.node
+    top = script.project()
+    script.run("index", "share", "index", "build", str(top))
+    git(node, top, "checkout", "-qb", "next")
+    git(node, top, "commit", "-qm", "three", "--allow-empty")
+    script.run("add", "share", "add", "--outsider", script.name)
+    script.run("rebuild", "share", "index", "build", str(top))
+    script.run("remove", "share", "remove", script.name)
+    return [row["state"] for row in node.ask("access", "list") if row["project"] == script.name]
+
+
+def fetch_output(script: Script) -> object:
+    """Fetch an earlier run's file through a later run, over a newer file here."""
+    top = script.project()
+    (top / ".gitignore").write_text("report\n")
+    script.run("write", "run", "mini", "--warm", "--", "sh", "-c", "echo there > report", cwd=top)
+    script.run("later", "run", "mini", "--warm", "--", "true", cwd=top)
+    (top / "report").write_text("here\n")
+    newest = next(task for task in ask(script.node, "tasks", all=True) if task["project"] == script.name)
+    script.run("fetch", "apply", newest["task"], "--artifact", "report", "--yes", cwd=top)
+    return (top / "report").read_text()
+
+
 USES: dict[str, dict[str, Callable[[Script], object]]] = {
     "0.1.0": {"first-run": first_run, "mistakes": mistakes, "grant": grant, "former-name": former_name},
     "0.2.0": {
@@ -178,5 +203,6 @@ USES: dict[str, dict[str, Callable[[Script], object]]] = {
         "terminal-new": partial(worktree, words=("terminal", "new")),
         "inbox-answer": partial(answer, words=("inbox", "answer")),
     },
+    "0.5.0": {"stale-link": stale_link, "fetch-output": fetch_output},
 }
 """The uses by the first version that has them. Each returns its effect."""
