@@ -18,7 +18,7 @@ if __name__ == "__main__":
         sys.meta_path.insert(0, finder)
         from node.hooks.program import Hook
     finally:
-        # An update has exchanged the folder. Modules of two versions may not fit, and a failed hook lets the call run.
+        # An update has exchanged the folder, and modules of two versions may not fit.
         if os.stat(packages).st_ino != folder:
             os.execv(sys.executable, [sys.executable, *sys.orig_argv[1:]])
     Hook(sys.argv[1:]).run()
