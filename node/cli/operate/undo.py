@@ -322,6 +322,10 @@ def _warn_left(entry: Entry, reversal: Reversal, console: Console) -> None:
                 console.warn(line)
     if paths := sorted(path for path, why in reversal.left.items() if why not in (DAMAGED, IN_USE, PARTLY_SAVED)):
         console.note(f"to take the saved version: {_command_for(entry, entry.name_of(paths[0]))} --overwrite")
+    if PARTLY_SAVED in reversal.left.values():
+        console.note("to get the saved part of a database, move all that is left of it away, then repeat this command")
+    for name in sorted(map(entry.name_of, reversal.incomplete)):
+        console.warn(f"warning: the copy of the database {shown(name)} is incomplete; it may not open, or lack data")
     for writer in sorted(set(reversal.writers.values())):
         names = sorted(entry.name_of(path) for path, other in reversal.writers.items() if other == writer)
         for line in (f"left as it is, because {shown(str(writer))} has it open for writing:", *_lines(names, console)):
@@ -414,7 +418,8 @@ def _put_back(
     merged = sorted(entry.name_of(path) for path in reversal.merged if path in reversal.plan.files)
     alone = sorted(set(alone).difference(written))  # A database comes back with its companions.
     deleted = _find_deleted(reversal.chosen_paths() | {os.path.join(copy.path, name) for name in lost}, console)
-    code = 1 if reversal.left or deleted or (not is_whole and set(lost.values()) - {OUTPUT}) else 0
+    incomplete = sorted(map(entry.name_of, reversal.incomplete))
+    code = 1 if reversal.left or deleted or incomplete or (not is_whole and set(lost.values()) - {OUTPUT}) else 0
     if console.as_json:
         left = _reasons_json({entry.name_of(path): reason for path, reason in reversal.left.items()} | dict(lost))
         result = {"restored": written, "merged": merged, "not_restored": left, "later_work": later}
@@ -423,6 +428,7 @@ def _put_back(
             for path, writer in sorted(reversal.writers.items())
         ]
         more = {"replaced": done.replaced and done.replaced.id, "left_alone": alone, "in_use": in_use}
+        more["incomplete_databases"] = incomplete
         more["deleted_in_use"] = [
             {"path": entry.name_of(path), "pid": writer.pid, "program": writer.name or None, "link": link or None}
             for path, writer, link in deleted

@@ -5,6 +5,8 @@ A log or a journal from another moment is replayed into the database, and damage
 
 from __future__ import annotations
 
+import os
+
 from node.base.system.disk import read_start
 
 LOG_SUFFIXES = ("-wal", ".wal")
@@ -14,7 +16,17 @@ INDEX_SUFFIX = "-shm"
 COMPANION_SUFFIXES = (*LOG_SUFFIXES, INDEX_SUFFIX, "-journal")
 FOLDER_MARKERS = (("PG_VERSION", "global/pg_control"), ("CURRENT", "LOCK"), ("ibdata1",), ("WiredTiger",))
 """Files by which a folder is the database of PostgreSQL, LevelDB or RocksDB, MySQL, and MongoDB."""
+POSTGRES_FOLDERS = (
+    "pg_commit_ts pg_dynshmem pg_logical/mappings pg_logical/snapshots pg_notify pg_replslot pg_serial pg_snapshots "
+    "pg_stat pg_stat_tmp pg_tblspc pg_twophase pg_wal/archive_status"
+)
+"""Folders that ``initdb`` makes and PostgreSQL needs, and that may be empty. A snapshot has only files."""
 _START_BYTES = 4096
+
+
+def is_database_folder(folder: str) -> bool:
+    """Return whether a folder has the files that mark a database."""
+    return any(all(os.path.lexists(f"{folder}/{name}") for name in names) for names in FOLDER_MARKERS)
 
 
 def main_file_of(path: str) -> str:

@@ -6,12 +6,19 @@ A program whose open file is replaced goes on writing to the deleted one, and al
 from __future__ import annotations
 
 import os
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from functools import cache
 
 from node.base.system.file_writers import Writer
 from node.hooks.gate.work_tree import is_within
-from node.hooks.undo.databases import COMPANION_SUFFIXES, FOLDER_MARKERS, INDEX_SUFFIX, is_binary, main_file_of
+from node.hooks.undo.databases import (
+    COMPANION_SUFFIXES,
+    FOLDER_MARKERS,
+    INDEX_SUFFIX,
+    POSTGRES_FOLDERS,
+    is_binary,
+    main_file_of,
+)
 from node.hooks.undo.history import Entry
 from node.hooks.undo.replaceable import writers_of
 from node.hooks.undo.restore import Plan, Source, first_obstacle, is_back
@@ -25,11 +32,13 @@ class PlanGuard:
 
     Args:
         saved: The paths of all files that the entry can restore.
+        folders: The permissions of the folders that it has saved.
         before: Returns the saved content that a path had when the call began.
         may_replace: Tells whether what is at a path may give way, as it is no later work.
 
     Attributes:
         writers: The process behind each path that is left as ``IN_USE``.
+        incomplete: The deleted databases that come back although the copy lacks some of their files.
     """
 
     def __init__(
@@ -37,17 +46,26 @@ class PlanGuard:
         entry: Entry,
         plan: Plan,
         saved: set[str],
+        folders: Mapping[str, int],
         before: Callable[[str], Source | None],
         may_replace: Callable[[str], bool],
     ) -> None:
         self._entry = entry
         self._plan = plan
-        self._saved = saved
+        self._saved = saved - folders.keys()
+        self._folders = folders
         self._before = before
         self._may_replace = may_replace
-        self._left_out = {os.path.normpath(os.path.join(entry.about.path, name)) for name in entry.left_out}
+        # The copy of a named deletion may have a folder that did not fit into the snapshot.
+        self._left_out = self._paths_of(entry.left_out) - folders.keys()
+        self._left_out |= self._paths_of([*entry.about.left_out, *entry.lost])
+        self._changed = {f"{record.top}/{name}" for record in entry.records for name in record.changes}
         self._folder_around = cache(self._find_folder_around)
         self.writers: dict[str, Writer] = {}
+        self.incomplete: list[str] = []
+
+    def _paths_of(self, names: Iterable[str]) -> set[str]:
+        return {os.path.normpath(os.path.join(self._entry.about.path, name)) for name in names}
 
     def check(self, left: Mapping[str, str]) -> dict[str, str]:
         """Take out the files that are in use, and make each database of the plan complete or take it out.
@@ -100,7 +118,7 @@ class PlanGuard:
 
     def _exists(self, path: str) -> bool:
         """Return whether a file is there now, or is known to have been there before the call."""
-        return path in self._saved or path in self._left_out or os.path.lexists(path)
+        return path in self._saved or path in self._left_out or path in self._changed or os.path.lexists(path)
 
     def _find_folder_around(self, folder: str) -> str:
         if folder in ("/", self._entry.about.path):
@@ -124,11 +142,18 @@ class PlanGuard:
         if self._folder_around(database) != database:
             return set(filter(self._exists, (database + suffix for suffix in ("", *COMPANION_SUFFIXES))))
         known = {path for path in self._saved | self._left_out if is_within(path, database)}
-        return (known - self._plan.folders.keys()) | _files_at(database)
+        return known | _files_at(database)
 
     def _complete(self, database: str, files: set[str], left: dict[str, str]) -> str:
         """Plan to put all files of a database as they were before the call; else return why that cannot be done."""
         sources: dict[str, Source | None] = {}
+        is_folder = self._folder_around(database) == database
+        # With no file left, there is nothing to mix the saved ones with.
+        if is_folder:
+            may_be_partial = not _files_at(database)
+        else:
+            may_be_partial = not any(map(os.path.lexists, files)) and self._before(database) is not None
+        is_partial = is_folder and may_be_partial and any(is_within(database, out) for out in self._left_out)
         for path in sorted(files):
             source = self._before(path)
             is_there = first_obstacle(path) == path
@@ -139,7 +164,10 @@ class PlanGuard:
                 continue  # It has not changed since the call began.
             is_needed = path == database or path in self._saved or any(is_within(path, out) for out in self._left_out)
             if not source and is_needed and not is_index:
-                return PARTLY_SAVED
+                if not may_be_partial:
+                    return PARTLY_SAVED
+                is_partial = True
+                continue
             is_planned = path in self._plan.files or path in self._plan.absent
             if is_there and not (is_planned or is_index or self._may_replace(path)):
                 return PART_OF_DATABASE
@@ -150,11 +178,27 @@ class PlanGuard:
                 self._plan.files[path] = source
             else:
                 self._plan.absent = [*self._plan.absent, path]
+        if is_partial:
+            self.incomplete.append(database)
+        if is_folder:
+            self._add_folders(database)
         return ""
+
+    def _add_folders(self, database: str) -> None:
+        """Plan the missing folders of a database. PostgreSQL starts only if its own is private."""
+        folders = {}
+        if self._exists(f"{database}/PG_VERSION"):
+            folders = {f"{database}/{name}": 0o700 for name in POSTGRES_FOLDERS.split()}
+            folders[database] = 0o700
+        folders |= {path: mode for path, mode in self._folders.items() if is_within(path, database)}
+        for path, mode in folders.items():
+            # A saved link, such as pg_wal, may stand in its place.
+            if not first_obstacle(path) and self._saved.isdisjoint((path, os.path.dirname(path))):
+                self._plan.folders[path] = mode
 
 
 def _files_at(path: str) -> set[str]:
     """Return a file, or all files below a folder."""
     if os.path.islink(path) or not os.path.isdir(path):
-        return {path} - {""}
+        return {path} if os.path.lexists(path) else set()
     return {f"{folder}/{name}" for folder, _, names in os.walk(path) for name in names}

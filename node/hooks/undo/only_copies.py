@@ -12,10 +12,12 @@ import stat
 import sys
 from collections import deque
 from collections.abc import Container, Iterable, Iterator, Sequence
+from functools import cache
 from itertools import islice
 
 from node.hooks.gate.work_tree import WorkTree, is_within, resolved
 from node.hooks.undo.build_output import is_output_file, is_output_folder, is_tool_folder
+from node.hooks.undo.databases import is_database_folder
 from node.hooks.undo.folders import is_work_tree
 from node.hooks.undo.loss import (
     BUILD_OUTPUT,
@@ -206,6 +208,7 @@ class _Search:
         self.loss, self.lost_refs, self.deadline, self.is_hook = loss, lost_refs, deadline, is_hook
         self.paths = {_without_links(path) for path in loss.paths}
         self.left_out: dict[str, str] = {}
+        self._is_database = cache(is_database_folder)
 
     def status(self, path: str) -> os.stat_result | None:
         """Return the state of a path; None if it is missing, or is left out because its folder cannot be entered."""
@@ -224,6 +227,8 @@ class _Search:
         if not ignored or LIKELY_OUTPUT in self.loss.kinds:
             return False
         is_output = is_output_folder(path, ignored=True) if stat.S_ISDIR(mode) else is_output_file(path, mode)
+        if is_output and any(map(self._is_database, _with_parents([os.path.dirname(path)]))):
+            return False  # Such as PostgreSQL's pg_filenode.map, or LevelDB's 000003.log with the newest rows.
         if is_output and IGNORED in self.loss.kinds:
             self.left_out[path] = OUTPUT
         return is_output

@@ -54,6 +54,7 @@ class Reversal:
         merged: Paths of the plan in which later changes are kept.
         left: Paths that are not restored, each with a key of ``WHY_LEFT``.
         writers: The process that keeps each path that is left as ``IN_USE``.
+        incomplete: The databases that come back without some of their files.
     """
 
     def __init__(self, store: str, entry: Entry, scratch: str) -> None:
@@ -66,6 +67,7 @@ class Reversal:
         self._only_destroyed = False
         self._spared: set[str] = set()
         self.writers: dict[str, Writer] = {}
+        self.incomplete: list[str] = []
         self.plan = Plan()
         self.merged: list[str] = []
         self.left: dict[str, str] = {}
@@ -73,7 +75,7 @@ class Reversal:
 
     def plan_whole(self) -> None:
         """Plan to restore every saved file, whatever has happened to it since; raises as ``PlanGuard.check``."""
-        self.plan = replace(self._copied, files=dict(self._copied.files))
+        self.plan = replace(self._copied, files=dict(self._copied.files), folders=dict(self._copied.folders))
         self._overwrites = True
         for record in self._entry.records:
             for name, version in (record.replaced() if self._entry.copy else record.files()).items():
@@ -155,9 +157,12 @@ class Reversal:
 
     def _guard(self) -> None:
         """Complete the databases of the plan, and take out what cannot be replaced safely."""
-        guard = PlanGuard(self._entry, self.plan, self.saved_paths(), self._before, self._may_replace)
+        guard = PlanGuard(
+            self._entry, self.plan, self.saved_paths(), self._copied.folders, self._before, self._may_replace
+        )
         self.left = guard.check(self.left)
         self.writers = guard.writers
+        self.incomplete = guard.incomplete
         self.merged = [path for path in self.merged if path in self.plan.files]
 
     def _before(self, path: str) -> Source | None:

@@ -3,6 +3,7 @@
 
 from __future__ import annotations
 
+import os
 import threading
 from pathlib import Path
 
@@ -13,6 +14,7 @@ from node.base.system.file_writers import Writer, find_writers
 from tests.fakes.commands import call_here
 from tests.fakes.database_server import checked_rows, open_database_server
 from tests.fakes.destroyed import shell
+from tests.fakes.trees import write
 from tests.fakes.watched import Watched
 
 
@@ -108,12 +110,68 @@ def test_a_log_alone_comes_back_only_while_its_database_is_as_it_was(agent):
     assert checked_rows(path) == later.rows
 
 
-def test_a_database_whose_log_was_left_out_stays(agent, monkeypatch):
+def test_a_database_whose_log_was_left_out_comes_back_only_when_nothing_is_left_of_it(agent, monkeypatch):
     monkeypatch.setattr("node.hooks.undo.snapshots.selection.BYTES_MAX", 10_000)
     with open_database_server(agent.folder / "db", "wal") as server:
         server.add_row()
         server.crash()
-    assert left(agent.undo(agent.script("rm db db-*"), "--destroyed"))["db"] == "database_partly_saved"
+    id_ = agent.script("rm db db-wal")
+    assert left(agent.undo(id_, "--destroyed"))["db"] == "database_partly_saved"
+    (agent.folder / "db-shm").unlink()
+    done = agent.undo(id_, "--destroyed")
+    assert (done["restored"], done["incomplete_databases"]) == (["db"], ["db"])
+
+
+FOLDERS = {
+    "postgres": "PG_VERSION global/pg_control global/pg_filenode.map base/1/16384",
+    "leveldb": "CURRENT LOCK MANIFEST-000002 000003.log 000005.ldb",
+    "mysql": "ibdata1 shop/orders.ibd tc.log",
+    "mongodb": "WiredTiger collection-0.wt journal/WiredTigerLog.01",
+}
+CONTENTS = "find db -type f -exec cksum {} + | sort"
+
+
+@pytest.mark.parametrize("kind", FOLDERS)
+def test_a_deleted_database_folder_comes_back_by_every_form(agent, kind):
+    write(agent.folder / "db", {name: name for name in FOLDERS[kind].split()})
+    before = shell(agent.folder, CONTENTS)
+    for delete, line, words in (
+        (agent.run, "rm -rf db", ["--destroyed"]),
+        (agent.run, "rm -rf db/*", ["db"]),
+        (agent.run, "git clean -fdx", []),
+        (agent.script, "rm -rf db", ["--destroyed"]),
+    ):
+        ran = call_here(Path(agent.home.data_dir), "undo", delete(line), *words)
+        assert (ran.code, shell(agent.folder, CONTENTS)) == (0, before), (line, ran.err)
+
+
+@pytest.mark.parametrize("words", [[], ["--destroyed"]])
+def test_an_incomplete_folder_comes_back_with_a_warning(agent, monkeypatch, words):
+    monkeypatch.setattr("node.hooks.undo.snapshots.selection.BYTES_MAX", 10_000)
+    write(agent.folder / "db", {"CURRENT": "1", "LOCK": "", "000003.log": "x" * 20_000})
+    ran = call_here(Path(agent.home.data_dir), "undo", agent.script("rm -r db"), *words)
+    assert (ran.code, shell(agent.folder, "ls db")) == (1, "CURRENT\nLOCK\n")
+    assert "the copy of the database db is incomplete" in ran.err
+
+
+def test_postgresql_reads_its_rows_from_a_restored_folder(agent):
+    programs = max(Path("/usr/lib/postgresql").glob("*/bin"), default=None)
+    if programs is None:
+        pytest.skip("needs PostgreSQL")
+    # It refuses to run as root.
+    start = f"unshare --map-user=65534 {programs}" if os.geteuid() == 0 else programs
+
+    def query(sql: str) -> str:
+        return shell(agent.folder, f"echo '{sql}' | {start}/postgres --single -F -D db postgres")
+
+    shell(agent.folder, f"{start}/initdb --no-sync --no-locale --wal-segsize=1 db")
+    query("CREATE TABLE orders AS SELECT generate_series(1, 100) AS n")
+    for delete in (agent.script, agent.run):
+        before = shell(agent.folder, CONTENTS)
+        ran = call_here(Path(agent.home.data_dir), "undo", delete("rm -rf db"), "--destroyed")
+        assert (ran.code, shell(agent.folder, CONTENTS)) == (0, before), ran.err
+        assert '"5050"' in query("SELECT sum(n) FROM orders")
+        query(f"CREATE DATABASE {delete.__name__}")  # Now it has more files than a snapshot takes.
 
 
 def test_a_database_that_is_a_folder_is_one_unit_and_a_text_is_no_companion(agent):
