@@ -128,7 +128,7 @@ class Executor:
                 tree.wait(due_s)
             if error or tree.status != 0 or tree.outcome != "exited":
                 outcome = "unprepared" if tree.outcome == "exited" else tree.outcome
-                self._finish(started_ms, outcome, error, tree)
+                self._finish(started_ms, outcome, error, tree, in_setup=True)
                 return
             self._write_prepared()
         tree = self._process_tree(self._job)
@@ -260,7 +260,16 @@ class Executor:
         except (BlockingIOError, BrokenPipeError):
             return
 
-    def _finish(self, started_ms: int, outcome: str, error: int, tree: ProcessTree, collected: bool = False) -> None:
+    def _finish(
+        self,
+        started_ms: int,
+        outcome: str,
+        error: int,
+        tree: ProcessTree,
+        collected: bool = False,
+        *,
+        in_setup: bool = False,
+    ) -> None:
         """Write the output, then the exit status, durably to disk."""
         self._flush()
         if not LINUX and tree.pid:
@@ -280,6 +289,8 @@ class Executor:
             "unkillable": tree.unkillable,
             "collected": int(collected),
         }
+        if in_setup:
+            lines["in_setup"] = 1
         text = "".join(f"{name} {value}\n" for name, value in lines.items()).encode()
         for _ in range(EXIT_TRIES):
             if self._try_finish(text):

@@ -61,6 +61,7 @@ class ExitStatus:
         leftovers: Processes that still ran when the command had ended, and were ended.
         unkillable: Processes that could not be ended.
         collected: 1 if there is a ``result``.
+        in_setup: It ended during the step before the command.
     """
 
     outcome: str
@@ -74,6 +75,7 @@ class ExitStatus:
     leftovers: int
     unkillable: int
     collected: int = 0
+    in_setup: bool = False
 
     @property
     def code(self) -> int:
@@ -398,7 +400,7 @@ def read_exit(folder: Path, inode: int = 0) -> ExitStatus | None:
             int(fields["status"]) if fields["status"] else None,
             {name: int(fields[name]) for name in _NUMBERS},
         )
-        found = ExitStatus(fields["outcome"], status, **numbers)
+        found = ExitStatus(fields["outcome"], status, **numbers, in_setup="in_setup" in fields)
     except (KeyError, ValueError):
         return None
     return found if -128 < (status or 0) < 256 and all(number in _VALID for number in numbers.values()) else None

@@ -486,7 +486,7 @@ class TaskRunner:
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
             collected_bytes = exit_.collected and result_bytes(self._context, task)
-            is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN
+            is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")
             move_back(self._context, task.key)
             if of_extra_files := await withdraw_extra_files(self._context, task):

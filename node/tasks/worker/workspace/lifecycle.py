@@ -249,8 +249,11 @@ class Workspaces:
         """Keep the workspace of a task whose executor has ended, unless its files may be incomplete or are needed."""
         tree = self._tree(task)
         state, exit_ = load_state(tree.folder), read_exit(tree.folder, task.inode)
+        # An executor reserves this file before it starts anything.
+        is_unused = task.cancel_asked and not (tree.folder / "exit.new").exists()
+        is_clean = _has_ended_cleanly(exit_) if exit_ else is_unused
         try:
-            if state and exit_ and _has_ended_cleanly(exit_) and not is_kept(tree.folder):
+            if state and is_clean and not is_kept(tree.folder):
                 await self._pack(tree, state, exit_, self._written.get(task.key, set()))
                 discard_dropped(self._context, tree.folder, "changed")
                 if task.key not in self._replaced:
@@ -419,7 +422,7 @@ class Workspaces:
             reason = "the install's settings changed, or its weekly renewal without a lock file is due"
         return SetupState(None, False, await restart_setup(self._context, task, project, reason), key)
 
-    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus, written: set[str]) -> None:
+    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus | None, written: set[str]) -> None:
         """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
         folder, own = tree.folder, tree.folder / WORKSPACE
         # The clock may have been set back while the task ran.
@@ -437,7 +440,7 @@ class Workspaces:
             state.installed, state.repeats_installs = made
         if state.setup:
             await run_sync(keep_record, folder)
-        is_set_up = exit_.outcome == "unstarted" or has_started(folder)
+        is_set_up = (exit_ is not None and exit_.outcome == "unstarted") or has_started(folder)
         if not is_set_up or len(await run_sync(find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""
         state.installed = sorted(

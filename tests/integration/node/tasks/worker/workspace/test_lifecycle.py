@@ -10,6 +10,7 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Usage
+from mesh.records.presence import REVISION
 from node.base.operations.caller import CallingAgent
 from node.tasks.state.task import Task, task_json
 from node.tasks.worker.workspace import lifecycle
@@ -173,3 +174,47 @@ async def test_their_number_and_age_are_bounded(tmp_path: Path, monkeypatch: pyt
     async with two.mini.up():
         await until(lambda: not kept(two))
         assert list(two.mini.folder.glob("repos/*/*.git"))
+
+
+@either_way
+async def test_a_cancelled_install_keeps_it_leaves_no_result_and_runs_again(tmp_path: Path, sandbox: str):
+    npm = "#!/bin/sh\necho installing; mkdir -p node_modules\nif [ -e slow ]; then touch begun.o; sleep 600; fi\n"
+    write(tmp_path / "tools", {"bin/npm": npm, "bin/node": "#!/bin/sh\necho v22.0.0\n"})
+    for program in (tmp_path / "tools/bin").iterdir():
+        program.chmod(0o755)
+    folder = make(tmp_path / "shop", PLAIN | {"package.json": "{}", "package-lock.json": "{}"})
+    environment = {"PATH": f"{tmp_path}/tools/bin:/usr/bin:/bin", "HOME": str(tmp_path)}
+    async with pair(tmp_path, environment, sandbox=sandbox) as two:
+        two.mini.revision = REVISION
+        assert "installing" in (await warm(two, folder, auto_setup="yes"))[1]
+        write(folder, {"package-lock.json": "{ }", "slow": ""})
+        request = dataclasses.replace(two.request(folder, "true"), workspace="warm", auto_setup="yes")
+        task = (await two.asks.start(request)).task
+        await until(lambda: list(two.mini.folder.glob("tasks/*/tree/begun.o")))
+        await two.asks.cancel(task.key)
+        task = await two.asks.wait_final(task.key)
+        assert (task.state, "collected" in task.detail) == ("cancelled", False)
+        (folder / "slow").unlink()
+        task, output = await warm(two, folder, auto_setup="yes")
+        assert (task.is_warm, "installing" in output, output[-2:]) == (True, True, "xx")
+        assert not list(two.mini.folder.glob("tasks/*/uncollected"))
+
+
+async def test_a_cancel_during_the_checkout_keeps_it(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
+    folder, take = make(tmp_path / "shop", PLAIN), lifecycle.Workspaces.take
+
+    async def take_until_cancelled(workspaces, task):
+        setup = await take(workspaces, task)
+        await until(lambda: workspaces._context.store.get(task.key).cancel_asked)
+        return setup
+
+    async with pair(tmp_path) as two:
+        await warm(two, folder)
+        await until(lambda: kept(two))
+        with monkeypatch.context() as patch:
+            patch.setattr(lifecycle.Workspaces, "take", take_until_cancelled)
+            task = (await two.asks.start(dataclasses.replace(two.request(folder, "true"), workspace="warm"))).task
+            await until(lambda: not kept(two))
+            await two.asks.cancel(task.key)
+            await two.asks.wait_final(task.key)
+        assert (await warm(two, folder))[1] == "xx"
