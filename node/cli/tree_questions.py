@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import shlex
 
 from mesh.base.errors import Usage
@@ -84,6 +85,10 @@ def with_questions(
 
 def ask_until_started(start: Callable[[], _Result], args: dict[str, object], console: Console) -> _Result:
     """Start a task, and again after each refusal that the user answers; the answers are added to ``args``."""
+    umask = os.umask(0o077)  # It can be read only by setting it.
+    os.umask(umask)
+    if umask & 0o055:  # With such a umask, a file that others cannot read is not meant to be private.
+        args["umask"] = umask
     may_ask = console.may_ask() and not console.yes
     while True:
         try:

@@ -22,6 +22,7 @@ from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
 from node.base.messages.inbox import QUESTION
+from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
 from node.base.messages.terminals import CELLS_MAX
 from node.base.operations.call import Call
@@ -594,6 +595,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         access=_access(call),
         with_paths=_with_paths(call),
         keep_dirty=call.flag("keep_dirty"),
+        umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
         shard=(1, 1) if call.flag("split") else None,
         compares=call.flag("compare") and agent is None,
         may_offer=call.flag("may_offer") and agent is None,

@@ -20,6 +20,7 @@ from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, Access
 from node.base.messages.agents import LOGIN_REVISION
+from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.terminals import SHELL, TERMINALS_REVISION, TerminalSpec
 from node.base.operations.best_row import best_row
@@ -185,6 +186,7 @@ class NewHandler:
             tree=own_tree,
             ref=ref,
             setup=not call.flag("no_setup"),
+            umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
             setup_yes=call.flag("yes") or call.flag("may_set_up"),
             yes=call.flag("yes") or call.flag("may_send"),
             calling_agent=call.agent,

@@ -102,10 +102,10 @@ class Git:
         git.private_repositories = {top: git_dir}
         return git
 
-    def for_checkout(self) -> Git:
-        """Return a git whose files get the usual permissions; a folder above them must keep them private."""
+    def for_checkout(self, mask: int = 0) -> Git:
+        """Return a git whose files get the usual permissions, less a mask; a folder above must keep them private."""
         git = copy.copy(self)
-        git._umask = 0o022
+        git._umask = 0o022 | mask
         return git
 
     async def check_version(self) -> None:

@@ -28,7 +28,7 @@ async def find_empty_folders(
         untracked_folders: The outermost folders that are not ignored and have no tracked file.
         untracked_files: The files that are sent without being tracked.
     """
-    with_files = _folders_above(untracked_files)
+    with_files = folders_above(untracked_files)
     empty: list[bytes] = []
     level = list(untracked_folders)
     searched = 0
@@ -42,13 +42,14 @@ async def find_empty_folders(
             break
         ignored = await _find_ignored(git, top, [folder for folder in subfolders if folder not in with_files])
         level = [folder for folder in subfolders if folder not in ignored]
-    return sorted(set(empty) - _folders_above(empty))
+    return sorted(set(empty) - folders_above(empty))
 
 
-def _folders_above(paths: Collection[bytes]) -> set[bytes]:
+def folders_above(paths: Collection[bytes]) -> set[bytes]:
+    """Return all folders in which some relative paths lie."""
     folders: set[bytes] = set()
     for path in paths:
-        folder = os.path.dirname(path)
+        folder = path.rpartition(b"/")[0]
         while folder and folder not in folders:
             folders.add(folder)
             folder = os.path.dirname(folder)

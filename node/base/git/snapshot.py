@@ -82,6 +82,7 @@ class Snapshot:
         empty_folders: Folders of the work tree that a checkout of the commit lacks.
         broken_links: Links that work in the work tree and not in a checkout.
         local: Tracked files whose content on disk is sent although git does not record it.
+        paths: Its files and empty folders.
     """
 
     repository: Repository
@@ -94,6 +95,7 @@ class Snapshot:
     empty_folders: tuple[bytes, ...] = ()
     broken_links: tuple[BrokenLink, ...] = ()
     local: tuple[UntrackedFile, ...] = ()
+    paths: Collection[bytes] = ()
 
 
 async def take_snapshot(
@@ -174,10 +176,11 @@ async def take_snapshot(
             notes = [*notes, *of_files]
             snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
             if not with_layout or commit:
-                return snapshot
+                return replace(snapshot, paths=stage.list_sent())
             empty_folders = await stage.list_empty_folders()
             broken_links = await stage.list_broken_links(empty_folders)
-            return replace(snapshot, empty_folders=tuple(empty_folders), broken_links=tuple(broken_links))
+            paths = stage.list_sent() + empty_folders
+            return replace(snapshot, empty_folders=tuple(empty_folders), paths=paths, broken_links=tuple(broken_links))
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
@@ -503,6 +506,10 @@ class _Stage:
             for path in self._all(lambda stage: stage._local)
         )
 
+    def list_sent(self) -> list[bytes]:
+        """List the files of this repository and its submodules."""
+        return self._all(lambda stage: [*stage._paths, *stage._untracked])
+
     async def list_empty_folders(self) -> list[bytes]:
         """List the folders of this repository and its submodules that have no file to send."""
         outermost = [*self._untracked_folders, *self._absent]
@@ -517,7 +524,7 @@ class _Stage:
         candidates = self._all(lambda stage: [*stage._listed.links, *stage._changed, *stage._untracked])
         if not candidates:
             return []
-        sent = self._all(lambda stage: [*stage._paths, *stage._untracked])
+        sent = self.list_sent()
         return await trio.to_thread.run_sync(find_broken_links, self._repository.top, candidates, sent + empty_folders)
 
     async def add(self) -> None:

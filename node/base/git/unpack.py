@@ -329,7 +329,7 @@ async def list_tree(git: Git, repo: Path, commit: str, below: Collection[str]) -
     return {path: head.replace(" blob ", " ") for head, _, path in entries}
 
 
-async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] | None = None) -> None:
+async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] | None = None, mask: int = 0) -> None:
     """Check the commit out into the task's ``tree``. The node never runs git there again.
 
     Args:
@@ -337,6 +337,7 @@ async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] |
         folder: The task's folder, with ``repo`` from :func:`take_tree_untrusted` and an empty ``tree``.
         commit: The received commit.
         only: The files to write, if tree and index have all others already.
+        mask: Rights that the written files do not get.
 
     Raises:
         Refused: Git failed.
@@ -351,7 +352,7 @@ async def check_out(git: Git, folder: Path, commit: str, only: Collection[str] |
         set_work_tree(repo, None, sha256=len(commit) == 64)
         (repo / "HEAD").write_text(f"{commit}\n")
         tree.chmod(FOLDER_MODE)
-        run = partial(git.for_checkout().run, cwd=tree, env=env, config=TAKE_CONFIG)
+        run = partial(git.for_checkout(mask).run, cwd=tree, env=env, config=TAKE_CONFIG)
         if only is None:
             await run(["read-tree", "-u", "--reset", commit])
         elif only:

@@ -23,8 +23,10 @@ from node.base.git.bare import make_bare
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import setup_in, take_snapshot
 from node.base.git.tree_refs import STORED, stored_tree_refs, storing_tree_refs
+from node.base.git.unpack import list_tree
 from node.base.messages.agents import BUDGET_CENTS_MAX, AgentSpec
 from node.base.messages.auto_setup import AutoSetup, Install
+from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.steps import SecondSandbox, StepSpec
 from node.base.messages.tasks import FOLDER_BYTES_MAX, KIND_AGENT, KIND_RUN, STATES, Hop, TaskSpec
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
@@ -39,6 +41,7 @@ from node.jobs.work.content import Content
 from node.jobs.work.ports import JobSite
 from node.tasks.environment.installers import INSTALLERS
 from node.tasks.requester.auto_setup import local_python, plan_setup
+from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.submit import make_folder
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
@@ -206,6 +209,9 @@ class StepSubmitter:
                 replace(spec, tree=await self._prepare_tree(known, site, str(spec.tree), folder / "sent")),
                 context.now_ms(),
             )
+            files = await list_tree(context.isolated_git, folder / "sent", str(spec.tree), ["."])
+            paths = list(map(os.fsencode, files))
+            spec, _ = await with_private_paths(context, slot.node, spec, known.repository.top, paths, USUAL_UMASK)
             task = Task(
                 key,
                 slot.node,

@@ -27,6 +27,7 @@ from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.extra_files import ExtraFiles
+from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
     KIND_AGENT,
@@ -71,6 +72,7 @@ from node.tasks.requester.extra_files import (
     split_attached,
 )
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.requester.sent_history import last_sent_history
@@ -131,6 +133,7 @@ class RunRequest:
         access: The task's access to the worker.
         with_paths: Further files and folders to send, absolute or from ``cwd``.
         keep_dirty: Git on the worker shows the branch, index and uncommitted changes that it shows here.
+        umask: The person's; files with fewer rights than it gives stay private.
         shard: With ``--split``, the number of this part, from 1, and the count of parts.
         agreed_paths: Further files and folders that the clone's answers send, as absolute paths.
         compares: The ignored files that are not sent are listed.
@@ -164,6 +167,7 @@ class RunRequest:
     access: Access = DEFAULT_ACCESS
     with_paths: tuple[str, ...] = ()
     keep_dirty: bool = False
+    umask: int = USUAL_UMASK
     shard: tuple[int, int] | None = None
     agreed_paths: tuple[str, ...] = ()
     compares: bool = False
@@ -416,7 +420,7 @@ class TaskSubmitter:
         if self.lessons is not None and context.needs_briefing(request.node):
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
         if snapshot is not None:
-            spec, layout_notes = with_tree_layout(context, request.node, spec, snapshot)
+            spec, layout_notes = await self._with_layout(request, spec, snapshot)
             draft.notes += tuple(layout_notes)
         is_agreed = request.access.as_me or request.is_repeated
         task, workspace_notes = with_workspace(
@@ -466,8 +470,14 @@ class TaskSubmitter:
             setup=setup,
             extra_files=extra_files,
         )
-        present, layout_notes = with_tree_layout(self._context, request.node, present, snapshot)
+        present, layout_notes = await self._with_layout(request, present, snapshot)
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
+
+    async def _with_layout(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot) -> tuple[TaskSpec, list[str]]:
+        spec, notes = with_tree_layout(self._context, request.node, spec, snapshot)
+        top = snapshot.repository.top
+        spec, of_modes = await with_private_paths(self._context, request.node, spec, top, snapshot.paths, request.umask)
+        return spec, notes + of_modes
 
     def check_can_submit(self, node: NodeId, cluster: str = "", *, is_terminal: bool = False) -> None:
         """Check that another task may be submitted to a machine, or to one of its clusters.

@@ -36,6 +36,7 @@ from node.base.messages.extra_files import (
     some_paths,
     stored_path,
 )
+from node.base.messages.private_paths import unpack_masks
 from node.base.storage.disk_budget import SUPERSEDED
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_parts
@@ -89,7 +90,7 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
         message = f"the files of --with cannot be written ({last_line(failed.text)}); run the command again"
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
-    await run_sync(_place, folder, entries, changed)
+    await run_sync(_place, folder, entries, changed, unpack_masks(task.spec.private_paths))
     spread_siblings(context.for_task(task.spec), task)
     return patterns
 
@@ -299,7 +300,7 @@ def _state(found: os.stat_result) -> str:
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}"
 
 
-def _place(folder: Path, entries: Entries, changed: Collection[str]) -> None:
+def _place(folder: Path, entries: Entries, changed: Collection[str], masks: Mapping[str, int]) -> None:
     placed = {}
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
@@ -313,7 +314,7 @@ def _place(folder: Path, entries: Entries, changed: Collection[str]) -> None:
                             state = _CHANGED
                         elif name != EMPTY_MARK:
                             os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
-                            _set_mode(at, path, entry)
+                            _set_mode(at, path, entry, masks)
                             state = _state(os.lstat(name, dir_fd=at))
                         placed[path] = entry, state
     finally:
@@ -321,13 +322,14 @@ def _place(folder: Path, entries: Entries, changed: Collection[str]) -> None:
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
 
 
-def _set_mode(at: int, path: str, entry: str) -> None:
+def _set_mode(at: int, path: str, entry: str, masks: Mapping[str, int]) -> None:
     """Give a file the mode of a checkout. Secrets stay private, since ssh and others refuse a key that is not."""
     git_mode = int(entry.split()[0], 8)
     if not stat.S_ISREG(git_mode):
         return
-    mode = FILE_MODE | git_mode & 0o111
-    if looks_secret(shown_path(path.removeprefix(f"{EXTRA}/"))):
+    name = shown_path(path.removeprefix(f"{EXTRA}/"))
+    mode = (FILE_MODE | git_mode & 0o111) & ~masks.get(name, 0)
+    if looks_secret(name):
         mode &= stat.S_IRWXU
     os.chmod(os.path.basename(path), mode, dir_fd=at)
 

@@ -81,7 +81,7 @@ from node.tasks.worker.setup_sources import (
     renew,
 )
 from node.tasks.worker.siblings import has_siblings
-from node.tasks.worker.tree_folders import make_empty_folders
+from node.tasks.worker.tree_folders import make_empty_folders, make_private
 from node.tasks.worker.workspace_parts import WORKSPACE, UnusableWorkspace
 
 LOCK_BYTES_MAX = 64 << 20
@@ -377,6 +377,8 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
     if task.spec.empty_folders:
         # Only now, since a folder of ``--with`` is ignored as a whole only if the tree lacks it.
         await trio.to_thread.run_sync(make_empty_folders, context.folder_of(task.key) / "tree", task.spec)
+    if task.spec.private_paths:
+        await trio.to_thread.run_sync(make_private, context.folder_of(task.key) / "tree", task.spec)
     carried: list[str] = []
     withheld = ""
     if _gets_carried_files(context, task):

@@ -29,6 +29,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS
 from node.base.agents.registry import get_agent
 from node.base.messages.output import LeftOutput, LeftPath
+from node.base.messages.private_paths import unpack_masks
 from node.base.system.cache import remove_aside
 from node.base.system.files import opened_folder, read_inner
 from node.base.system.processes import boot_id
@@ -147,6 +148,7 @@ class Workspaces:
         is_new = state is None and not self._place(name).exists()
         if state is None:
             await tree.check_out()
+            await tree.set_modes(unpack_masks(task.spec.private_paths))
             setup = await restore_setup(self._context, task)
             state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
             if await self._take_restored(task, tree, name) and setup is not None:
@@ -156,6 +158,7 @@ class Workspaces:
             state.setup_saw = sent_names(task)
         state.clock_ns, state.taken_ns = time.time_ns() - time.monotonic_ns(), taken_ns
         state.project, state.last_task, state.returned = task.spec.project, task.text_id, _artifacts(task, tree)
+        state.private = list(unpack_masks(task.spec.private_paths))
         state.start = os.fsdecode(task.spec.folder)
         state.caller = caller_name(task.key.requester, task.spec.workspace.caller) if task.spec.workspace else ""
         state.is_agents = bool(state.caller or task.spec.agent)
@@ -363,6 +366,7 @@ class Workspaces:
             (own / part).rename(folder / part)
         if await tree.update(state.altered, state.ended_ns, state.installed):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
+        await tree.set_modes(dict.fromkeys(state.private, 0) | unpack_masks(task.spec.private_paths))
         discard_dropped(self._context, folder, "changed")
         # A build that fails must not return the last one's files. With --as-me, the collect step goes by their times.
         if task.spec.artifacts and not task.spec.access.as_me:

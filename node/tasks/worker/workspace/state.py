@@ -41,6 +41,7 @@ class WorkspaceState:
         returned: That task's ``--artifact`` patterns, from the top of the tree.
         caller: The agent's session that it belongs to; empty for a person.
         is_agents: It is that of such a session, or of a delegated agent.
+        private: The paths that were private for its last task.
     """
 
     name: str
@@ -64,6 +65,7 @@ class WorkspaceState:
     returned: list[str] = field(default_factory=list)
     caller: str = ""
     is_agents: bool = False
+    private: list[str] = field(default_factory=list)
 
 
 def load_state(folder: Path) -> WorkspaceState | None:

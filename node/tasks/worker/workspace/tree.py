@@ -10,7 +10,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Collection, Iterable, Sequence
+from collections.abc import Collection, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -24,7 +24,7 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.index import mode_of, read_index
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import LISTED_BYTES_MAX
-from node.base.git.unpack import FOLDER_MODE, check_out
+from node.base.git.unpack import FILE_MODE, FOLDER_MODE, check_out
 from node.base.system.processes import LINUX
 from node.tasks.state.left_output import folders_of, parents
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
@@ -102,6 +102,23 @@ class KeptTree:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
         await check_out(self.git, self.folder, self.commit)
         self._keep_index()
+
+    async def set_modes(self, masks: Mapping[str, int]) -> None:
+        """Let git write those sent files again whose modes do not fit their masks.
+
+        After a ``chmod`` they would count as altered, and be written and built again for every task.
+        """
+        wrong = []
+        for path, status in (await run_sync(find_states, self.path, masks) if masks else {}).items():
+            usual = FOLDER_MODE if status.st_mode & stat.S_IXUSR else FILE_MODE
+            if stat.S_ISREG(status.st_mode) and stat.S_IMODE(status.st_mode) != usual & ~masks[path]:
+                wrong.append(path)
+        sent = set(wrong).intersection(await self.sent_paths() if wrong else ())
+        for mask in {masks[path] for path in sent}:
+            paths = [path for path in sent if masks[path] == mask]
+            await run_sync(delete_paths, self.path, paths)
+            await check_out(self.git, self.folder, self.commit, paths, mask)
+            self._keep_index()
 
     def _keep_index(self) -> None:
         if not self.repository.exists():

@@ -14,7 +14,7 @@ import trio
 from mesh.records.presence import REVISION
 from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION
 from node.base.messages.tasks import TaskSpec
-from node.tasks.worker.tree_folders import make_empty_folders
+from node.tasks.worker.tree_folders import make_empty_folders, make_private
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import Pair, pair
@@ -100,7 +100,7 @@ async def test_further_files_get_the_usual_modes_unless_they_look_secret(tmp_pat
     write(shop, {"data/deep/rows": "1", "data/id_rsa": "key"})
     async with pair(tmp_path) as two:
         two.mini.revision = REVISION
-        further = await modes_there(two, shop, with_paths=("data",)) - await modes_there(two, shop)
+        further = await modes_there(two, shop, with_paths=("data",), umask=0o077) - await modes_there(two, shop)
     assert further == {"./data 0o40755", "./data/deep 0o40755", "./data/deep/rows 0o100644", "./data/id_rsa 0o100600"}
 
 
@@ -155,3 +155,43 @@ async def test_the_links_that_work_only_at_home_are_named(tmp_path: Path, shop: 
         assert [note for note in await notes_of(two, shop, **further) if "links" in note] == [absolute]
         task, output = await two.run(shop, "ls", "-Ld", *working, "rows", "samples/sample", **further)
         assert task.exit_code == 0, output
+
+
+@pytest.mark.parametrize("workspace", ["", "warm"])
+async def test_what_is_private_at_home_is_private_there_until_that_changes(tmp_path: Path, shop: Path, workspace: str):
+    write(shop, {"keys/test é": "key", "data/deep/rows": "1"})
+    (shop / "empty").mkdir()
+    async with pair(tmp_path) as two:
+        two.mini.revision = REVISION
+        for line in ("chmod 640 src/a; chmod 700 bin/run", "echo new >src/a", "chmod -R go+rX *; chmod 750 src"):
+            await trio.run_process(["sh", "-ec", line], cwd=shop)
+            assert await modes_there(two, shop, workspace=workspace, with_paths=("data",)) == modes_here(shop)
+
+
+async def test_a_private_file_is_not_written_again_and_is_no_change(tmp_path: Path, shop: Path):
+    (shop / "src/a").chmod(0o600)
+    script = "import os; print(os.stat('src/a').st_mtime_ns)"
+    async with pair(tmp_path) as two:
+        two.mini.revision = REVISION
+        runs = [await two.run(shop, "python3", "-c", script, workspace="warm") for _ in range(2)]
+    assert runs[0][1] == runs[1][1]
+    assert not any(task.result and task.result.tip for task, _ in runs)
+
+
+async def test_private_files_that_do_not_stay_so_are_named(tmp_path: Path, shop: Path):
+    write(shop, {f"{number:0200}": "" for number in range(90)})
+    async with pair(tmp_path) as two:
+        two.mini.revision = REVISION
+        assert "too many files are private" in "".join(await notes_of(two, shop))
+        two.mini.revision = EMPTY_FOLDERS_REVISION
+        assert "may not be private there" in "".join(await notes_of(two, shop))
+
+
+def test_an_offer_changes_no_mode_outside_its_tree(tmp_path: Path):
+    write(tmp_path, {"outside": "", "tree/own": ""})
+    (tmp_path / "tree/link").symlink_to(tmp_path)
+    tmp_path.chmod(0o755)
+    paths = (b"link", b"link/outside", b"../outside", b"..", bytes(tmp_path), b"own")
+    packed = b"".join(b"\xff" + path + b"\0" for path in paths)
+    make_private(tmp_path / "tree", TaskSpec(1, (b"true",), "", None, None, 1, private_paths=packed))
+    assert [(tmp_path / name).stat().st_mode & 0o777 for name in (".", "outside", "tree/own")] == [0o755, 0o644, 0o600]

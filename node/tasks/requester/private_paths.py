@@ -1,0 +1,65 @@
+"""Adds to a task which of its files and folders are private here. Programs such as ssh refuse a key that is not."""
+
+from __future__ import annotations
+
+import os
+import stat
+from collections.abc import Collection
+from dataclasses import replace
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.codec import encode
+from mesh.base.names import NodeId
+from node.base.git.empty_folders import folders_above
+from node.base.git.unpack import list_tree
+from node.base.git.untracked import looks_secret
+from node.base.messages.empty_folders import EMPTY_FOLDERS_REVISION
+from node.base.messages.extra_files import shown_path, some_paths
+from node.base.messages.private_paths import PRIVATE_PATHS_REVISION, SHARED_RIGHTS, pack_masks
+from node.base.messages.tasks import TaskSpec
+from node.base.system.files import opened_user_folder
+from node.tasks.requester.tree_layout import SPEC_BYTES_MAX
+from node.tasks.requester.worker_version import revision_of
+from node.tasks.state.context import TaskContext
+
+
+async def with_private_paths(
+    context: TaskContext, worker: NodeId, spec: TaskSpec, top: Path, paths: Collection[bytes], umask: int
+) -> tuple[TaskSpec, list[str]]:
+    """Return the specification with the private ones of a tree's ``paths`` and of ``--with``, and notes."""
+    spec = replace(spec, private_paths=b"")
+    revision = revision_of(context, worker)
+    if revision is not None and revision < EMPTY_FOLDERS_REVISION:  # There every file is private.
+        return spec, []
+    if (extra := spec.extra_files) and extra.commit:
+        mirror = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
+        stored = await list_tree(context.isolated_git, mirror.folder, extra.commit, ["."])
+        paths = [*paths, *(os.fsencode(shown_path(path)) for path in stored)]
+    masks = await run_sync(find_masks, top, paths, umask)
+    if not masks:
+        return spec, []
+    if revision is not None and revision < PRIVATE_PATHS_REVISION:
+        return spec, [f"that machine runs an older version, so these may not be private there: {some_paths([*masks])}"]
+    packed, left_out = pack_masks(masks, SPEC_BYTES_MAX - len(encode(spec)))
+    notes = [f"too many files are private, so these get the usual modes: {some_paths(left_out)}"] if left_out else []
+    return replace(spec, private_paths=packed), notes
+
+
+def find_masks(top: Path, paths: Collection[bytes], umask: int) -> dict[str, int]:
+    """Find those of some paths, and of the folders above them, that have fewer rights than a umask gives.
+
+    Those that look like secrets come first, and then the shortest.
+    """
+    masks = {}
+    with opened_user_folder(top) as at:
+        for path in (*paths, *folders_above(paths) - {b".."}):
+            try:
+                mode = os.lstat(path, dir_fd=at).st_mode
+            except OSError:
+                continue
+            mask = ~mode & (SHARED_RIGHTS if mode & stat.S_IXUSR else stat.S_IRGRP | stat.S_IROTH)
+            if mask & ~umask and not stat.S_ISLNK(mode):
+                masks[os.fsdecode(path)] = mask
+    return {path: masks[path] for path in sorted(masks, key=lambda path: (not looks_secret(path), len(path), path))}
