@@ -4,9 +4,11 @@ terminals.
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
+from pathlib import Path
 from typing import Any
 
 import trio
@@ -143,7 +145,15 @@ class OrderHandlers:
         with suppress(*((MeshError,) if force else ())):
             await fetch_changes(self.terminals, self.tasks.results, task)
         task = self._opened(terminal.id) or task
-        return task.result.ref or None if task.result and self.tasks.results.applied_in(task) is None else None
+        if not (task.result and task.result.ref) or self.tasks.results.applied_in(task) is not None:
+            return None
+        try:  # A new clone at the same path lacks the ref of an earlier fetch.
+            await self.tasks.context.own_git_of(task).run(
+                ["show-ref", task.result.ref], cwd=Path(os.fsdecode(task.origin))
+            )
+        except MeshError:
+            return None
+        return task.result.ref
 
     def _opened(self, id_: str) -> Task | None:
         """Return the task by which this machine opened a terminal on another one."""
@@ -226,7 +236,8 @@ class OrderHandlers:
             if terminal.own_tree:
                 raise Usage(
                     f"the tree of {terminal.name} came from {self.terminals.machine_name(terminal.opener)}",
-                    hint="run the command there",
+                    hint="run the command there; if that machine is gone, this saves the tree for undo: "
+                    f"hivemesh terminal remove {terminal.id[:12]} --force",
                 )
             raise Usage(
                 f"{terminal.name} works directly in a folder of {self.terminals.machine_name(terminal.node)}",

@@ -81,6 +81,7 @@ def _plan(console: Console, plugins: list[Plugin], inventory: Inventory) -> dict
             *({"name": name, "ends": ends} for name, ends in _tasks(home)),
             *({"name": name, "ends": False} for name in _agents(home)),
         ],
+        "elsewhere": inventory.elsewhere,
         "fleet": inventory.fleet,
         "repositories": [
             {"path": str(one.top), "refs": list(one.refs), "work_trees": list(map(str, one.work_trees))}
@@ -208,6 +209,7 @@ def _print_plan(console: Console, plan: dict[str, Any]) -> None:
         deleted += [f"the work tree {path}; its branch stays" for path in one["work_trees"]]
     sections = {
         "Saves, because it may exist nowhere else:": [f"{one['path']}: {one['about']}" for one in plan["work"]],
+        "Does not save, because it stays on another machine:": plan["elsewhere"],
         "Ends:": [one["name"] for one in plan["running"] if one["ends"]],
         "Does not end:": [one["name"] for one in plan["running"] if not one["ends"]],
         "Leaves the fleet of:": [", ".join(plan["fleet"])] if plan["fleet"] else [],

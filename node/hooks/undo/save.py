@@ -6,7 +6,7 @@ import os
 import shutil
 import stat
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import closing, suppress
 from typing import Any, NamedTuple
 
@@ -34,12 +34,24 @@ from node.hooks.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_o
 from node.hooks.undo.repository import SUBMODULE, tree_around
 from node.hooks.undo.store import MOVED, NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
 
-__all__ = ["TASK_MARK", "Limits", "NotSaved", "Saved", "save_only_copies", "set_aside"]
+__all__ = ["TASK_MARK", "Limits", "NotSaved", "Saved", "TaskWork", "save_only_copies", "set_aside"]
 
 WHAT_CHARS_MAX = 200
 TASK_MARK = "uncollected"
 """HiveMesh's own file in a copy of a task's folder. It is restored with the work, but not listed as part of it."""
 _PIECE_BYTES = 1 << 20
+
+
+class TaskWork(NamedTuple):
+    """A task's folder that is saved. Its place does not tell its project.
+
+    Attributes:
+        complete: Adds what the folder has borrowed to its copy, and returns the names of the new files.
+    """
+
+    folder: str
+    project: str
+    complete: Callable[[str], list[str]]
 
 
 class Saved(NamedTuple):
@@ -74,6 +86,7 @@ def set_aside(
     limits: Limits | None = None,
     link: bool = False,
     spared: str = "",
+    task: TaskWork | None = None,
 ) -> Copy | None:
     """Do as :func:`save_only_copies` does, for a caller that must not go on if work was left out.
 
@@ -84,7 +97,7 @@ def set_aside(
         NotSaved: Something other than build output was not saved. Only with ``limits`` is the rest kept.
     """
     started_ms = time.time_ns() // 1_000_000
-    saved = save_only_copies(store, loss, what=what, by=by, limits=limits, link=link, spared=spared)
+    saved = save_only_copies(store, loss, what=what, by=by, limits=limits, link=link, spared=spared, task=task)
     try:
         saved.check(limits)
     except NotSaved:
@@ -106,6 +119,7 @@ def save_only_copies(
     bytes_max: int | None = None,
     copy_id: str = "",
     stored: Mapping[tuple[str, int], str] | None = None,
+    task: TaskWork | None = None,
 ) -> Saved:
     """Save what one or several losses would destroy for good as one copy, the smallest files first.
 
@@ -120,6 +134,7 @@ def save_only_copies(
         bytes_max: Size of the files, for a caller without ``limits``.
         copy_id: The id for the copy; by default a new one.
         stored: Files of the store that already have the content of a path with a mark, and are linked.
+        task: Given if the files are those of a task's folder.
 
     Raises:
         NotSaved: The search took too long, or the copy cannot be written; no part of it stays.
@@ -146,6 +161,7 @@ def save_only_copies(
         spared=spared,
         stored=stored,
         copy_id=copy_id,
+        task=task,
     )
     return Saved(copy, found.left_out)
 
@@ -162,6 +178,7 @@ def _store(
     spared: str = "",
     stored: Mapping[tuple[str, int], str] | None = None,
     copy_id: str = "",
+    task: TaskWork | None = None,
 ) -> Copy | None:
     at_ms, names, id_ = time.time_ns() // 1_000_000, found.names(), copy_id or new_id()
     tree, parts, folder = (
@@ -171,7 +188,7 @@ def _store(
     )
     about: dict[str, Any] = {
         "what": what[:WHAT_CHARS_MAX],
-        "project": tree.project(),
+        "project": task.project or None if task else tree.project(),
         "path": tree.top,
         "repository": tree.common_dir if is_work_tree(tree.top) else "",
         "by": by,
@@ -211,6 +228,10 @@ def _store(
         if not found:
             shutil.rmtree(folder)
             return None
+        if task:
+            copied = os.path.normpath(f"{folder}/files/{os.path.relpath(task.folder, tree.top)}")
+            for name in task.complete(copied):
+                files[os.path.relpath(f"{task.folder}/{name}", tree.top)] = stat.S_IFREG | 0o400
         size, names, start = size + found.size, found.names(tree.top), tree.top.rstrip("/") + "/"
         if by == "hivemesh":
             names = [name for name in names if name != TASK_MARK]

@@ -136,6 +136,15 @@ def job_origins(connection: Connection) -> dict[str, str]:
     return found
 
 
+def given_jobs(connection: Connection) -> dict[str, Origin]:
+    """Read the jobs that were given to other machines, by their ids."""
+    jobs = {}
+    for id_, encoded in connection.execute("SELECT id, origin FROM job"):
+        with suppress(UnreadableJob):
+            jobs[id_] = _decoded(msgspec.json.Decoder(Origin), encoded)
+    return {id_: origin for id_, origin in jobs.items() if origin.given_to}
+
+
 def _put_row(connection: Connection, change: Change) -> None:
     encode = msgspec.json.encode
     connection.execute(

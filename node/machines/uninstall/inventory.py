@@ -8,13 +8,14 @@ import re
 import shlex
 from collections.abc import Collection, Iterator
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 
 import trio
 
 from mesh.base.errors import MeshError
+from mesh.base.names import base32
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import read_once
 from node.base.home.paths import Home
@@ -22,7 +23,7 @@ from node.base.storage.checksummed import digest
 from node.base.system.files import read_plain
 from node.hooks.gate.work_tree import TreeFinder, resolved
 from node.hooks.undo.loss import Loss
-from node.jobs.service.store import job_origins
+from node.jobs.service.store import given_jobs, job_origins
 from node.machines.offline_root import open_replica
 from node.machines.uninstall.repositories import Traces, find_traces, search_repositories, unmerged_refs, write_bundle
 from node.machines.uninstall.save import PREFIX, Work, write_root_key, write_uncommitted
@@ -31,8 +32,8 @@ from node.machines.upkeep.rescue import OnlyCopy, link_tree, rescue_one
 from node.tasks.apply.apply import NOTE, NOTE_BYTES_MAX
 from node.tasks.state.result import REFS, ref_of
 from node.tasks.state.set_aside import ALL_WORK, has_only_copies
-from node.tasks.state.store import find_tasks, task_origins
-from node.tasks.state.task import FOLDER_CHARS, Task
+from node.tasks.state.store import find_tasks, recent_tasks, task_origins
+from node.tasks.state.task import FOLDER_CHARS, REQUESTED, Task
 from node.tasks.worker.workspace.stable_folder import own_name
 from node.terminals.move.records import Record, Records
 
@@ -51,6 +52,7 @@ class Inventory:
         parents: Folders that are deleted if that leaves them empty, the inner ones first.
         kept: Work trees and refs that cannot be removed safely.
         fleet: Names of the other machines.
+        elsewhere: Describes the work that stays on them, and is not saved.
     """
 
     work: list[Work]
@@ -59,6 +61,7 @@ class Inventory:
     parents: list[Path]
     kept: list[Path]
     fleet: list[str]
+    elsewhere: list[str]
 
 
 def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
@@ -91,19 +94,45 @@ def take_inventory(home: Home, user: Path, cwd: str | None) -> Inventory:
         *(Work("carry", path, "your private files for tasks", partial(link_tree, path)) for path in carry),
     ]
     fleet, key = _fleet(home), home.identity_dir / "root.key"
-    if fleet != [] and key.exists():
+    if fleet != {} and key.exists():
         about = "the fleet's root key, which makes another machine an admin"
         work.append(Work("root-key.txt", key, about, partial(write_root_key, key)))
     parents = [*(path.parent for path in (*removed, *moved)), *root.glob("*"), root]
     kept = [path for path in trees if path not in removed and path.exists()]
-    return Inventory(work, repositories, [*moved, *carry], parents, [*kept, *unreadable], fleet or [])
+    names = fleet or {}
+    elsewhere = list(_work_elsewhere(home, moves, names))
+    return Inventory(
+        work, repositories, [*moved, *carry], parents, [*kept, *unreadable], sorted(names.values()), elsewhere
+    )
 
 
-def _fleet(home: Home) -> list[str] | None:
-    """List the other machines; None if that cannot be read."""
+def _work_elsewhere(home: Home, moves: list[Record], names: dict[str, str]) -> Iterator[str]:
+    """Describe the jobs, moved sessions and files of ended tasks that are on the machines with some ``names``."""
+    for move in moves:
+        if not (move.custody.writes or move.made) and (name := names.get(base32(move.custody.peer))):
+            yield f"session {move.session[:8]}, which moved to {name}"
+    with suppress(MeshError):
+        for id_, origin in read_once(home.tasks_db, given_jobs).items():
+            if name := names.get(origin.given_to):
+                yield f"job {id_[:12]} on {name}, unless you have accepted it: hivemesh job accept {id_[:12]}"
+        newest: dict[tuple[str, str], Task] = {}
+        for task in read_once(home.tasks_db, partial(recent_tasks, since_ms=0)):
+            if task.key.side != REQUESTED or not (name := names.get(base32(task.worker))):
+                continue
+            has_run = task.final and task.started_ms and task.spec.tree and not (task.spec.terminal or task.spec.step)
+            if has_run and task.result is None:
+                yield f"any changes of {task_title(task)} on {name}: hivemesh task show {task.text_id[:12]}"
+            elif task.left and (task.left.tree.largest or task.left.set_aside):
+                newest.setdefault((name, task.spec.project), task)
+        for (name, project), task in newest.items():
+            yield f"output that tasks of {project} left on {name}: hivemesh task show {task.text_id[:12]}"
+
+
+def _fleet(home: Home) -> dict[str, str] | None:
+    """Return the names of the other machines by their ids; None if that cannot be read."""
     try:
         with open_replica(home) as (_, _, replica):
-            return sorted(member.name for member in replica.members() if member.is_in)
+            return {base32(member.node): member.name for member in replica.members() if member.is_in}
     except MeshError:
         return None
 
@@ -146,7 +175,7 @@ def _subject(ref: str) -> tuple[str, str]:
 
 def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
     if refs := [ref for ref in unmerged_refs(traces) if not _is_applied(home, ref)]:
-        about = ", ".join(sorted({f"{kind} {id_[:12]}" for kind, id_ in map(_subject, refs)}))
+        about = ", ".join(sorted({_title(traces, ref) for ref in refs}))
         write = partial(write_bundle, traces.git_dir, refs)
         results = tuple(filter(None, (_result(home, traces, ref) for ref in refs)))
         yield Work(f"{_name(traces.top)}.bundle", traces.top, f"not applied: {about}", write, results)
@@ -154,6 +183,12 @@ def _work_in(home: Home, traces: Traces) -> Iterator[Work]:
         if trio.run(has_only_copies, Loss(paths=[str(path)], kinds=ALL_WORK)):
             about = "uncommitted work in a terminal's work tree"
             yield Work(f"work-tree-{_name(path)}", path, about, partial(write_uncommitted, path))
+
+
+def _title(traces: Traces, ref: str) -> str:
+    kind, id_ = _subject(ref)
+    commits = {commit for name, commit in traces.refs.items() if name.startswith(f"{REFS}job/{id_}/")}
+    return f"only the start of job {id_[:12]}" if len(commits) == 1 else f"{kind} {id_[:12]}"
 
 
 def _result(home: Home, traces: Traces, ref: str) -> tuple[str, str] | None:
@@ -168,12 +203,13 @@ def _result(home: Home, traces: Traces, ref: str) -> tuple[str, str] | None:
         return None
     # Unlike cherry-pick, this works for merges, and on top of the uncommitted changes that were sent.
     words = ["git", "diff-tree", "--binary", str(base)[:12], ref.replace("refs/", "refs/rescued/", 1)]
-    return (about, f"{shlex.join(words)} | git apply") if base else None
+    return (about, f"{shlex.join(words)} | git apply") if base and base != traces.refs[ref] else None
 
 
 def _work_of(home: Home, copy: OnlyCopy) -> Work:
     tasks = _recorded(home, own_name(copy.path)[:FOLDER_CHARS]) if copy.name.startswith("task-") else []
     about = _about(tasks[0]) if tasks else copy.about
+    copy = replace(copy, base=tasks[0].spec.tree if tasks else None)
     return Work(copy.name, copy.path, about, partial(rescue_one, home, copy, link_tree))
 
 

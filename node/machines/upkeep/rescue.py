@@ -11,19 +11,23 @@ import stat
 import tempfile
 import time
 from collections.abc import Callable, Sequence
-from contextlib import ExitStack, suppress
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 
+import trio
+
 from mesh.base.errors import OurFault
+from node.base.git.command import Git
 from node.base.home.paths import Home
-from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.hooks.undo.history import list_entries
 from node.hooks.undo.loss import NotSaved
+from node.hooks.undo.save import TASK_MARK
 from node.hooks.undo.store import list_copies
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.home_files import find_home_files
-from node.tasks.worker.left_work import bundle_result, bundle_start, has_files, has_work, parts_with_work
+from node.tasks.worker.left_work import bundle_start, has_files, has_work, parts_with_work
+from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace.discard import DISCARDED, output_in
 from node.tasks.worker.workspace.state import read_state
 from node.tasks.worker.workspace_parts import WORKSPACE
@@ -35,7 +39,7 @@ README = """\
 
 {how}"""
 HOW_TO_USE = {
-    ("task-*/tree",): """\
+    ("task-*/tree", "undo-*/files/repo"): """\
 A task's `tree` has its files; copy those that you need. It is a git work tree,
 and the task may have changed the git settings in `repo`.
 """,
@@ -44,12 +48,17 @@ and the task may have changed the git settings in `repo`.
 
     cp -a files/. WORK_TREE
 """,
-    ("*.bundle", "*/*.bundle"): """\
+    ("*.bundle", "*/*.bundle", "*/files/changes.bundle"): """\
 To get all files of any ref in a bundle, in the repository that it came from:
 
     git fetch FILE.bundle 'refs/*:refs/rescued/*'
     git for-each-ref refs/rescued
     git worktree add --detach NEW_FOLDER REF
+""",
+    ("*/changes.patch", "*/files/changes.patch"): """\
+If your repository lacks the commits that a task's bundle builds on, its changes are also a patch:
+
+    git apply changes.patch
 """,
     ("*/*.pack",): """\
 A `.pack` has the versions that were only staged, and commits that were on no branch.
@@ -59,7 +68,7 @@ A `.pack` has the versions that were only staged, and commits that were on no br
 """,
 }
 """Instructions for each kind of saved file, by the patterns that find it."""
-_ALTERNATES_BYTES_MAX = 8_192
+_GIT_S = 600.0
 Transfer = Callable[[Path, Path], object]
 
 
@@ -70,11 +79,13 @@ class OnlyCopy:
     Attributes:
         name: Its name in the folder to which it moves.
         about: What it is, for a person.
+        base: The commit that its task was sent, if that is known.
     """
 
     path: Path
     name: str
     about: str
+    base: str | None = None
 
 
 def work_trees(home: Home) -> list[Path]:
@@ -161,6 +172,8 @@ def rescue(home: Home, copies: Sequence[OnlyCopy]) -> Path | None:
 def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> None:
     """Move or copy an only copy to a path, and make it usable there; raises OSError."""
     if copy.name.startswith("task-"):
+        git = Git(os.environ, time_limit_s=_GIT_S, trusted_home=False)
+        trio.run(bundle_result, git, copy.path, home.repos_dir, copy.base)
         _rescue_task(home, copy.path, transfer, target)
     elif copy.name.startswith("snapshot-"):
         for entry in list_entries(str(home.undo_dir), copy.name.removeprefix("snapshot-")):
@@ -173,6 +186,8 @@ def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> 
         transfer(copy.path, target)
     if copy.name.startswith("undo-"):
         _bundle_refs(target)
+        if (target / "files" / TASK_MARK).exists():  # An earlier version saved no borrowed objects.
+            detach_repository(target / "files", home.repos_dir)
 
 
 def _home_files(folder: Path) -> list[Path]:
@@ -186,48 +201,13 @@ def _home_files(folder: Path) -> list[Path]:
 
 
 def _rescue_task(home: Home, folder: Path, transfer: Transfer, target: Path) -> None:
-    bundle_result(folder)
     target.mkdir(mode=0o700)
     for name in parts_with_work(folder):
         transfer(folder / name, target / name)
     for inner in _home_files(folder):
         (target / inner).parent.mkdir(parents=True, exist_ok=True)
         transfer(folder / inner, target / inner)
-    if has_files(target, "tree"):
-        objects = None
-        with suppress(OSError):  # The files are safe; a task may have broken its repository.
-            objects = _detach(home, target)
-        if objects:
-            (target / "history").mkdir()
-            link_tree(objects, target / "history" / "objects")
-
-
-def _detach(home: Home, target: Path) -> Path | None:
-    """Let a task's tree find its repository at the new place; returns the objects that it read from a mirror in the
-    home, which it now expects in ``history``.
-    """
-    borrowed = None
-    with ExitStack() as stack:
-
-        def opened(handle: int) -> int:
-            stack.callback(os.close, handle)
-            return handle
-
-        def write(at: int, name: str, text: bytes) -> None:
-            with suppress(FileNotFoundError):
-                os.unlink(name, dir_fd=at)
-            os.write(opened(open_file(at, name, os.O_WRONLY | os.O_CREAT | os.O_EXCL)), text)
-
-        at = opened(open_folder(target.parent.resolve() / target.name))
-        info = opened(open_inner(opened(open_inner(opened(open_inner(at, "repo")), "objects")), "info"))
-        # The task may have written any path there, so only one of the node's mirrors is followed.
-        named = read_file(info, "alternates", _ALTERNATES_BYTES_MAX).split(b"\n")
-        for objects in home.repos_dir.glob("*/*.git/objects"):
-            if {os.fsencode(objects), os.fsencode(objects.resolve())}.intersection(named):
-                borrowed = objects
-                write(info, "alternates", b"../../history/objects\n")
-        write(opened(open_inner(at, "tree")), ".git", b"gitdir: ../repo\n")
-    return borrowed
+    detach_repository(target, home.repos_dir)
 
 
 def _bundle_refs(copy: Path) -> None:

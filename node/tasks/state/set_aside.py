@@ -15,7 +15,7 @@ import trio
 from mesh.base.errors import Refused
 from node.hooks.undo.loss import DELETED, LIKELY_OUTPUT, Loss, NotSaved
 from node.hooks.undo.only_copies import find_only_copies
-from node.hooks.undo.save import Saved, set_aside
+from node.hooks.undo.save import Saved, TaskWork, set_aside
 from node.hooks.undo.store import Copy
 
 ALL_WORK = DELETED | {LIKELY_OUTPUT}
@@ -35,7 +35,7 @@ async def has_only_copies(loss: Loss) -> bool:
 
 
 async def keep_only_copies(
-    undo_dir: Path, loss: Loss | Sequence[Loss], what: str, *, link: bool = False
+    undo_dir: Path, loss: Loss | Sequence[Loss], what: str, *, link: bool = False, task: TaskWork | None = None
 ) -> Copy | None:
     """Set aside what exists nowhere else; None if there is no such thing.
 
@@ -44,13 +44,14 @@ async def keep_only_copies(
         loss: What is about to be deleted.
         what: The command or the clean-up that deletes it.
         link: The files are deleted right after, so hard links will do.
+        task: Given if they are those of a task's folder.
 
     Raises:
         Refused: Reason ``not_saved``; the caller deletes nothing.
     """
     try:
         copy = await trio.to_thread.run_sync(
-            partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link)
+            partial(set_aside, str(undo_dir), loss, what=what, by="hivemesh", link=link, task=task)
         )
     except NotSaved as failed:
         raise refusal(failed) from None

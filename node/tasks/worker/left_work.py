@@ -5,18 +5,18 @@ directory is untrusted.
 from __future__ import annotations
 
 import os
-import shutil
 from collections.abc import Iterator, Mapping
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
-from node.base.system.open_at import open_file, open_folder, open_inner, read_file
+from node.base.system.open_at import open_folder, open_inner, read_file
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
 FETCHED = "fetched"
 """Empty file that tells, also without the database, that the requester has stored the result."""
 BUNDLE = "changes.bundle"
+PATCH = "changes.patch"
 
 
 @contextmanager
@@ -66,35 +66,13 @@ def bundle_start(refs: Mapping[str, str]) -> bytes:
     return os.fsencode(version + "".join(f"{commit} {name}\n" for name, commit in refs.items()) + "\n")
 
 
-def bundle_result(folder: Path, inode: int = 0) -> None:
-    """Turn an untaken result into BUNDLE, which git reads without a task's record in any repository that has the sent
-    tree.
-
-    Raises:
-        OSError: The disk failed; the result stays.
-    """
-    if (head := untaken_result(folder, inode)) is None:
-        return
-    refs = {f"refs/heads/{name}": commit for name, commit in (("result", head.tip), ("left", head.unmerged)) if commit}
-    with _opened(folder, inode) as at:
-        with suppress(FileNotFoundError):
-            os.unlink(BUNDLE, dir_fd=at)
-        with (
-            open(open_file(at, "result"), "rb") as result,
-            open(open_file(at, BUNDLE, os.O_WRONLY | os.O_CREAT | os.O_EXCL), "wb") as bundle,
-        ):
-            bundle.write(bundle_start(refs))
-            result.seek(head.size)
-            shutil.copyfileobj(result, bundle)
-
-
 def parts_with_work(folder: Path) -> list[str]:
-    """List the parts of a task's directory that hold its work, after :func:`bundle_result`; ``sent`` is the base of a
+    """List the parts of a task's directory that hold its work, after ``bundle_result``; ``sent`` is the base of a
     bundle.
     """
     names = [
         *("tree", "repo") * has_files(folder, "tree"),
-        *(BUNDLE, "sent") * os.path.lexists(folder / BUNDLE),
+        *(BUNDLE, PATCH, "sent") * os.path.lexists(folder / BUNDLE),
         "artifacts",
         IGNORED_FILES,
         OTHER_FILES,

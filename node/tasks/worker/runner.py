@@ -10,6 +10,7 @@ from __future__ import annotations
 import dataclasses
 import logging
 from collections.abc import Awaitable, Callable
+from contextlib import suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Protocol
@@ -65,6 +66,7 @@ from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_s
 from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
+from node.tasks.worker.standalone import detach_repository
 from node.tasks.worker.uncollected import WORK, clear_work, is_kept, keep_uncollected
 from node.tasks.worker.workspace.discard import note_for_old_requester
 from node.tasks.worker.workspace.ignored import read_ignored
@@ -602,6 +604,9 @@ class TaskRunner:
                     await self.workspaces.put_back(task)
                 if (setup := self._setups.pop(key, None)) is not None:
                     save_setup(folder, setup, sandboxed=self._context.sandbox != "none")
+                if is_kept(folder):
+                    with suppress(OSError):  # Then it goes on reading the mirror.
+                        await trio.to_thread.run_sync(detach_repository, folder, self._context.mirrors.folder)
                 await remove_parts(
                     folder, [name for name in WORK_FOLDERS if name not in WORK or not is_kept(folder)], inode
                 )

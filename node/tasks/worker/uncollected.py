@@ -29,7 +29,7 @@ from node.base.system.open_at import open_file, open_folder, open_inner, read_fi
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
 from node.hooks.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
-from node.hooks.undo.save import TASK_MARK
+from node.hooks.undo.save import TASK_MARK, TaskWork
 from node.hooks.undo.store import Copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
@@ -38,7 +38,8 @@ from node.tasks.state.set_aside import has_only_copies, keep_only_copies, refusa
 from node.tasks.state.task import FOLDER_CHARS, Task, folder_name
 from node.tasks.worker.collect_script import LEFT_OUT, LEFT_OUT_BYTES_MAX
 from node.tasks.worker.home_files import find_home_files
-from node.tasks.worker.left_work import bundle_result, has_files, parts_with_work
+from node.tasks.worker.left_work import has_files, parts_with_work
+from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace_parts import WORKSPACE
 
 MARK = TASK_MARK
@@ -149,11 +150,14 @@ def _as_item(folder: Path) -> Item:
     return Item(str(folder), RESULTS, "", size_bytes, at_ms, REPLACEABLE, at_ms + UNFETCHED_D_MAX * DAY_MS)
 
 
+def _recorded(context: TaskContext, name: str) -> list[Task]:
+    return [task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name]
+
+
 def _is_foreign(context: TaskContext, name: str) -> bool:
-    known = (task for task in context.store.find(name[:FOLDER_CHARS]) if folder_name(task.key) == name)
     return any(
         context.directory.member(task.key.requester) is not None and not context.is_mine(task.key.requester)
-        for task in known
+        for task in _recorded(context, name)
     )
 
 
@@ -180,7 +184,7 @@ async def clear_work(context: TaskContext, folder: Path, inode: int = 0) -> bool
 async def set_work_aside(
     context: TaskContext, folder: Path, what: str, *, inode: int = 0, only_ignored: bool = False
 ) -> Copy | None:
-    """Move the work in a task's directory to the store; with ``only_ignored``, because all else was fetched, the files
+    """Move the work in a task's directory to the store; with ``only_ignored``, because all else is as sent, the files
     that git ignores. The work in its temporary home counts in both cases.
 
     Returns:
@@ -193,8 +197,9 @@ async def set_work_aside(
         os.close(open_folder(folder, inode))
     except OSError:
         return None  # It was replaced, and nothing deletes it.
+    spec = next((task.spec for task in _recorded(context, folder.name)), None)
     try:
-        await trio.to_thread.run_sync(bundle_result, folder, inode)
+        await bundle_result(context.isolated_git, folder, context.mirrors.folder, spec.tree if spec else None, inode)
         parts, real = parts_with_work(folder), folder.parent.resolve() / folder.name
         paths = [str(real / name) for name in parts]
         if only_ignored:
@@ -214,8 +219,10 @@ async def set_work_aside(
         raise Refused(
             f"its work cannot be saved for undo: {error.strerror}", reason="not_saved", hint="free some disk space"
         ) from None
+    project = spec.project if spec else ""
+    work = TaskWork(str(real), project, lambda copied: detach_repository(Path(copied), context.mirrors.folder))
     copy = await keep_only_copies(
-        context.undo_dir, [loss, Loss([*outside, str(real / MARK)], ignored=())], what, link=True
+        context.undo_dir, [loss, Loss([*outside, str(real / MARK)], ignored=())], what, link=True, task=work
     )
     await remove_parts(folder, (*parts, "result", MARK), inode)
     return copy

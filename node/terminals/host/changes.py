@@ -90,8 +90,12 @@ def _job(context: TaskContext, task: Task) -> JobSpec:
     )
 
 
-async def check_fetched(context: TaskContext, task: Task) -> None:
-    """Refuse to delete a terminal's own tree while it has changes that the machine which sent it has not stored."""
+async def check_fetched(context: TaskContext, task: Task) -> bool:
+    """Refuse to delete a terminal's own tree while it has changes that the machine which sent it has not fetched.
+
+    Returns:
+        Whether it has changes at all. That machine may have lost them since.
+    """
     assert task.terminal is not None
     async with open_changes(context, task) as (_, head):
         if head.fault or head.left:
@@ -114,12 +118,12 @@ async def check_fetched(context: TaskContext, task: Task) -> None:
                 reason="uncommitted",
                 hint=hint,
             )
+        return bool(version_of(head))
 
 
-async def is_fetched(context: TaskContext, task: Task) -> bool:
-    """Return whether the machine that sent a terminal's own tree is known to have stored its changes."""
+async def may_have_changes(context: TaskContext, task: Task) -> bool:
+    """Return False only if a terminal's own tree is known to be as it was sent."""
     try:
-        await check_fetched(context, task)
+        return await check_fetched(context, task)
     except (MeshError, OSError):
-        return False
-    return True
+        return True

@@ -52,7 +52,7 @@ from node.tasks.worker.runner import LOCK_POLL_S, exited_event
 from node.tasks.worker.setup_cache import SetupState, restore_setup, save_setup
 from node.tasks.worker.uncollected import set_work_aside
 from node.terminals.checkouts.worktrees import Removal, Worktrees
-from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, is_fetched
+from node.terminals.host.changes import COLLECT_FOLDER, check_fetched, may_have_changes
 from node.terminals.host.job import TerminalJobs
 from node.terminals.host.sandboxed_agent import HOOKS_FOLDER
 from node.terminals.host.server import TmuxServer
@@ -519,19 +519,21 @@ class TerminalHost:
         if guards_tree and not task.final:
             await check_fetched(self.terminals.context, task)
         await self.kill(task.text_id)
+        context = self.terminals.context
+        ended = self.terminals.task(task.text_id)
         if guards_tree:  # The program may have written until its end.
-            await check_fetched(self.terminals.context, self.terminals.task(task.text_id))
+            is_changed = await check_fetched(context, ended)
+        else:
+            is_changed = task.spec.tree is None or await may_have_changes(context, ended)
         removal = await self.worktrees.remove(path, force=force) if path is not None else Removal()
         if task.spec.tree is not None or (path is None and task.terminal is not None and task.terminal.sandboxed):
-            context, ended = self.terminals.context, self.terminals.task(task.text_id)
-            is_stored = guards_tree or (task.spec.tree is not None and await is_fetched(context, ended))
             removal = Removal(
                 copy=await set_work_aside(
                     context,
                     context.folder_of(task.key),
                     "hivemesh terminal remove",
                     inode=task.inode,
-                    only_ignored=is_stored,
+                    only_ignored=not is_changed,
                 )
             )
         self._record("terminal.removed", task)

@@ -198,6 +198,44 @@ def test_two_machines_are_as_before_and_their_work_is_saved(network: Network, ru
         assert git(mini, path.parent, "status", "-s") == f"?? {name}\n"
 
 
+@needs_tmux
+def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: Network, runtime: str, tmp_path: Path):
+    laptop, mini = (configure(network.node(name), runtime) for name in ("laptop", "mini"))
+    shop, sent = repository(laptop), "".join(f"{number}\n" for number in range(999))
+    (shop / "a.txt").write_text(sent)
+    (shop / ".gitignore").write_text("model\n")
+    with job_models() as models:
+        for node in (laptop, mini):
+            node.environ = with_agents(node.environ, node.user / "bin", models, ["claude"], real=False)
+        network.pair(laptop.up(), mini.up())
+        job = laptop.ask("job", "add", "--prompt", "WRITE j j", "--on", "mini", "--detach", "--yes", cwd=shop)["job"]
+        until("the job is ready", lambda: ask(mini, "job.show", job=job)["state"] == "ready", 180)
+    laptop.run("run", "mini", "--warm", "--", "sh", "-c", "echo weights >model", cwd=shop)
+    argv = ["sh", "-c", "echo result >>a.txt"]
+    ask(laptop, "run", node="mini", argv=argv, cwd=str(shop), tree=True, typed=True)
+    enter(mini, new(laptop, "mini", "--name", "api", cwd=shop), "git branch side; touch typed")
+    until("the shell has written", lambda: list(mini.home.glob("tasks/*/tree/typed")))
+    mini.run("terminal", "remove", "api", "--force")
+    said = laptop.run(*UNINSTALL, timeout_s=300).out
+    elsewhere = said.partition("stays on another machine:")[2]
+    assert f"job {job[:12]} on mini" in elsewhere
+    assert "output that tasks of shop left on mini" in elsewhere
+    mini.run(*UNINSTALL, timeout_s=300)
+    assert not list(mini.home.glob("repos")) + list(laptop.home.glob("tasks"))
+
+    [saved] = laptop.user.glob("hivemesh-saved-*")
+    [bundle] = saved.glob("task-*/changes.bundle")
+    commands = "\n".join(line for line in (saved / "README.txt").read_text().splitlines() if line.startswith("    "))
+    for word, value in {"FILE.bundle": str(bundle), "NEW_FOLDER": "back", "REF": "refs/rescued/heads/result"}.items():
+        commands = commands.replace(word, value)
+    git(laptop, tmp_path, "init", "-q", "empty")
+    subprocess.run(["sh", "-ec", commands], env=laptop.environ, cwd=tmp_path / "empty", timeout=5 * NEAR_S, check=True)
+    assert (tmp_path / "empty/back/a.txt").read_text() == f"{sent}result\n"
+    [typed] = mini.user.glob("hivemesh-saved-*/undo-*/files/tree/typed")
+    git(mini, typed.parent, "fsck")
+    assert git(mini, typed.parent, "show", "side:a.txt") == sent
+
+
 def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network: Network, runtime: str):
     laptop, mini = (configure(network.node(name), runtime).up() for name in ("laptop", "mini"))
     network.pair(mini, laptop)

@@ -210,6 +210,30 @@ def test_a_tree_that_is_removed_by_force_comes_back_with_undo(fleet):
     assert (tree / "b.txt").read_text() == "only\n"
 
 
+def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
+    laptop, mini = fleet
+    shop = repository(laptop, "looked")
+    terminal = new(laptop, "mini", "--name", "looked", cwd=shop)
+    its = "git -c user.name=a -c user.email=a@b"
+    said(mini, terminal, f"$(echo side >b.txt; git add b.txt; {its} commit -qm side; git branch side)")
+    said(mini, terminal, f"$(echo stashed >b.txt; {its} stash -q; echo hunter2 >key.txt)")
+    [tree] = mini.home.glob(f"tasks/{terminal[:8]}*/tree")
+    laptop.run("diff", "looked", cwd=shop)
+    git(laptop, shop, "update-ref", "-d", f"refs/hivemesh/{terminal}")
+    [removed] = laptop.ask("rm", "looked")
+    copy = removed["set_aside"]["id"]
+    assert removed["kept"] is None
+    assert [row["project"] for row in mini.ask("undo") if row["id"] == copy] == ["looked"]
+    mini.run("self", "disk", "--free", "caches", "--project", "looked", "--yes")
+    assert "looked" not in [label.read_text() for label in mini.home.glob("repos/*/*.git/project")]
+    [saved] = mini.home.glob(f"undo/*{copy}*/files/tree")
+    git(mini, saved, "fsck")
+    mini.run("undo", copy)
+    for words in (["fsck"], ["checkout", "-q", "side"], ["stash", "pop"]):
+        git(mini, tree, *words)
+    assert (tree / "b.txt").read_text() == "stashed\n"
+
+
 def test_terminals_trees_survive_the_restore_of_a_damaged_list_of_tasks_and_a_purge(tmp_path):
     with open_terminal_network(tmp_path) as network:
         laptop, mini = network.node("laptop"), network.node("mini")

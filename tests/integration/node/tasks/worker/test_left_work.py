@@ -1,4 +1,7 @@
-"""No clean-up deletes a task's work that exists nowhere else, and none keeps what the requester has."""
+"""No clean-up deletes a task's work that exists nowhere else, and none keeps what the requester has.
+
+Saved work needs no cache (``node.tasks.worker.standalone``).
+"""
 
 from __future__ import annotations
 
@@ -93,7 +96,7 @@ async def test_a_tree_that_cannot_be_set_aside_stays_and_is_named(tmp_path: Path
         assert str(folder) in context.warnings()[0]
 
 
-async def test_of_a_fetched_tree_the_ignored_files_and_the_work_in_its_home_are_set_aside(tmp_path: Path):
+async def test_of_an_unchanged_tree_the_ignored_files_and_the_work_in_its_home_are_set_aside(tmp_path: Path):
     async with Fleet(tmp_path).machine("mini").up() as works:
         hostile_tree(folder := works._context.folder / ("n" * 16), tmp_path / "trap")
         work = ["home/.claude/plans/a.md", "home/.claude/projects/x/1.jsonl", "home/notes.txt", "tmp/try.py"]
@@ -146,7 +149,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         await sweep_old(context)
         assert not folder.exists()
         undo(context.undo_dir)
-        git(tmp_path, "clone", "-q", "--no-local", str(p.shop), "other")
+        git(tmp_path, "init", "-q", "other")
         git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "result")
         assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "result"
 
@@ -175,3 +178,28 @@ async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path
         await p.works._queue.runner.clean_up(Key(WORKED, p.laptop.node, over.key.task, 1))
         assert (over.state, (folder / "tree/new.txt").exists()) == ("lost", True)
         assert str(folder) in over.detail
+        shutil.rmtree(p.works._context.mirrors.folder)
+        git(folder / "tree", "fsck")
+
+
+@pytest.mark.parametrize("history", ["small", "large", "rewritten"])
+async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path, monkeypatch, history: str):
+    if history == "large":
+        monkeypatch.setattr("node.tasks.worker.standalone.HISTORY_BYTES_MAX", 0)
+    async with pair(tmp_path) as p:
+        write(p.shop, {"a.txt": (sent := "".join(f"{number}\n" for number in range(999)))})
+        request = RunRequest(p.mini.node, ["sh", "-c", "echo result >>a.txt"], cwd=p.shop, is_typed=True)
+        over = await p.asks.wait_final((await p.asks.start(request)).task.key)
+        if history == "rewritten":
+            git(p.shop, "commit", "--amend", "-qm", "other")
+            git(p.shop, "reflog", "expire", "--expire=now", "--all")
+            git(p.shop, "gc", "-q", "--prune=now")
+        copy = await set_work_aside(p.asks._context, p.asks._context.folder_of(over.key), "the clean-up")
+    if history != "small":
+        git(p.shop, "apply", f"{copy.folder}/files/changes.patch")
+        assert (p.shop / "a.txt").read_text() == f"{sent}result\n"
+    if history != "rewritten":
+        git(tmp_path, "init", "-q", "empty")
+        reader = tmp_path / "empty" if history == "small" else p.shop
+        git(reader, "fetch", "-q", f"{copy.folder}/files/{BUNDLE}", "result")
+        assert git(reader, "show", "FETCH_HEAD:a.txt") == f"{sent}result"
