@@ -338,6 +338,11 @@ class Register:
         self._write(now, lambda connection: self._revoke(connection, grant, reason, now, published=False))
         return next(row for row in self.list() if row.grant == grant)
 
+    def active(self, now: Now) -> Sequence[GrantRow]:
+        """List the grants that are neither revoked nor expired."""
+        now_ms = self.believed_ms(now)
+        return [row for row in self.list() if row.state(now_ms) == "active"]
+
     def names(self, now: Now) -> Sequence[GrantName]:
         """List the ids and labels of all grants, for :func:`query.access.grants.find_grant`."""
         return [GrantName(row.grant, row.label, row.state(now.wall_ms) == "active") for row in self.list()]

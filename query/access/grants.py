@@ -25,6 +25,20 @@ class GrantName(NamedTuple):
     is_active: bool
 
 
+def named_grants(text: str, known: Iterable[GrantName]) -> list[GrantName]:
+    """List the grants that a text can mean, by the rules of :func:`find_grant`."""
+    prefix = _id_prefix(text)
+    label = unicodedata.normalize("NFC", text).strip().casefold()
+    names = list(known)
+    by_id = [name for name in names if len(prefix) >= PREFIX_CHARS_MIN and base32(name.grant).startswith(prefix)]
+    by_label = [name for name in names if label and name.label.casefold() == label]
+    return list(dict.fromkeys([*by_id, *([name for name in by_label if name.is_active] or by_label)]))
+
+
+def _id_prefix(text: str) -> str:
+    return text.replace("-", "").strip().lower().removeprefix("gr_")
+
+
 def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
     """Find the one grant that a user names.
 
@@ -36,23 +50,16 @@ def find_grant(text: str, known: Iterable[GrantName]) -> GrantId:
         Usage: No grant has this id or label, or several have it.
     """
     text = without_secrets(text)
-    prefix, label = (
-        text.replace("-", "").strip().lower().removeprefix("gr_"),
-        unicodedata.normalize("NFC", text).strip().casefold(),
-    )
-    names = list(known)
-    by_id = [name for name in names if len(prefix) >= PREFIX_CHARS_MIN and base32(name.grant).startswith(prefix)]
-    by_label = [name for name in names if label and name.label.casefold() == label]
-    found = dict.fromkeys([*by_id, *([name for name in by_label if name.is_active] or by_label)])
+    found = named_grants(text, known)
     if len(found) == 1:
-        return next(iter(found)).grant
+        return found[0].grant
     listing = "list the grants with: hivemesh share list --outsider"
     if found:
         candidates = ", ".join(
-            f"{base32(name.grant)} ({name.label})" if name.label else base32(name.grant) for name in list(found)[:5]
+            f"{base32(name.grant)} ({name.label})" if name.label else base32(name.grant) for name in found[:5]
         )
         raise Usage(f"several grants have the id or label {text[:80]!r}: {candidates}", hint="give more of the id")
-    if len(prefix) < PREFIX_CHARS_MIN:
+    if len(_id_prefix(text)) < PREFIX_CHARS_MIN:
         raise Usage(
             f"no grant has the label {text[:80]!r}; give its label or at least {PREFIX_CHARS_MIN} characters of its id",
             hint=listing,

@@ -222,6 +222,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
             vectors_path(index_dir, files.project),
             files.index,
             files.follow,
+            files.branch,
             files.stamp,
             files.ledger,
             files.ignores,
@@ -270,6 +271,7 @@ def _index(
         is_automatic=is_automatic,
     )
     write_json(files.stamp, stamp)
+    write_json(files.branch, [stamp.commit, branch])
     warning = refresh_vectors(files.index_dir, files.project, vector_progress)
     follows = files.followed_branch(stamp.repository)
     return IndexReport(

@@ -29,6 +29,7 @@ class ProjectFiles:
         self._private = index_dir.with_name(f"{index_dir.name}-private")
         self.ledger = self._private / f"{project}.ledger"
         self.follow = self._private / f"{project}.follow"
+        self.branch = self._private / f"{project}.branch"
         self.approvals = self._private / f"{project}.approvals"
         self.ignores = self._private / f"{project}.ignores"
         self.incoming = self._private / f"{project}.incoming"

@@ -159,6 +159,10 @@ class Index:
         time_ms_max = SEARCH_MS_MAX + (0 if self._reranker is None else RERANK_MS_MAX)
         return self._file.read(lambda connection: self._find(connection, question), time_ms_max=time_ms_max)
 
+    def paths(self) -> frozenset[str]:
+        """Return the paths of the indexed files."""
+        return self.read(lambda connection: frozenset(path for (path,) in connection.execute("SELECT path FROM blob")))
+
     def read(self, work: Callable[[Connection], T]) -> T:
         """Run SELECT statements on the file, with the time limit and the errors of :meth:`search`."""
         return self._file.read(work, time_ms_max=SEARCH_MS_MAX)

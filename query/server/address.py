@@ -7,6 +7,7 @@ from __future__ import annotations
 import fcntl
 import json
 import os
+import time
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
 from pathlib import Path
@@ -17,6 +18,15 @@ from mesh.base.errors import OurFault
 
 FOLDER = "serve"
 """Folder for the address, the lock and the self-signed certificate, beside the grants database."""
+FORMER_MAX = 32
+"""Former addresses that are remembered; the oldest is dropped."""
+
+
+class FormerAddress(NamedTuple):
+    """An address that links had until the server started with another."""
+
+    url: str
+    until_ms: int
 
 
 class PublicAddress(NamedTuple):
@@ -54,9 +64,22 @@ def read_address(data_dir: Path) -> PublicAddress | None:
     return address if address.url and all(value is None or isinstance(value, str) for value in address) else None
 
 
+def read_former(data_dir: Path) -> list[FormerAddress]:
+    """Read the server's former addresses, the oldest first."""
+    try:
+        stored = json.loads((data_dir / FOLDER / "address.json").read_bytes())
+        return [FormerAddress(str(url), int(until_ms)) for url, until_ms in stored["former"]]
+    except (OSError, ValueError, TypeError, KeyError, RecursionError, OverflowError):
+        return []
+
+
 def write_address(data_dir: Path, address: PublicAddress) -> None:
-    """Record the address; errors are those of :func:`replace_file`."""
-    replace_file(data_dir / FOLDER / "address.json", json.dumps(address._asdict()).encode())
+    """Record the address, and remember the one that it replaces; errors are those of :func:`replace_file`."""
+    former = read_former(data_dir)
+    if (last := read_address(data_dir)) and last.url != address.url:
+        former.append(FormerAddress(last.url, int(1000 * time.time())))
+    record = address._asdict() | {"former": former[-FORMER_MAX:]}
+    replace_file(data_dir / FOLDER / "address.json", json.dumps(record).encode())
 
 
 @contextmanager

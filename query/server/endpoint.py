@@ -81,7 +81,7 @@ def open_endpoint(options: EndpointOptions, data_dir: Path) -> Iterator[Endpoint
     scheme, shown = "https" if tls or options.tls else "http", f"[{host}]" if ":" in host else host
     with _listen(host, port) as listener:
         port = listener.getsockname()[1]
-        name = named[0]["name"] if named else _own_address() if hosts.any_address else shown
+        name = named[0]["name"] if named else own_address() if hosts.any_address else shown
         is_proxied = scheme == "http" and hosts.is_loopback and not hosts_of(name).is_loopback
         public, warnings = (
             PublicAddress(_public_url(named[0] if named else None, scheme, name, port, is_proxied=is_proxied)),
@@ -123,7 +123,7 @@ def _parse_host_name(text: str) -> re.Match[str]:
     return found
 
 
-def _own_address() -> str:
+def own_address() -> str:
     """Return this machine's first IPv4 address that others may reach."""
     addresses = (
         ipaddress.ip_address(entry.ip)

@@ -14,14 +14,14 @@ from urllib.parse import urlsplit
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, NotRunning, Usage
-from mesh.base.names import GrantId, base32, typed_project, unbase32
+from mesh.base.names import base32, typed_project
 from node.base.home.lock import lock_holder
 from node.base.system.firewall import port_command
 from node.cli import client
 from node.cli.console import Console, shown
 from node.cli.lists import HERE, Listing, fields
-from node.cli.query import access_audit, access_explain
-from node.cli.query.local_grants import grant_name, has_grants, open_grants, publication_of
+from node.cli.query import access_audit, access_explain, access_revoke
+from node.cli.query.local_grants import all_grants, grant_name, grant_names, open_grants
 from node.cli.query.publish import SERVE
 from node.cli.since import read_time_ms
 from node.cli.table import Column, local_time, print_table
@@ -80,7 +80,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     rotate.add_argument("--url", metavar="URL", help=_URL)
     revoke = inner.add_parser("revoke")
     for command, act in ((show, _show), (rotate, _rotate), (revoke, _revoke)):
-        command.add_argument("grant", metavar="GRANT", help=_GRANT)
+        about = f"{_GRANT}; or a project, for all its links" if command is revoke else _GRANT
+        command.add_argument("grant", metavar="GRANT", help=about)
         command.set_defaults(act=act)
     inner.add_parser("reset-clock").set_defaults(act=_reset_clock)
     inner.metavar = "|".join(inner.choices)
@@ -126,11 +127,23 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         "no_index": True,  # A running node of version 0.2.0 refuses without it.
         "folder": working_folder(),
     }
-    if project and arguments.parent is None and _is_at_terminal(console) and lock_holder(console.home) is not None:
-        from node.cli.query.first_token import prepare
+    if _is_at_terminal(console) and lock_holder(console.home) is not None:
+        from node.cli.query.first_token import offer_updates, prepare
 
-        prepare(console, project, wants_index=not arguments.no_index, wants_server=arguments.url is None)
+        wants = {"wants_index": not arguments.no_index, "wants_server": arguments.url is None}
+        if project and arguments.parent is None:
+            offer_updates(console, project, **wants)
+            prepare(console, project, **wants)
+        else:
+            offer_updates(console, _project_of(console, str(given["parent"])), **wants)
     return _issue(console, "access.grant", given)
+
+
+def _project_of(console: Console, name: str) -> str:
+    from query.access.grants import find_grant
+
+    rows = {row["grant"]: row for row in all_grants(console, is_quiet=True)}
+    return str(rows[base32(find_grant(name, grant_names(rows.values())))]["project"])
 
 
 def _is_at_terminal(console: Console) -> bool:
@@ -148,6 +161,8 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
 
 def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
     """Have the node create a token, and print it with the commands that use it."""
+    from node.cli.query.link_checks import note_index, warn_unanswered
+
     try:
         found: Any = client.call(
             console.home,
@@ -157,7 +172,11 @@ def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
         )
     except NotRunning as error:
         raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
-    return console.show(found, _print_issued)
+    console.show(found, _print_issued)
+    note_index(console, found["project"])
+    if not found.get("host"):
+        warn_unanswered(console, found["serve_at"])
+    return 0
 
 
 def _print_issued(console: Console, found: Any) -> None:
@@ -185,7 +204,9 @@ def _print_issued(console: Console, found: Any) -> None:
     if has_page and not is_link:
         _print_commands(console, found)
     if host and host["problem"]:
-        _warn_unreached(console, host, "the new token fails there" + (", and the old one works" if ends_at else ""))
+        access_revoke.warn_unreached(
+            console, host, "the new token fails there" + (", and the old one works" if ends_at else "")
+        )
     elif host and host["lacks_server"]:
         name = shown(host["node"])
         console.warn(f"warning: the server for outsiders is not running on {name}; to fix it, run there: {SERVE}")
@@ -199,7 +220,6 @@ def _print_issued(console: Console, found: Any) -> None:
 def _print_link(console: Console, found: Any) -> None:
     from query.server.address import with_token
 
-    grant = shown(found["grant"][:8])
     console.line(shown(with_token(found["page"], found["token"])))
     console.flush()
     console.note(f"send this link privately; it is shown only now, and ends {local_time(found['expires_at'])}")
@@ -208,12 +228,9 @@ def _print_link(console: Console, found: Any) -> None:
     port = urlsplit(found["page"]).port
     if port and not found.get("host") and (command := port_command("tcp", port)):
         console.note(f"if the firewall here blocks it: {command}")
-    console.note(f"for curl or an MCP client: hivemesh share rotate {grant} --verbose")
-
-
-def _warn_unreached(console: Console, host: dict[str, Any], effect: str) -> None:
-    console.flush()
-    console.warn(f"warning: {shown(host['node'])} was not reached ({shown(host['problem'])}). Until it is, {effect}")
+    console.note("for curl or an MCP client, the part after token= is the bearer token")
+    if found["certificate"]:
+        console.note(f"they also need this file: {shown(found['certificate'])}")
 
 
 def _print_commands(console: Console, found: dict[str, Any]) -> None:
@@ -256,30 +273,15 @@ def _read_by_parent() -> set[str]:
     return names
 
 
-def _all_grants(console: Console) -> Any:
-    """List the grants that the node knows; without a node, those of this machine."""
-    try:
-        return client.call(console.home, "access.list", on_event=console.show_event)
-    except NotRunning:
-        if not has_grants(console):
-            raise
-    from query.server.client_commands import with_address
-
-    console.note("the node does not run, so the grants of your other machines are not known")
-    with open_grants(console) as grants:
-        wall_ms = grants.believed_ms(read_clock())
-        return [
-            row.as_json(wall_ms) | {"node": None} for row in with_address(grants.list(), console.home.grants_db.parent)
-        ]
-
-
 def _list(arguments: argparse.Namespace, console: Console) -> int:
     from node.base.storage.restore_mark import ACCEPT_HINT, read_mark
+    from node.cli.query.link_checks import warn_deleted
 
     with suppress(MeshError):  # The list does not need the mark.
         if (mark := read_mark(console.home.mark_file)) and mark.restored:
             console.warn(f"warning: a backup was restored, so this machine's tokens are refused; {ACCEPT_HINT}")
-    return TOKENS.show(console, arguments, lambda: (_all_grants(console), ()), _print_grants)
+    warn_deleted(console)
+    return TOKENS.show(console, arguments, lambda: (all_grants(console), ()), _print_grants)
 
 
 def _print_grants(console: Console, found: Any) -> None:
@@ -308,16 +310,11 @@ def _print_grants(console: Console, found: Any) -> None:
 
 
 def _show(arguments: argparse.Namespace, console: Console) -> int:
-    from query.access.grants import GrantName, find_grant
+    from query.access.grants import find_grant
 
     name = grant_name(console, arguments.grant)
-    rows = {row["grant"]: row for row in _all_grants(console)}
-    grant = base32(
-        find_grant(
-            name,
-            (GrantName(GrantId(unbase32(key)), row["label"], row["state"] == "active") for key, row in rows.items()),
-        )
-    )
+    rows = {row["grant"]: row for row in all_grants(console)}
+    grant = base32(find_grant(name, grant_names(rows.values())))
     found = rows[grant] | {"children": [key for key, row in rows.items() if row.get("parent") == grant]}
     return console.show(found, _print_grant, rows, grant)
 
@@ -362,47 +359,5 @@ def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
-    name = grant_name(console, arguments.grant)
-    try:
-        found: Any = client.call(console.home, "access.revoke", {"grant": name})
-    except NotRunning:
-        if not has_grants(console):
-            raise
-        found = _revoke_here(console, name)
-    return console.show(found, _print_revoked)
-
-
-def _print_revoked(console: Console, found: Any) -> None:
-    console.line(f"revoked {shown(found['grant'])}")
-    if (host := found.get("host")) and host["problem"]:
-        now = f"hivemesh share remove {shown(found['grant'])} --outsider"
-        _warn_unreached(console, host, f"the token still works there. To end it now, run there: {now}")
-    elif host:
-        console.line(f"{shown(host['node'])} refuses the token from now on")
-    if found.get("node"):
-        console.flush()
-        console.note(
-            f"the token works until the node on {shown(found['node'])} learns this; "
-            "if that is offline, revoke it there too"
-        )
-
-
-def _revoke_here(console: Console, name: str) -> dict[str, Any]:
-    """Revoke a grant of this machine while no node runs; the server runs without one."""
-    from node.base.operations.caller import refuse_agents_here
-
-    refuse_agents_here("access revoke", console.home, creates=False)
-    now = read_clock()
-    with open_grants(console) as grants:
-        try:
-            row = grants.revoke(name, now)
-        except Usage as error:
-            raise Usage(
-                f"on this machine, {error.message}",
-                hint=f"{error.hint}; for another machine's grant, first: hivemesh up -d",
-            ) from None
-    if (one := publication_of(console, row.project)) and one.state != "hosted":
-        host = {"node": one.name, "problem": "HiveMesh does not run here", "url": one.url or None}
-        return row.as_json(now.wall_ms) | {"host": host}
-    console.note("the token has ended; your other machines learn it when the node runs again")
-    return row.as_json(now.wall_ms)
+    access_revoke.revoke(console, grant_name(console, arguments.grant))
+    return 0

@@ -1,4 +1,4 @@
-"""Preparation of a typed ``share add --outsider``: one question, then the index and the server that the link needs."""
+"""Preparation of a typed ``share add --outsider``: the questions, the index and the server that the link needs."""
 
 from __future__ import annotations
 
@@ -7,17 +7,24 @@ import socket
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.discovery.interfaces import choose_announced, read_addresses
 from node.base.config.settings import load_settings
 from node.cli.client import call
 from node.cli.console import Console, shown
-from node.cli.query.index import build_first_index
+from node.cli.query.index import branch_name, build_for_link
+from node.cli.query.link_checks import describe_index, name_deleted
 from node.cli.query.local_grants import publication_of
 from node.hooks.gate.projects.owners import named_tree
 from node.hooks.gate.work_tree import working_folder
+from node.machines.query_server.dead_links import WILDCARDS, lost_address
+from query.indexing.drift import deleted_files
+from query.indexing.git_source import git_folder_of
+from query.indexing.head import read_head, read_meta
+from query.indexing.project_files import ProjectFiles
 from query.search.index import index_path
-from query.server.address import is_served
+from query.server.address import is_served, read_address
+from query.server.endpoint import own_address
 
 PORTS = range(8787, 8797)
 """Ports of which the first free one is proposed."""
@@ -75,20 +82,67 @@ def prepare(console: Console, project: str, *, wants_index: bool, wants_server: 
         f"With the link, anyone can read the committed documents, doc comments and public signatures of "
         f"{shown(project)}, but no other code."
     )
-    place = _ask_place(console) if needs_server else None
+    place = _ask_place(console, Place(_best_host(), next(filter(_is_free, PORTS), PORTS[0]))) if needs_server else None
     is_agreed = place is not None if needs_server else console.ask("Share them?")
     if not is_agreed:
         raise Refused("nothing was shared", reason="declined")
     if needs_index and tree is not None:
-        build_first_index(console, Path(tree.top), project)
+        build_for_link(console, Path(tree.top), project)
     if place is not None:
         _serve(console, place)
 
 
-def _ask_place(console: Console) -> Place | None:
-    addresses = choose_announced(read_addresses())
-    host = next((address for address in addresses if ":" not in address), "localhost")
-    proposed = Place(host, next(filter(_is_free, PORTS), PORTS[0]))
+def offer_updates(console: Console, project: str, *, wants_index: bool, wants_server: bool) -> None:
+    """Offer to rebuild an outdated index, and to move a server that has lost its address."""
+    if console.yes:  # A private branch may be checked out, and the new network may be a public one.
+        return
+    if wants_index and index_path(console.home.index_dir, project).exists():
+        _offer_rebuild(console, project)
+    if wants_server and not publication_of(console, project):
+        _offer_move(console)
+
+
+def _offer_rebuild(console: Console, project: str) -> None:
+    index_dir = console.home.index_dir
+    try:
+        meta = read_meta(index_dir, project)
+        root = Path(meta.repository)
+        git = git_folder_of(root)
+        if git is None:
+            return
+        branch, stamp = read_head(root, git, ProjectFiles(index_dir, project).followed_branch(meta.repository))
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}")
+        return
+    if stamp.commit in ("", meta.commit):
+        return
+    console.warn(f"{project} has changed since {describe_index(console, meta)}.")
+    name_deleted(console, deleted_files(index_dir, project))
+    if console.ask(f"Rebuild the index first, from {branch_name(branch or 'HEAD')} at {stamp.commit[:12]}?"):
+        build_for_link(console, root, project)
+
+
+def _offer_move(console: Console) -> None:
+    settings = load_settings(console.home, console.environ)
+    listen = settings.query_serve
+    lost = lost_address(settings, read_address(console.home.grants_db.parent), read_addresses())
+    if listen is None or lost is None:
+        return
+    console.warn(f"Outsiders read your documents at {shown(lost)}, but this machine no longer has that address.")
+    is_wildcard = listen.host in WILDCARDS
+    proposed = Place(own_address() if is_wildcard else _best_host(), listen.port)
+    place = _ask_place(console, proposed)
+    if place == proposed and is_wildcard:
+        _restart(console, str(listen), "")
+    elif place is not None:
+        _serve(console, place)
+
+
+def _best_host() -> str:
+    return next((address for address in choose_announced(read_addresses()) if ":" not in address), "localhost")
+
+
+def _ask_place(console: Console, proposed: Place) -> Place | None:
     if console.yes:
         return proposed
     answer = console.read_answer(f"Serve them at {proposed.host}:{proposed.port}? [y/N, or another HOST:PORT]")
@@ -105,14 +159,20 @@ def _is_free(port: int) -> bool:
     return True
 
 
+def _restart(console: Console, listen: str, host: str) -> None:
+    for key, value in (("query.serve", "off"), ("query.host", host), ("query.serve", listen)):
+        # The node replies once the server has started, or after a warning with the cause.
+        change = {"key": key, "value": value, "how": "set"}
+        call(console.home, "config.set", change, timeout_s=None, on_event=console.show_event)
+
+
 def _serve(console: Console, place: Place) -> None:
     listen = listen_address(place, {address.host for address in read_addresses()})
-    call(console.home, "config.set", {"key": "query.host", "value": place.host, "how": "set"})
-    # The node replies once the server has started, or after a warning with the cause.
-    change = {"key": "query.serve", "value": listen, "how": "set"}
-    call(console.home, "config.set", change, timeout_s=None, on_event=console.show_event)
+    before = load_settings(console.home, console.environ)
+    # A copy of the machine's own address in query.host would outlast a change of query.serve.
+    _restart(console, listen, "" if listen == f"{place.host}:{place.port}" else place.host)
     if not is_served(console.home.grants_db.parent):
-        call(console.home, "config.set", change | {"value": "off"})
+        _restart(console, str(before.query_serve or "off"), before.query_host)
         raise OurFault(
             f"nothing was shared, because the server could not start at {listen}",
             hint="run this again, and answer with another HOST:PORT",

@@ -7,12 +7,12 @@ import shlex
 import sys
 import time
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager, nullcontext
+from contextlib import contextmanager, nullcontext, suppress
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING
 
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import project_from
 from node.base.home.lock import make_home
 from node.cli.console import Console, counted, shown
@@ -98,11 +98,6 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
     def on_wait() -> None:
         console.note("waiting for another process that indexes this project")
 
-    def admit(project: str, root: Path) -> None:
-        if arguments.follow:
-            _confirm_branch(console, project, root)
-        _admit(console, arguments.replace, project, root)
-
     if arguments.remove or arguments.no_follow:
         return _withdraw(arguments, console, on_wait)
     if widening := [flag for flag in _WIDENING if getattr(arguments, flag.replace("-", "_"))]:
@@ -123,7 +118,7 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
             follow=arguments.follow,
             on_wait=on_wait,
             vector_progress=vector_progress,
-            admit=admit,
+            admit=partial(_admit, console, may_replace=arguments.replace, follow=arguments.follow),
             add_languages=arguments.add_languages,
             add_formats=[name for name in OPTIONAL_FORMATS if getattr(arguments, f"add_{name}")],
             allow=arguments.allow or (),
@@ -139,30 +134,56 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def build_first_index(console: Console, root: Path, project: str) -> None:
-    """Index a repository for its first token, without the list of what was left out."""
+def build_for_link(console: Console, root: Path, project: str) -> None:
+    """Index a repository for a new link, without the list of what was left out."""
     from query.indexing.indexer import index_repository
 
     with open_progress(console, "indexing", "files") as progress:
-        report = index_repository(
-            root, project, console.home.index_dir, progress, admit=partial(_admit, console, False)
-        )
+        report = index_repository(root, project, console.home.index_dir, progress, admit=partial(_admit, console))
     _show(console, report)
 
 
-def _confirm_branch(console: Console, project: str, root: Path) -> None:
-    """Warn before another branch replaces the followed one, and ask a person who typed the command."""
+def _admit(console: Console, project: str, root: Path, *, may_replace: bool = False, follow: bool = False) -> None:
+    """Say who reads an index before it is built. Warn of another branch, and ask a person who typed the command."""
+    from node.cli.query.local_grants import active_here
     from query.indexing.git_source import head_branch, locate
     from query.indexing.project_files import ProjectFiles
 
-    old = ProjectFiles(console.home.index_dir, project).followed_branch(str(root))
-    if old and (new := head_branch(locate(root)[1])) and new != old:
-        console.warn(f"warning: whoever may ask about {project} will read {branch_name(new)}, not {branch_name(old)}")
-        if console.may_ask() and console.is_typed() and not console.ask(f"Follow {branch_name(new)}?"):
-            raise Refused(f"the index still follows {branch_name(old)}", reason="declined")
+    git = locate(root)[1]
+    new = head_branch(git)
+    followed = ProjectFiles(console.home.index_dir, project).followed_branch(str(root))
+    if follow and followed and followed != new:
+        _confirm_branch(console, project, followed, new, "Follow")
+    _claim_name(console, may_replace, project, root)
+    links = sum(row.project == project for row in active_here(console))
+    if links and not console.as_json:
+        console.note(f"outsiders read this index, through {counted(links, 'active link')}")
+    if links and not followed and (old := _replaced_branch(console, project, git, new)):
+        _confirm_branch(console, project, old, new, "Index")
 
 
-def _admit(console: Console, may_replace: bool, project: str, root: Path) -> None:
+def _replaced_branch(console: Console, project: str, git: Path, new: str | None) -> str | None:
+    """Name what outsiders have read so far, unless it is known to be the branch ``new``."""
+    from query.indexing.drift import indexed_branch
+    from query.indexing.git_source import commit_of
+    from query.indexing.head import read_meta
+
+    with suppress(MeshError):
+        meta = read_meta(console.home.index_dir, project)
+        old = indexed_branch(console.home.index_dir, meta, git)
+        is_same = old == new if new else commit_of(git) == meta.commit
+        return None if is_same else old or f"commit {meta.commit[:12]}"
+    return None
+
+
+def _confirm_branch(console: Console, project: str, old: str, new: str | None, verb: str) -> None:
+    name = branch_name(new or "a detached HEAD")
+    console.warn(f"warning: whoever may ask about {project} will read {name}, not {branch_name(old)}")
+    if console.may_ask() and console.is_typed() and not console.ask(f"{verb} {name}?"):
+        raise Refused(f"the index stays at {branch_name(old)}", reason="declined")
+
+
+def _claim_name(console: Console, may_replace: bool, project: str, root: Path) -> None:
     """Keep a name for the repository that has its index or grants, unless the person gives it to this one."""
     from mesh.base.clock import read_clock
     from mesh.base.names import base32
@@ -227,9 +248,7 @@ def _update_former(console: Console, report: IndexReport, on_wait: Callable[[], 
         index_source(console.home, former) if former != report.project and index_path(folder, former).exists() else None
     )
     if old and old.is_in(source_at(report.repository)):
-        index_repository(
-            Path(report.repository), former, folder, on_wait=on_wait, admit=partial(_admit, console, False)
-        )
+        index_repository(Path(report.repository), former, folder, on_wait=on_wait, admit=partial(_admit, console))
         console.note(
             f"also updated {former}, its index under the former name; to remove that: "
             f"hivemesh share index build --remove --project {former}"

@@ -3,18 +3,19 @@
 from __future__ import annotations
 
 import sys
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import closing, contextmanager, suppress
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.clock import read_clock
-from mesh.base.errors import MeshError, Usage
-from mesh.base.names import GrantId, base32
+from mesh.base.errors import MeshError, NotRunning, Usage
+from mesh.base.names import GrantId, base32, unbase32
 from node.cli import client
 from node.cli.console import Console, shown
 
 if TYPE_CHECKING:
     from query.access.grant_store import Register
+    from query.access.grants import GrantName, GrantRow
     from query.access.publications import Publication
     from query.access.token import Token
 
@@ -67,6 +68,40 @@ def publications(console: Console) -> dict[str, Publication]:
         with suppress(MeshError), closing(Register(console.home.grants_db)) as register:
             return register.publications()
     return {}
+
+
+def all_grants(console: Console, *, is_quiet: bool = False) -> Any:
+    """List the grants that the node knows; without a node, those of this machine."""
+    try:
+        return client.call(console.home, "access.list", on_event=None if is_quiet else console.show_event)
+    except NotRunning:
+        if not has_grants(console):
+            raise
+    from query.server.client_commands import with_address
+
+    console.note("the node does not run, so the grants of your other machines are not known")
+    with open_grants(console) as grants:
+        wall_ms = grants.believed_ms(read_clock())
+        return [
+            row.as_json(wall_ms) | {"node": None} for row in with_address(grants.list(), console.home.grants_db.parent)
+        ]
+
+
+def grant_names(rows: Iterable[Any]) -> list[GrantName]:
+    """Return the ids and labels of rows of :func:`all_grants`."""
+    from query.access.grants import GrantName
+
+    return [GrantName(GrantId(unbase32(row["grant"])), row["label"], row["state"] == "active") for row in rows]
+
+
+def active_here(console: Console) -> Sequence[GrantRow]:
+    """List the active grants of this machine; none if its database cannot be read."""
+    from query.access.grant_store import Register
+
+    if has_grants(console):
+        with suppress(MeshError), closing(Register(console.home.grants_db)) as register:
+            return register.active(read_clock())
+    return []
 
 
 def find_here(console: Console, grants: Register, name: str) -> GrantId:

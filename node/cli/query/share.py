@@ -7,14 +7,14 @@ from __future__ import annotations
 import argparse
 import shlex
 from collections.abc import Mapping
-from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Usage
-from mesh.base.names import GrantId, base32, unbase32
+from mesh.base.names import base32
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing, fields, refuse_list_options
+from node.cli.query.access_revoke import ProjectLinks
 from node.cli.table import Column, local_time, machine, print_table
 from node.hooks.gate.work_tree import working_folder
 
@@ -159,24 +159,37 @@ def _unshare(arguments: argparse.Namespace, console: Console) -> int:
     try:
         found: Any = call(console.home, "unshare", {"project": arguments.subject, "person": arguments.person})
     except MeshError as error:
-        if error.kind == Usage.kind and arguments.person is None:
-            with suppress(MeshError):
-                end = f"hivemesh share remove {_active_grant(console, arguments.subject)} --outsider"
-                error.hint = f"an outsider's token of that name is still active; to end it: {end}"
+        if error.kind != Usage.kind:
+            raise
+        links = ProjectLinks(console, arguments.subject)
+        if _offer_end(console, links, arguments.person):
+            return 0
+        if arguments.person is not None:
+            raise
+        if links.active:
+            raise Usage(f"nothing was ended: only outsiders have {links.project}", hint=links.hint()) from None
+        if tokens := [base32(name.grant) for name in links.named if name.is_active]:
+            raise Usage(
+                "an outsider's token of that name is still active",
+                hint=f"to end it: hivemesh share remove {tokens[0]} --outsider",
+            ) from None
         raise
     pending = _machines(found, "pending")
     console.show(found, _print_unshared, pending, arguments)
     if pending:
         console.warn(f"warning: not confirmed by {pending}; the share ends there at the next sync")
+    links = ProjectLinks(console, arguments.subject)
+    if links.active and not _offer_end(console, links, arguments.person):
+        console.warn(links.hint())
     return 0
 
 
-def _active_grant(console: Console, name: str) -> str:
-    from query.access.grants import GrantName, find_grant
-
-    tokens: Any = call(console.home, "access.list")
-    active = (one for one in tokens if one.get("state") == "active")
-    return base32(find_grant(name, (GrantName(GrantId(unbase32(one["grant"])), one["label"], True) for one in active)))
+def _offer_end(console: Console, links: ProjectLinks, person: str | None) -> bool:
+    """Name the outsiders' links that stay; returns whether a person then chose to end them."""
+    if not links.active:
+        return False
+    links.warn()
+    return person is None and console.may_ask() and console.is_typed() and links.offer_end()
 
 
 def _print_unshared(console: Console, found: Any, pending: str, arguments: argparse.Namespace) -> None:
@@ -193,6 +206,9 @@ def _print_unshared(console: Console, found: Any, pending: str, arguments: argpa
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.query.link_checks import warn_deleted
+
+    warn_deleted(console)
     SHARES.show(console, arguments, lambda: (call(console.home, "share.list"), ()), _print_shares)
     if not console.as_json:
         _print_outsiders(console)

@@ -6,6 +6,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.machines.access.audit_anchor import AuditAnchor
+from node.machines.access.deleted_files import DeletedFiles
 from node.machines.access.handlers import AccessHandlers
 from node.machines.access.index_updates import IndexUpdates
 from node.machines.access.publishing.feature import INDEX_SOURCE
@@ -18,7 +19,9 @@ def _open(node: Node, nursery: Supervisor) -> AccessHandlers:
         node.replica, mesh.grants, node.sealer, node.home, mesh.issuer.open, lambda: node.load(INDEX_SOURCE)
     )
     node.on_resume.append(handlers.apply)
-    node.warnings += [handlers.warnings, indexes.warnings]
+    deleted = DeletedFiles(node.home.index_dir, mesh.grants)
+    node.wrap("status", deleted.look_before)
+    node.warnings += [handlers.warnings, indexes.warnings, deleted.warnings]
     for run in (AuditAnchor(node.replica, mesh.grants, node.sealer).run, handlers.run, indexes.run):
         nursery.keep_running(ACCESS.name, run)
     return handlers

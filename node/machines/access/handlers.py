@@ -273,14 +273,8 @@ class AccessHandlers:
         """Name the projects with active grants and no index, as after a restore on a new machine."""
         if (home := self.home) is None:
             return []
-        now_ms = self.register.believed_ms(read_clock())
-        projects = sorted(
-            {
-                row.project
-                for row in self.register.list()
-                if row.state(now_ms) == "active" and not (home.index_dir / f"{row.project}.db").exists()
-            }
-        )
+        active = {row.project for row in self.register.active(read_clock())}
+        projects = sorted(name for name in active if not (home.index_dir / f"{name}.db").exists())
         why = "has active grants and no index, so questions get status 404"
         return [
             f"{name} {why}; to make it: hivemesh share index build PATH --project {name}"

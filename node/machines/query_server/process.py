@@ -108,6 +108,7 @@ class ServerProcess:
                     nursery.start_soon(self._run_restarting, options)
                 while await self._wanted() == (options, files):
                     await (self._reloaded.wait(CERTIFICATE_POLL_S) if files else self._reloaded.wait())
+                self._tried = []  # The same options can be back before the server has stopped.
                 nursery.cancel_scope.cancel()
 
     async def _wanted(self) -> tuple[list[str], dict[str, str]]:

@@ -110,8 +110,8 @@ class ShareHandlers:
             if share.target[0] == f"project:{project}" and (person is None or _is_with(share, person))
         ]
         if not found:
-            whom = "anybody" if person is None else repr(person[:63])
-            raise Usage(f"{project} is not shared with {whom}", hint="list your shares: hivemesh share list")
+            cause = "is not shared with anybody" if person is None else f"has no share for {person[:63]!r}"
+            raise Usage(f"{project} {cause}", hint="list your shares: hivemesh share list")
         if person is not None and len(people := {f"{share.name}~{base32(share.person)}" for share in found}) > 1:
             raise Usage(
                 f"{len(people)} people have the name {person[:63]}", hint=f"choose one: {', '.join(sorted(people))}"

@@ -8,7 +8,7 @@ from tests.manual.scenes import export, found, scene
 
 @scene("guides/outsiders.md", needs=("curl",))
 def outsiders(read: Reader) -> None:
-    read.run("share add", keys=[(r"HOST:PORT\] $", "mini.example.org" + ENTER)])
-    printed = read.run("share rotate")
-    export(read, "tower", TOKEN=found(r"hmq_\S+", printed), PIN=found(r"sha256//\S+", printed))
+    link = read.run("share add", keys=[(r"HOST:PORT\] $", "mini.example.org" + ENTER)])
+    printed = read.run("--parent")
+    export(read, "tower", TOKEN=found(r"hmq_\S+", link), PIN=found(r"sha256//\S+", printed))
     read.run("/v1/grant", code=22)

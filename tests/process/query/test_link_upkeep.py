@@ -1,0 +1,139 @@
+"""The owner knows what a link serves: after a deletion, on another branch, and when a share ends."""
+
+from __future__ import annotations
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pytest
+
+from node.cli.query.link_checks import answers
+from query.server.address import read_address
+from tests.fakes.ports import free_port
+from tests.process.nodes import Node, git, open_network, until
+from tests.process.windows import Window, Windows, open_windows
+
+ADD = ("share", "add", "--outsider", "kettle")
+END = ("share", "remove", "--outsider", "kettle")
+
+
+@pytest.fixture
+def windows() -> Iterator[Windows]:
+    with open_windows() as opened:
+        yield opened
+
+
+@pytest.fixture
+def mini(tmp_path: Path) -> Iterator[Node]:
+    with open_network(tmp_path) as network:
+        node = network.node("mini").up()
+        index_kettle(node)
+        yield node
+
+
+def index_kettle(node: Node) -> None:
+    top = node.user / "kettle"
+    top.mkdir()
+    (top / "guide.md").write_text("# Boiling\n\nTo boil water, press.\n")
+    (top / "margin.md").write_text("# Margin\n\nOur margin is ninety percent.\n")
+    for words in (("init", "-qb", "main"), ("add", "-A"), ("commit", "-qm", "guide")):
+        git(node, top, *words)
+    node.run("share", "index", "build", cwd=top)
+
+
+def typed(windows: Windows, node: Node, *words: str, answer: tuple[str, str] | None = None, code: int = 0) -> Window:
+    window = windows.open(node.words(*words), node.environ, typed=True)
+    if answer:
+        window.wait(answer[0])
+        window.send(f"{answer[1]}\r".encode())
+    window.wait(f"exit={code}")
+    return window
+
+
+def warnings(node: Node) -> str:
+    return "\n".join(node.ask("self", "status")["warnings"])
+
+
+def serves_margin(node: Node) -> bool:
+    return b"ninety percent" in (node.home / "index/kettle.db").read_bytes()
+
+
+def active(node: Node) -> set[str]:
+    return {row["label"] for row in node.ask("share", "list", "--outsider") if row["state"] == "active"}
+
+
+def test_a_deleted_file_is_named_and_goes_only_after_a_typed_yes(mini: Node, windows: Windows):
+    top = mini.user / "kettle"
+    mini.ask("config", "set", "query.serve", f"127.0.0.1:{free_port()}")
+    said = mini.run(*ADD, "--label", "acme").err
+    assert f"commit {git(mini, top, 'rev-parse', 'HEAD')[:12]}, indexed " in said
+    assert "has changed" not in said
+    git(mini, top, "rm", "margin.md")
+    git(mini, top, "commit", "-qm", "tidy")
+
+    until("status warns", lambda: "serve 1 file that has since been deleted" in warnings(mini))
+    for words in (("share", "list"), ("share", "list", "--outsider"), (*ADD, "--yes")):
+        assert "margin.md" in mini.run(*words).err
+    typed(windows, mini, *ADD, "--yes").wait("margin.md")
+    typed(windows, mini, *ADD, "--parent", "acme", answer=("from main", ""))
+    assert serves_margin(mini)
+
+    assert "rotate" not in typed(windows, mini, *ADD, answer=("from main", "y")).screen()
+    assert not serves_margin(mini)
+    until("the warning ends", lambda: "deleted" not in warnings(mini))
+
+
+@pytest.mark.parametrize("knows_branch", [True, False], ids=["new index", "index of 0.5.0"])
+def test_a_typed_build_asks_before_outsiders_get_another_branch(mini: Node, windows: Windows, knows_branch: bool):
+    top = mini.user / "kettle"
+    build = ("share", "index", "build", str(top))
+    mini.run(*ADD)
+    if not knows_branch:
+        (mini.home / "index-private/kettle.branch").unlink()
+    git(mini, top, "checkout", "-qb", "private")
+    git(mini, top, "rm", "margin.md")
+    git(mini, top, "commit", "-qm", "tidy")
+    typed(windows, mini, *build, answer=("Index private?", "n"), code=5)
+    assert serves_margin(mini)
+    assert "will read private, not" in mini.run(*build).err
+    assert not serves_margin(mini)
+    typed(windows, mini, *build).wait("outsiders read this index")
+
+
+def test_links_end_by_project_only_after_a_yes_and_a_label_wins(mini: Node, windows: Windows):
+    mini.run("share", "add", "--outsider", "other", "--label", "kept")
+    for label in ("acme", "bolt"):
+        mini.run(*ADD, "--label", label)
+    for words in (("share", "remove", "kettle", "--yes"), END):
+        said = mini.run(*words, code=2).err
+        assert "acme" in said
+        assert "not shared" not in said
+    assert "not shared" not in mini.run("share", "remove", "acme", code=2).err
+    typed(windows, mini, *END, answer=("End 2 links", ""), code=5)
+    typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", ""), code=2)
+    assert active(mini) == {"acme", "bolt", "kept"}
+    typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", "y"))
+    assert active(mini) == {"kept"}
+
+    for label in ("kettle", "cork"):
+        mini.run(*ADD, "--label", label)
+    for _ in range(2):
+        assert "cork" in mini.run(*END, "--yes").err
+    assert active(mini) == {"cork", "kept"}
+    mini.end()
+    ended = mini.ask("share", "remove", "--outsider", "other", "--yes")
+    assert [row["label"] for row in ended["revoked"]] == ["kept"]
+    assert active(mini) == {"cork"}
+
+
+def test_a_script_gets_its_token_and_a_warning_if_the_server_does_not_answer(mini: Node):
+    mini.ask("config", "set", "query.serve", f"127.0.0.1:{free_port()}")
+    address = read_address(mini.home)
+    until("the server answers", lambda: answers(address))
+    assert not answers(address._replace(fingerprint="0" * 64))
+    assert mini.ask("share", "audit") == []
+    for key, value in (("query.host", f"localhost:{free_port()}"), ("query.serve", "off")):
+        mini.ask("config", "set", key, value)
+        ran = mini.run(*ADD)
+        assert ran.out.startswith("hmq_")
+        assert "does not answer" in ran.err
