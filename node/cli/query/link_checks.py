@@ -17,10 +17,11 @@ from mesh.discovery.interfaces import read_addresses
 from node.base.config.settings import load_settings
 from node.cli.console import Console, age, shown
 from node.cli.query.index import build_command
-from node.cli.query.local_grants import active_here
+from node.cli.query.local_grants import active_here, publication_of
 from node.machines.query_server.dead_links import lost_address
 from query.indexing.drift import deleted_files, deleted_warning
 from query.indexing.head import check_stale, read_meta
+from query.indexing.project_files import ProjectFiles, read_json
 from query.search.index import IndexMeta, index_path
 from query.server.address import PublicAddress, is_served, read_address
 
@@ -47,6 +48,13 @@ def note_index(console: Console, project: str) -> None:
         elif not console.as_json:
             console.note(serves)
         name_deleted(console, deleted_files(console.home.index_dir, project))
+        files = ProjectFiles(console.home.index_dir, project)
+        host = publication_of(console, project)
+        if host and host.state == "published" and read_json(files.on_host) != [host.node.hex(), files.index_state()]:
+            console.warn(
+                f"warning: {shown(host.name)} may still serve an older index; before you send the link, "
+                f"see: hivemesh share index status {project}"
+            )
 
 
 def warn_deleted(console: Console) -> None:
