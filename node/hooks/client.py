@@ -107,6 +107,16 @@ class NodeClient:
             connection.close()
         return parse_object_untrusted(received) if received.strip() else None
 
+    def is_awake(self, wait_s: float) -> bool:
+        """Check that a node reads reports, by an empty one, after which it closes the connection."""
+        connection = self._send({}, waits=False)
+        if connection is None:
+            return False
+        try:
+            return self.parents.wait(wait_s, connection.fileno()) and bool(select.select([connection], [], [], 0)[0])
+        finally:
+            connection.close()
+
     def _send(self, report: Mapping[str, Any], *, waits: bool) -> _socket.socket | None:
         connection = _socket.socket(_socket.AF_UNIX, _socket.SOCK_STREAM)
         try:

@@ -13,6 +13,7 @@ from node.hooks.protocol import COUNT
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
+    from collections.abc import Sequence
     from typing import Any
 
     from node.hooks.client import NodeClient
@@ -79,6 +80,11 @@ def count_by_node(node: NodeClient, gate_dir: str, report: Json, lines: list[Jso
         is_unchanged = not report["subagent"] and size >= 0 and last.get("size") == size
         is_current = is_unchanged and time.time_ns() // 1_000_000 < stored["until_ms"]
         reached, counted = stored_standing(stored, agent, session, project, lines), last["lines"] if is_current else ()
+    return with_uncounted(reached, texts, counted)
+
+
+def with_uncounted(reached: list[Json], texts: list[str], counted: Sequence[str]) -> list[Json]:
+    """Add to a session's reached limits those of its lines that were not counted."""
     return [*reached, *(uncounted(text, "the session has gone on") for text in texts if text not in counted)]
 
 

@@ -21,6 +21,7 @@ from node.hooks.last_event import note_heard
 from node.hooks.marks import is_marked
 from node.hooks.protocol import (
     AFTER_CALL,
+    ASK_AGAIN,
     BY_OWN_RULES,
     CONSULT,
     DIALOG_WAIT,
@@ -36,7 +37,9 @@ from node.hooks.protocol import (
     TRIAL_COMMAND,
     TRIGGERED,
     TRIGGERS_FILE,
+    UNCOUNTED,
     USER_PROMPT,
+    WAS_UNCOUNTED,
     hooks_address,
 )
 from node.hooks.report import parse_object_untrusted, recognise_agent, report_fields, text_of
@@ -63,6 +66,8 @@ CONSULT_S = 4.0
 """Seconds that the node has when a hook consults it; then the call goes on with the gate's own verdict."""
 RECONNECT_S = 2.0
 """Seconds between the attempts of an idle session's hook to reach a node that is down."""
+REPORTS_MAX = 100
+"""Times that one prompt is reported to a node which then goes away; after them it is left to the agent's dialog."""
 _FOREVER = float("inf")
 _STOPS = {SESSION_START: "stop", USER_PROMPT: "stop", PRE_TOOL_USE: "deny"}
 """Act that keeps a session from going on, by event."""
@@ -72,7 +77,8 @@ _IN_INBOX = (
     "Tell your user, and repeat exactly this call after their yes."
 )
 _NO_NODE = (
-    "A person must allow this call first, and HiveMesh's node does not answer. Tell your user to run `hivemesh up -d`."
+    "A person must allow this call first, and HiveMesh's node does not answer. "
+    "Tell your user to run `hivemesh up -d`; the call then waits in `hivemesh inbox`."
 )
 _TOO_LARGE = "A person must allow this call first, and it is too large to show. Split it into smaller calls."
 
@@ -152,6 +158,11 @@ class Hook:
     _context = ""
     """From the node, for the model's next request."""
     _is_task = False
+    _is_uncounted = False
+    """A limit had no count at the last decision."""
+    _was_uncounted = False
+    _unsaved = ""
+    """Why a prompt is about work without a copy."""
     _call: Call | None = None
     _settled: tuple[str, str, object] | None = None
     """The reply that holds even if saving what the call discards fails."""
@@ -379,6 +390,7 @@ class Hook:
         self._compiled = read_compiled(gate_dir)
         if self._compiled is None and _never_had_rules(self._home):
             self._compiled = compile_rules((), protected=[self._home.data_dir])
+        self._is_uncounted = False
         decision = check_call(
             gate_dir,
             self._compiled,
@@ -396,6 +408,8 @@ class Hook:
         report["decision"] = {
             name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()
         }
+        if self._is_uncounted and decision["verdict"] == "ask":
+            report["decision"][UNCOUNTED] = self._was_uncounted = True
         return text_of(decision, "verdict"), text_of(decision, "reason")
 
     def _take_call(self, call: Call) -> None:
@@ -409,7 +423,9 @@ class Hook:
         from node.hooks.count_before_limit import count_by_node
 
         self._watchdog.stop()
-        return count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
+        reached = count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
+        self._is_uncounted = any("scope" not in limit for limit in reached)
+        return reached
 
     def _setting(self, name: str, default: object) -> Any:
         """Return a setting for the hook from the file of the rules, after a decision."""
@@ -449,6 +465,7 @@ class Hook:
             if found["verdict"] in ("ask", "deny") and decision["verdict"] != "deny":
                 decision.update(found, confidence=1.0)
                 decision.pop(BY_OWN_RULES, None)
+                decision.pop(UNCOUNTED, None)
         return decision["verdict"], decision["reason"]
 
     def _add_lessons(self) -> None:
@@ -525,6 +542,10 @@ class Hook:
                 self._settled = None
             if verdict != "deny":
                 self._add_lessons()
+            if self._was_uncounted and not self._dry:
+                from node.hooks.unsaved import write_note
+
+                write_note(self._home.gate_dir, UNCOUNTED, self._report, reason)  # For the hook of the prompt.
             self._tell()
             self._reply(verdict, reason)
         if not self._report["complete"]:
@@ -532,6 +553,10 @@ class Hook:
             self._reply("deny", f"{reason} {_TOO_LARGE}")
         reply = self._ask(GATE_S, GATE_S)
         self._spool()
+        if not reply and not self._dry:
+            from node.hooks.kept_requests import keep_request
+
+            keep_request(self._home.gate_dir, self._report)
         if reply.get("verdict") == "allow":
             self._save(allowed := ("allow", "HiveMesh: a person allowed this call once.", None))
             self._reply(*allowed)
@@ -566,37 +591,70 @@ class Hook:
             }
         decision.update(asking, confidence=1.0)
         decision.pop(BY_OWN_RULES, None)
+        decision.pop(UNCOUNTED, None)
         return decision["verdict"], decision["reason"]
 
-    def _at_prompt(self) -> None:
+    def _judge_prompt(self) -> None:
+        """Decide about the call of a prompt, and reply if that needs no person."""
         verdict, reason = self._decide()
-        unsaved = ""
-        if verdict != "deny" and self._discarding_call():
+        gate_dir = self._home.gate_dir
+        if verdict != "deny" and (self._discarding_call() or os.path.lexists(f"{gate_dir}/{UNCOUNTED}")):
             from node.hooks.unsaved import asked_about
 
-            if unsaved := asked_about(self._home.gate_dir, self._report):  # No accepted line may answer that question.
-                verdict, reason = self._ask_about(unsaved)
+            self._was_uncounted |= bool(asked_about(gate_dir, self._report, UNCOUNTED))
+            self._unsaved = self._unsaved or asked_about(gate_dir, self._report)
+            if self._unsaved:  # No accepted line may answer that question.
+                verdict, reason = self._ask_about(self._unsaved)
         # A prompt about a claim is for a person, never for evidence or a model.
         if self._report["decision"].get("consult"):
             verdict, reason = self._with_node()
+        if self._was_uncounted:
+            self._report["decision"][WAS_UNCOUNTED] = True
         # If an agent had the allow before the call and still asks, its own settings or a question demand a person.
-        if verdict == "deny" or (verdict == "allow" and not self._part.can(PRE_TOOL_USE, "allow")):
+        may_allow = not self._part.can(PRE_TOOL_USE, "allow") and not self._was_uncounted
+        if verdict == "deny" or (verdict == "allow" and may_allow):
             self._reply(verdict, reason)
+
+    def _at_prompt(self) -> None:
+        self._judge_prompt()
         if self._report["interactive"] is False:
             return
-        holds_dialog = self._part.answers == "before"
-        wait_s = self._setting(DIALOG_WAIT, 0) + REPLY_S if holds_dialog else _FOREVER
-        # A silent node must not hold the agent up for ever. The dialog of a background sub-agent appears only after the
-        # hook.
-        beside_dialog = self._report["interactive"] and not (
-            self._report["subagent"] and self._part.holds_subagent_dialog
-        )
-        reply = self._ask(wait_s if beside_dialog or holds_dialog else REPLY_S, max(wait_s, GATE_S))
+        # A node that wakes up must get a decision with a count.
+        reply = {} if self._is_uncounted and self._open_dialog() else self._ask_at_prompt()
+        for _ in range(REPORTS_MAX):
+            if reply or not self._wait_for_node():
+                break
+            self._judge_prompt()
+            reply = self._ask_at_prompt()
         if reply.get("verdict") == "deny" or self._report["complete"]:
             answer = text_of(reply, "verdict"), text_of(reply, "text"), reply.get("tool_input")
-            if answer[0] == "allow" and not unsaved:
+            if answer[0] == "allow" and not self._unsaved:
                 self._save(answer)  # The files may have changed while the prompt waited.
             self._reply(*answer, text_of(reply, "mode"), reply.get("lasting"))
+
+    def _may_hide_dialog(self) -> bool:
+        """Tell that the prompt may be a background sub-agent's, whose dialog appears only after the hook."""
+        return bool(self._report["subagent"]) and self._part.holds_subagent_dialog
+
+    def _ask_at_prompt(self) -> dict[str, Any]:
+        """Wait for the answer to a prompt; empty if the node is away."""
+        holds_dialog = self._part.answers == "before"
+        wait_s = self._setting(DIALOG_WAIT, 0) + REPLY_S if holds_dialog else _FOREVER
+        # A silent node must not hold the agent up for ever.
+        beside_dialog = self._report["interactive"] and not self._may_hide_dialog()
+        reply = self._ask(wait_s if beside_dialog or holds_dialog else REPLY_S, max(wait_s, GATE_S))
+        return {} if reply.get("verdict") == ASK_AGAIN else reply
+
+    def _open_dialog(self) -> str | None:
+        return self._part.open_dialog(self._report)
+
+    def _wait_for_node(self) -> bool:
+        if self._part.answers != "beside" or self._report["session"] == PROBE_SESSION:
+            return False
+        from node.hooks.reconnect import wait_for_node
+
+        expects_answer = self._setting(DIALOG_WAIT, 0) and (self._node.reached or self._was_uncounted)
+        return wait_for_node(self._node, self._open_dialog, may_hold=self._may_hide_dialog() and bool(expects_answer))
 
     def _at_stop(self) -> None:
         if not self._part.can(STOP, "continue"):

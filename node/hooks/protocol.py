@@ -29,6 +29,14 @@ BY_OWN_RULES = "by_own_rules"
 """Field of a decision to ask. It is there, and true, if the user's own ``ask`` rules are the only cause. A stage that
 adds a cause removes it, because a phone behind a relay may allow such calls.
 """
+UNCOUNTED = "uncounted"
+"""Field of a decision to ask, if a limit had no count. The node may then judge the call anew, so a stage whose cause
+the node would not find removes it.
+"""
+WAS_UNCOUNTED = "was_uncounted"
+"""Field of a decision about a call that was held for want of a count. Only a person may allow that call."""
+ASK_AGAIN = "again"
+"""Verdict with which a stopping node leaves a prompt to the next one."""
 TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told."""
 OPEN_CALLS = "open"

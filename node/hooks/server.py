@@ -106,6 +106,10 @@ class Hooks:
         self._contributors.setdefault(name, Ranked()).add(responder, rank)
         self._responders[name] = reduce(lambda first, second: partial(_join, first, second), self._contributors[name])
 
+    async def reply_to(self, event: HookEvent) -> HookReply:
+        """Ask an event's responder in place of a hook."""
+        return await self._responders[event.name](event)
+
     async def serve(
         self, stream: trio.SocketStream, confine: Callable[[Report], Report | None] = lambda report: report
     ) -> None:

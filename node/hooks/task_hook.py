@@ -57,6 +57,7 @@ class TaskHook(Hook):
         self._watchdog.stop()
         reached = count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
         self._is_at_limit = any("scope" in one for one in reached)
+        self._is_uncounted = any("scope" not in limit for limit in reached)
         return reached
 
     def _tell(self) -> None:
@@ -146,6 +147,9 @@ class TaskHook(Hook):
             self._reply("deny", text)
         if verdict != "none":
             self._tell()
+        if verdict in ("none", "allow") and self._was_uncounted:
+            verdict = "ask"
+            reason = ""  # An ordinary prompt, since only the count was missing.
         if verdict in ("none", "allow") and not self._report["tool"].endswith("__read_inbox"):
             self._context = self._mail()
             self._add_lessons()
@@ -166,19 +170,28 @@ class TaskHook(Hook):
             return
         if answer["behavior"] == "allow":
             self._reply("allow", "HiveMesh: a person allowed this call.")
-        self._reply("deny", f"{reason} The answer is no: {answer['message']}")
+        self._reply("deny", f"{reason} The answer is no: {answer['message']}".lstrip())
+
+    def _has_new_count(self, counted_ms: int) -> bool:
+        """Tell that the limit which holds the call was raised or removed, or has got the count that it lacked."""
+        stored = read_object(f"{self._home.gate_dir}/{LIMITS}") or {}
+        if self._is_at_limit:
+            return stored.get("reached") == []
+        return bool(counted_ms <= self._report["at_ms"] < stored.get("at_ms", 0))
 
     def _ask_person(self, command: list[str], question: str) -> dict[str, str] | None:
-        """Wait for the answer to a call; None if the limit that held it was raised or removed meanwhile."""
+        """Wait for the answer to a call; None if the limit that held it has a new count."""
         import subprocess
 
+        awaits_count = self._is_at_limit or self._is_uncounted
+        counted_ms = (read_object(f"{self._home.gate_dir}/{LIMITS}") or {}).get("at_ms", 0)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as asking:
             assert asking.stdin is not None
             assert asking.stdout is not None
             with asking.stdin:
                 asking.stdin.write(question.encode())
-            while self._is_at_limit and not select.select([asking.stdout], [], [], PAUSE_LOOK_S)[0]:
-                if (read_object(f"{self._home.gate_dir}/{LIMITS}") or {}).get("reached") == []:
+            while awaits_count and not select.select([asking.stdout], [], [], PAUSE_LOOK_S)[0]:
+                if self._has_new_count(counted_ms):
                     asking.kill()
                     asking.wait()
                     folder = self._setting("reports", "")

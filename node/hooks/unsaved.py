@@ -46,11 +46,11 @@ def read_note(gate_dir: str, kind: str, name: str) -> dict[str, Any]:
     return read_object(f"{gate_dir}/{kind}/{name}") or {}
 
 
-def asked_about(gate_dir: str, report: Mapping[str, Any]) -> str:
-    """Return, once, why the hook has asked about a call whose work it could not save; empty if it has not."""
-    names = [name for name in note_names(gate_dir, ASKED) if name.endswith(_ending(report))]
-    fields = read_note(gate_dir, ASKED, names[-1]) if names else {}
-    drop_notes(gate_dir, ASKED, names)
+def asked_about(gate_dir: str, report: Mapping[str, Any], kind: str = ASKED) -> str:
+    """Return, once, the note on why the hook has asked about a call; empty if there is none."""
+    names = [name for name in note_names(gate_dir, kind) if name.endswith(_ending(report))]
+    fields = read_note(gate_dir, kind, names[-1]) if names else {}
+    drop_notes(gate_dir, kind, names)
     return text_of(fields, "text")
 
 

@@ -47,6 +47,7 @@ def _open_without_hooks(node: Node, nursery: Supervisor) -> None:
     items, watcher, delivery = node.get(INBOX).items, node.get(WATCHER), node.get(DELIVERY)
     items.before_yes = BackgroundSnapshots(node.home.undo_dir, nursery).renew_now
     node.get(INBOX).sessions.use_repeats(RepeatRequests(node.get(SAY).delivery))
+    nursery.start_soon(node.get(INBOX).sessions.reopen, node.ready)
     served = ServedPrompts(items, watcher, node.live.current.agent_folders, node.home.gate_dir)
     watcher.extensions.append(served.with_prompt)
     nursery.keep_running("the inbox", served.run)

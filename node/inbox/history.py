@@ -24,7 +24,8 @@ ENDINGS = {
     "gate_answered": "the gate answered it",
     "on_screen": "its dialog is a new item now (see hivemesh inbox)",
     "withdrawn": "it was withdrawn",
-    "node_stopped": "the node of its machine stopped",
+    "displaced": "it made room for a newer request",
+    "node_stopped": "the node of its machine stopped; if it still waits, it is a new item (see hivemesh inbox)",
 }
 """Reasons for which an item ends without an answer from the inbox, each with its words for a late answer."""
 

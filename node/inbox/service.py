@@ -25,6 +25,7 @@ from node.inbox.items.open_items import OpenItems
 from node.inbox.items.upkeep import Upkeep
 from node.inbox.remote import run_serving
 from node.inbox.sources.questions import NodeQuestions
+from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.sessions import SessionInbox
 from node.inbox.sources.unsaved import UnsavedWork
 from node.sessions.watcher import Watcher
@@ -80,7 +81,8 @@ async def open_inbox(
         answer_from=live.task_answerers,
     )
     items = OpenItems(watcher, journal, live.current.agent_folders, read_clock)
-    sessions = SessionInbox(items, replica, watcher, journal, live, lambda: live.current.dialog_wait_s)
+    recovery = Recovery(home.gate_dir, hooks.reply_to)
+    sessions = SessionInbox(items, replica, watcher, journal, live, lambda: live.current.dialog_wait_s, recovery)
     questions = NodeQuestions(items, replica, live)
     core.add_source(sessions)
     core.add_source(questions)

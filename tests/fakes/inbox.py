@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any
@@ -10,9 +11,15 @@ from mesh.base.clock import Now
 from mesh.base.ports import Directory, Member
 from node.base.journal.journal import Journal
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.hooks.event import HookEvent, HookReply
 from node.inbox.items.open_items import OpenItems
 from node.inbox.sources.questions import NodeQuestions
+from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.sessions import SessionInbox
+
+
+async def _no_reply(event: HookEvent) -> HookReply:
+    return HookReply()
 
 
 class OwnSources:
@@ -23,7 +30,7 @@ class OwnSources:
     ) -> None:
         items = OpenItems(rest, journal, {"claude": claude_dirs}, clock)
         self.item = items.item
-        self.sessions = SessionInbox(items, directory, rest, journal, rest, lambda: 2)
+        self.sessions = SessionInbox(items, directory, rest, journal, rest, lambda: 2, Recovery(os.devnull, _no_reply))
         self.questions = NodeQuestions(items, directory, rest)
 
     def waiting(self) -> list[WaitingBody]:

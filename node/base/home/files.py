@@ -430,6 +430,7 @@ PARTS = (
             DataFile("gate/repositories/*.json", "", TOLD, "the remembered rules of that repository; its calls ask"),
             DataFile("gate/sessions/*.json", "", TOLD, "the folder in which that session began"),
             DataFile("gate/undone/*.json", "checksum", RENEW, "an undo that the lessons have not counted yet"),
+            DataFile("gate/requests/*.json", "checksum", RENEW, "a request in the inbox, until its agent repeats it"),
             DataFile("gate/unsaved/*.json", "checksum", RENEW, "the names of work that a hook could not save"),
             DataFile(
                 "gate/lost-settings-*.toml", "", TOLD, "the copy of the settings that an emptied `config.toml` had"
@@ -439,6 +440,7 @@ PARTS = (
                 for name in (
                     "last-settings.toml",
                     "unsaved-asked/*.json",
+                    "uncounted/*.json",
                     "rules.json",
                     "facts.json",
                     "git.json",

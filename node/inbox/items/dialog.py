@@ -47,6 +47,12 @@ def closes(event: HookEvent, prompt: HookEvent) -> bool:
     return event.name in (("SubagentStop",) if prompt.subagent else ("Stop", "StopFailure", "Interrupt"))
 
 
+def has_run(event: HookEvent, denied: HookEvent) -> bool:
+    """Return whether an event shows that a denied call has run after all, as when only a count was missing."""
+    is_same = (event.cwd, event.tool, event.tool_input) == (denied.cwd, denied.tool, denied.tool_input)
+    return event.name == "PostToolUse" and event.call_id != denied.call_id and is_same
+
+
 def read_status(prompt: HookEvent, folders: Mapping[str, Iterable[Path]]) -> ProcessNote | None:
     """Read the status file of the agent that shows a prompt; None if there is none."""
     part = sessions_of(prompt.agent)

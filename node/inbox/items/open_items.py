@@ -1,4 +1,4 @@
-"""The open items of this machine's sessions and questions. They are in memory only, so none outlives the node."""
+"""The open items of this machine's sessions and questions. After a restart, their sources open them again."""
 
 from __future__ import annotations
 
@@ -46,12 +46,12 @@ from node.sessions.transcripts.workspace import read_place
 from node.sessions.watcher import Watcher
 
 OPEN_MAX = 48
-"""Open items of this machine; a further prompt is left to the agent's dialog, a further call without one is denied, and
-a further question waits.
+"""Open items of this machine; the oldest call without a dialog yields to a further item. If there is none, a prompt is
+left to the agent's dialog, a call without one is denied, and a question waits.
 """
 SESSION_OPEN_MAX = 8
 """Open items of one session; further ones are treated in the same way."""
-LIFE_MS = {PASS: 30 * 60_000, PROPOSAL: 24 * 3_600_000}
+LIFE_MS = {PASS: 24 * 3_600_000, PROPOSAL: 24 * 3_600_000}
 """Time after which an unanswered item without a dialog expires, by its mode."""
 
 SessionKey = tuple[str, str]
@@ -161,6 +161,13 @@ class OpenItem:
     def mode(self) -> str:
         """The way in which an answer takes effect."""
         return self.item.request.mode
+
+    @property
+    def caution(self) -> int:
+        """Rank of the right that a yes needs: 0 for an ordinary call, 1 if only the user's own rules ask, else 2."""
+        if not self.item.request.why:
+            return 0
+        return 1 if self.item.body.by_own_rules else 2
 
     @property
     def has_hook(self) -> bool:
@@ -336,11 +343,16 @@ class OpenItems:
 
     def add(self, one: OpenItem) -> bool:
         """Open an item; returns False if there is no room."""
-        full = one.call is not None and len(self.of(one.session, one.mode)) >= SESSION_OPEN_MAX
-        if full or len(self._open) >= OPEN_MAX:
+        rivals = self.of(one.session, one.mode)
+        if one.call is None or len(rivals) < SESSION_OPEN_MAX:
+            rivals = self._open if len(self._open) >= OPEN_MAX else []
+        oldest = next((rival for rival in rivals if rival.mode == PASS), None)
+        if rivals and oldest is None:
             return False
         one.shown_ms = self.now_ms()
         self._open.append(one)
+        if oldest is not None:
+            self.expire(oldest, "displaced")
         self.locate(one)
         self.announce(one)
         return True
@@ -370,8 +382,9 @@ class OpenItems:
         one.closed.set()
         if one.on_close is not None:
             one.on_close()
-        for listener in self.on_room:
-            listener()
+        if len(self._open) < OPEN_MAX:
+            for listener in self.on_room:
+                listener()
         self.wake()
 
     def expire(self, one: OpenItem, reason: str) -> None:

@@ -23,6 +23,8 @@ from node.base.messages.inbox import (
     SessionRequest,
 )
 from node.base.supervisor import run_supervised
+from node.hooks.event import HookReply
+from node.hooks.protocol import ASK_AGAIN
 from node.inbox.items.call_text import CallText
 from node.inbox.items.item import Item, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems, SessionKey
@@ -108,6 +110,7 @@ class Upkeep:
         finally:
             self._items.on_room.clear()
             for one in self._items:
+                one.reply = HookReply(ASK_AGAIN)
                 self._items.expire(one, "node_stopped")
 
     async def _run_waking(self) -> None:

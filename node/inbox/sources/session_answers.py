@@ -61,6 +61,8 @@ class AnswerHandler:
         answered, until_ms = self._passes.pop(asked.bound, (asked, 0))
         if self.repeats is not None and until_ms:
             self.repeats.withdraw(answered)
+        if answered.reply.verdict == "allow" and asked.caution > answered.caution:
+            return None  # The person has not seen the new cause, and their phone may have no right to allow it.
         return answered.reply if self._items.now_ms() < until_ms and answered.files == asked.files else None
 
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:

@@ -7,6 +7,7 @@ import os
 from collections import deque
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass, replace
+from functools import partial
 
 import trio
 
@@ -15,10 +16,13 @@ from node.base.agents.registry import hook_of
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.base.supervisor import contained
 from node.hooks.event import HookEvent, HookReply
+from node.hooks.protocol import ASK_AGAIN, WAS_UNCOUNTED
 from node.inbox.items.call_text import USER_INPUT_TOOL, call_text_untrusted
-from node.inbox.items.dialog import call_key, closes
+from node.inbox.items.dialog import call_key, closes, has_run
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
+from node.inbox.sources.recovery import Recovery
 from node.inbox.sources.repeat_call import RepeatRequests
 from node.inbox.sources.session_answers import AnswerHandler
 from node.inbox.sources.who_may_answer import Rights
@@ -57,6 +61,12 @@ async def _no_opinion(event: HookEvent) -> Opinion:
     return Opinion()
 
 
+def _denial(event: HookEvent) -> HookReply | None:
+    """Return the reply to a call that the gate denies now that it has the count."""
+    decision = event.decision or {}
+    return HookReply("deny", str(decision.get("reason"))) if decision.get("verdict") == "deny" else None
+
+
 class SessionInbox:
     """Opens the items of this machine's sessions and applies the answers to them.
 
@@ -67,6 +77,7 @@ class SessionInbox:
         journal: Gets a row when an item opens and when it ends.
         rights: The live settings.
         dialog_wait_s: Returns the setting ``sessions.codex_wait_s``.
+        recovery: Takes requests past a restart or a sleep of the node.
 
     Attributes:
         consider: Returns the gate's opinion about a call that waits for a person; set by the gate.
@@ -80,7 +91,9 @@ class SessionInbox:
         journal: Journal,
         rights: Rights,
         dialog_wait_s: Callable[[], int],
+        recovery: Recovery,
     ) -> None:
+        self._recovery = recovery
         self._rights = rights
         self._dialog_wait_s = dialog_wait_s
         self._call_ids: dict[int, str] = {}
@@ -108,7 +121,8 @@ class SessionInbox:
         self._sent_files.append((session, path, os.path.realpath(path)))
 
     def _reads_sent_file(self, event: HookEvent) -> bool:
-        if event.tool != "Read" or (event.decision or {}).get("verdict") == "ask":
+        decision = event.decision or {}
+        if event.tool != "Read" or decision.get("verdict") == "ask" or decision.get(WAS_UNCOUNTED):
             return False
         for session, path, real_path in self._sent_files:
             if (session, path) == (event.session, event.tool_input.get("file_path")):
@@ -133,6 +147,8 @@ class SessionInbox:
                 self._items.expire(one, "session_ended")
             elif one.mode != PASS and one.call is not None and closes(event, one.call):
                 self._items.expire(one, "dialog_closed")
+            elif one.mode == PASS and one.call is not None and has_run(event, one.call):
+                self._items.expire(one, "withdrawn")
 
     def _note_question(self, event: HookEvent) -> None:
         asked, key = self._items.asked, (event.agent, event.session)
@@ -155,6 +171,9 @@ class SessionInbox:
         """
         if event.interactive is False:
             return HookReply()
+        counted = await self._recovery.counted(event)
+        if not _denial(counted):  # Its hook may have left, so the dialog stands, and needs an item with a warning.
+            event = counted
         if self._reads_sent_file(event):
             return self._answered_by_gate(event, HookReply("allow"))
         wait_s: float = self._dialog_wait_s() if self._rights.session_answerers() else 0
@@ -255,22 +274,40 @@ class SessionInbox:
         """
         if not event.complete:
             return HookReply("deny", "The call is too large to be shown to a person.")
-        one = await self._items.read(event, PASS, self._items.now_ms() + LIFE_MS[PASS])
-        if reply := await self._answers.use_pass(one):
+        event = await self._recovery.counted(event)
+        if denial := _denial(event):
+            self._recovery.drop(event)
+            return denial
+        asked = await self._items.read(event, PASS, event.at_ms + LIFE_MS[PASS])
+        if reply := await self._answers.use_pass(asked):
             return reply
-        one.advise((await self.consider(event)).advice)
-        for other in self._items.of(one.session, PASS):
-            if (other.bound, other.files) == (one.bound, one.files):
-                one = other
-            elif other.bound == one.bound:
-                self._items.expire(other, "changed")
-        if one not in self._items and not self._items.add(one):
-            return HookReply("deny", "Too many calls wait for a person already.")
+        asked.advise((await self.consider(event)).advice)
+        for other in self._items.of(asked.session, PASS):
+            if (other.bound, other.files, other.caution) == (asked.bound, asked.files, asked.caution):
+                asked = other
+            elif other.bound == asked.bound:
+                self._items.expire(other, "changed" if other.files != asked.files else "withdrawn")
+        if asked not in self._items:
+            if not self._items.add(asked):
+                return HookReply("deny", "Too many calls wait for a person already.")
+            self._recovery.keep(event)
+            asked.on_close = partial(self._drop_kept, asked, event)
         return HookReply(
             "deny",
-            f"It waits in the inbox as {one.short_id}. After a person has allowed it, exactly the same call passes "
+            f"It waits in the inbox as {asked.short_id}. After a person has allowed it, exactly the same call passes "
             "once.",
         )
+
+    def _drop_kept(self, closed: OpenItem, event: HookEvent) -> None:
+        if closed.reply.verdict != ASK_AGAIN:
+            self._recovery.drop(event)
+
+    async def reopen(self, ready: trio.Event) -> None:
+        """Once the node is ready, open the requests without a dialog that were made before its start."""
+        await ready.wait()
+        for event in await trio.to_thread.run_sync(self._recovery.kept, self._items.now_ms(), LIFE_MS[PASS]):
+            with contained("the inbox"):
+                await self.ask_without_dialog(event)
 
     async def answer(self, answer: AnswerBody, answerer: Member) -> Answered | None:
         """Check and apply an answer; see :meth:`node.inbox.sources.session_answers.AnswerHandler.answer`."""

@@ -28,7 +28,7 @@ from node.base.messages.inbox import ItemAdvice
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.call import input_for, tool_name
 from node.hooks.gate.learned import line_keys
-from node.hooks.protocol import PERMISSION_REQUEST
+from node.hooks.protocol import PERMISSION_REQUEST, WAS_UNCOUNTED
 from node.hooks.report import text_of
 from node.inbox.items.call_text import ASKING_TOOL, PLAN_TOOL
 from node.inbox.sources.sessions import Opinion
@@ -165,7 +165,7 @@ class Gate:
         asks = claimed.get("verdict") == "ask"
         # If Claude Code asks in spite of an allow line, its own settings demand a person.
         free = event.name == PERMISSION_REQUEST and event.complete and claimed.get("verdict") == "none"
-        free = free and not event.tool_input.get("dangerouslyDisableSandbox")
+        free = free and not event.tool_input.get("dangerouslyDisableSandbox") and not claimed.get(WAS_UNCOUNTED)
         found = Evidence(
             Prompt(event.agent, event.session, one.project, event.cwd, event.tool, "", event.tool_input), Advice()
         )

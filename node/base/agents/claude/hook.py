@@ -70,6 +70,11 @@ class _Hook(HookPart):
             return True
         return False if entrypoint.startswith("sdk-") else None
 
+    def open_dialog(self, report: Json) -> str | None:
+        from node.base.agents.claude.open_dialog import open_dialog
+
+        return open_dialog(report["transcript"], report["session"])
+
     def show_prompt(self, prompt: str) -> Json:
         if not prompt.startswith("<task-notification>"):
             return {}

@@ -28,6 +28,7 @@ class _Hook(TranslatingHook):
         "PermissionRequest": ("deny", "allow"),
     }
     answers = "beside"
+    ends_hook_with_dialog = True
     shares_process = True
     mcp_separator = "_"
     tools = {

@@ -51,6 +51,8 @@ class HookPart:
     """The hook for ``PermissionRequest`` waits beside the agent's open dialog, or before the dialog appears."""
     holds_subagent_dialog = False
     """Despite ``beside``, the dialog of a sub-agent may appear only after the hook."""
+    ends_hook_with_dialog = False
+    """The hook that waits beside a dialog is ended when that closes."""
     takes_context_before_call = False
     """A reply before a call can carry a context. If not, the hook keeps that text for its reply after the call."""
     attaches_files = True
@@ -93,6 +95,10 @@ class HookPart:
         """Tell from the hook's input or environment if a person sits in front of the session; None if unknown."""
         stated = fields.get("interactive")
         return stated if isinstance(stated, bool) else None
+
+    def open_dialog(self, report: Json) -> str | None:
+        """Return a text that lasts as long as the session's open dialog: empty without one, None if that is unknown."""
+        return "open" if self.ends_hook_with_dialog and report["interactive"] else None
 
     def show_prompt(self, prompt: str) -> Json:
         """Return further fields of the reply to a prompt, which show the person a message that the agent hides."""

@@ -27,6 +27,7 @@ class _Hook(TranslatingHook):
         "PermissionRequest": ("deny", "allow"),
     }
     answers = "beside"
+    ends_hook_with_dialog = True
     clears_in_process = True
     tools = {
         "bash": Tool("Bash", "command timeout"),

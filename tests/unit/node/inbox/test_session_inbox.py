@@ -28,9 +28,10 @@ from node.inbox.history import late_answer
 from node.inbox.inbox import Inbox
 from node.inbox.items.dialog import closes, locate
 from node.inbox.items.digests import HASHED_BYTES_MAX, files_digest
-from node.inbox.items.open_items import SESSION_OPEN_MAX
+from node.inbox.items.open_items import OPEN_MAX, SESSION_OPEN_MAX
 from node.inbox.items.upkeep import item_without_hook
 from node.inbox.remote import fetch_whole, run_serving
+from node.inbox.sources.questions import Proposal
 from node.inbox.sources.repeat_call import RepeatRequests
 from node.inbox.sources.session_answers import PASS_MS
 from node.sessions.say import store as say_store
@@ -291,3 +292,34 @@ def test_a_session_without_hooks_is_answered_only_there(waiting_for: str | None,
     )
     item = item_without_hook(session, bytes(48))
     assert (item.request.mode, item.body.kind, item.body.since_ms) == ("there", kind, 5)
+
+
+@pytest.mark.parametrize(("hours", "is_taken"), [(23, True), (24, False)])
+async def test_a_request_without_a_dialog_waits_for_a_day(desk: Desk, hours: int, is_taken: bool) -> None:
+    await desk.verdict()
+    desk.now_ms += hours * 3_600_000
+    assert bool(await desk.answer()) == is_taken
+
+
+async def test_in_a_full_inbox_the_oldest_request_without_a_dialog_yields(desk: Desk) -> None:
+    sessions = [str(number) for number in range(OPEN_MAX)]
+    for session in sessions:
+        await desk.verdict(session=session)
+    await desk.inbox.questions.ask_person(Proposal("limit", "a limit is reached", "", AsyncMock()))
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(desk.inbox.sessions.permission_request, desk.call)
+        while desk.inbox.sessions.waiting()[-1].session != "s":
+            await trio.testing.wait_all_tasks_blocked()
+        assert [body.session for body in desk.inbox.waiting()] == [*sessions[2:], "s", None]
+        nursery.cancel_scope.cancel()
+
+
+async def test_a_pass_does_not_cover_a_cause_that_needs_a_greater_right(desk: Desk) -> None:
+    dangerous = {"verdict": "ask", "reason": "a cause"}
+    own = {**dangerous, "by_own_rules": True}
+    await desk.verdict()
+    for decision in (own, dangerous):
+        assert await desk.answer()
+        assert await desk.verdict(decision=decision) == "deny"
+    assert await desk.answer()
+    assert await desk.verdict(decision=own) == "allow"

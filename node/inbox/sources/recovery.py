@@ -1,0 +1,83 @@
+"""Recovery of sessions' requests after the node was down or asleep: keeps them, and makes up for a missing count."""
+
+from __future__ import annotations
+
+from contextlib import suppress
+from dataclasses import asdict, dataclass, replace
+from functools import partial
+from typing import Any
+
+import trio
+
+from mesh.base.codec import Malformed
+from node.base.agents.registry import hook_of
+from node.base.system.fast_json import dumps
+from node.hooks.count_before_limit import with_uncounted
+from node.hooks.event import HookEvent, parse_report_untrusted
+from node.hooks.kept_requests import REQUESTS, keep_request, request_name
+from node.hooks.protocol import COUNT, PERMISSION_REQUEST, UNCOUNTED, WAS_UNCOUNTED
+from node.hooks.server import Responder
+from node.hooks.unsaved import drop_notes, note_names, read_note
+
+
+@dataclass(frozen=True, slots=True)
+class Recovery:
+    """The node's end of :mod:`node.hooks.kept_requests`; ``respond`` replies to an event as to a hook's."""
+
+    gate_dir: str
+    respond: Responder
+
+    def keep(self, event: HookEvent) -> None:
+        """Store a request for the node's next start."""
+        keep_request(self.gate_dir, asdict(replace(event, process=None)))
+
+    def drop(self, event: HookEvent) -> None:
+        """Delete a stored request."""
+        drop_notes(self.gate_dir, REQUESTS, [request_name(asdict(event))])
+
+    def kept(self, now_ms: int, life_ms: int) -> list[HookEvent]:
+        """Read the stored requests, oldest first, and delete those that are damaged or too old; blocks."""
+        events = {}
+        names = note_names(self.gate_dir, REQUESTS)
+        for name in names:
+            report = read_note(self.gate_dir, REQUESTS, name)
+            with suppress(Malformed):
+                event = parse_report_untrusted(dumps(report).encode(), now_ms).event
+                if event.complete and now_ms - event.at_ms < life_ms:
+                    events[name] = replace(event, sandboxed=report.get("sandboxed") is True)
+        drop_notes(self.gate_dir, REQUESTS, set(names) - events.keys())
+        return sorted(events.values(), key=lambda event: event.at_ms)
+
+    async def counted(self, event: HookEvent) -> HookEvent:
+        """Judge a call anew by all rules, if its hook got no count for a limit."""
+        decision = event.decision or {}
+        if not decision.get(UNCOUNTED) or not event.complete or event.sandboxed:  # A sandbox has its own rules.
+            return event
+        # A yes to a dialog is final, and only a hook checks claims. One that waits beside its dialog judges by itself.
+        if event.name == PERMISSION_REQUEST and (decision.get("consult") or hook_of(event.agent).answers == "beside"):
+            return event
+        with trio.CancelScope(shield=True):  # The item is needed even if its hook has given up waiting.
+            decision = await trio.to_thread.run_sync(self._judge, event)
+        return replace(event, decision={**decision, WAS_UNCOUNTED: True})
+
+    def _judge(self, event: HookEvent) -> dict[str, Any]:
+        from node.hooks.gate.check import check_call
+        from node.hooks.gate.compiled import read_compiled
+
+        return check_call(
+            self.gate_dir,
+            read_compiled(self.gate_dir),
+            agent=event.agent,
+            session=event.session,
+            cwd=event.cwd,
+            tool=event.tool,
+            tool_input=dict(event.tool_input),
+            remember=False,
+            count=partial(self._count, event),
+        )
+
+    def _count(self, event: HookEvent, lines: list[dict[str, Any]], project: str | None) -> list[dict[str, Any]]:
+        texts = [line["text"] for line in lines]
+        question = replace(event, name=COUNT, tool_input={"lines": texts, "project": project})
+        count = trio.from_thread.run(self.respond, question).tool_input or {}
+        return with_uncounted(count.get("reached", []), texts, count.get("lines", ()))

@@ -1,0 +1,162 @@
+"""Real agents, started by hand, against faults of their node and of their model, while the person has only a phone.
+
+The README's limit is on, with a ``deny`` and an ``ask`` rule. The phone gives only answers that pass a relay too.
+"""
+
+from __future__ import annotations
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from node.web.actions import answer_refusal
+from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY
+from tests.effort import soak_only
+from tests.fakes.agents import Agents, Terminal, needs, open_agents
+from tests.fakes.phones import Authority, Visitor
+from tests.fakes.ports import free_port
+from tests.process.nodes import Node, open_network, repository, until
+from tests.process.prompts import verb
+
+pytestmark = needs("claude", "codex", "tmux")
+
+AGENTS = ("claude", "codex")
+NODE_FAULTS = ("restart", "kill", "freeze")
+CELLS = [
+    *((agent, state, fault) for agent in AGENTS for state in ("work", "prompt") for fault in NODE_FAULTS),
+    *((agent, "rule", "restart") for agent in AGENTS),
+    ("claude", "question", "kill"),
+]
+IN_FULL = [("claude", "work", "restart"), ("claude", "prompt", "kill"), ("codex", "work", "freeze")]
+FIRST_STEPS = {
+    "work": "DO mkdir made",
+    "prompt": "ESCALATE touch made",
+    "rule": "DO cp /dev/null made",
+    "question": "ASK Which? / This / That",
+}
+RELAY_RIGHTS = {"read", "answer", "say", ALLOW_ASKED, ORDINARY_ONLY}
+
+
+@dataclass
+class Site:
+    laptop: Node
+    agents: Agents
+    phone: Visitor
+
+    @contextmanager
+    def node_fault(self, fault: str) -> Iterator[None]:
+        if fault == "freeze":
+            self.laptop.process.send_signal(signal.SIGSTOP)
+        else:
+            self.laptop.end(signal.SIGKILL if fault == "kill" else signal.SIGTERM)
+        try:
+            yield
+        finally:
+            if fault == "freeze":
+                self.laptop.process.send_signal(signal.SIGCONT)
+            else:
+                self.laptop.up()
+            until("the phone is served", self.phone.is_served)
+
+
+@dataclass
+class Run:
+    site: Site
+    folder: Path
+    window: Terminal
+
+    def items(self) -> list[dict[str, Any]]:
+        return [item for item in self.site.phone.ask("/api/inbox")[1] if item["project"] == self.folder.name]
+
+    def item(self) -> dict[str, Any]:
+        """Wait until the session has one item, which the phone can answer."""
+        try:
+            self.window.until("one item waits", lambda: [item["can_answer"] for item in self.items()] == [True])
+        except AssertionError as error:
+            error.add_note(str(self.items()))
+            raise
+        return self.items()[0]
+
+    def say_yes(self, item: dict[str, Any]) -> None:
+        is_question = item["kind"] == "question"
+        assert answer_refusal(RELAY_RIGHTS, item, "answer" if is_question else "allow") is None, item
+        given = {"answer": "That" if is_question else "allow", "digest": item["digest"]}
+        status, said = self.site.phone.ask(f"/api/inbox/{item['id']}", given)
+        assert status == 200, said
+
+
+@pytest.fixture(scope="module")
+def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
+    with open_network(tmp_path_factory.mktemp("faults")) as network:
+        laptop = network.node("laptop")
+        authority = Authority(network.folder)
+        authority.issue("127.0.0.1")
+        with open_agents(laptop) as agents:
+            agents.skip_offer_of_auto_mode()
+            laptop.environ["SSL_CERT_FILE"] = str(authority.file)
+            laptop.settings += (
+                f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
+                f'key = "{authority.key_file}"\n'
+            )
+            laptop.up().run("init", "--yes")
+            agents.trust_hooks()
+            laptop.run("rule", "add", 'deny command="npm publish"', 'ask command="cp"')
+            laptop.run("spend", "limit", "20", "--per", "day")
+            yield Site(laptop, agents, Visitor(verb(laptop, "phone", say=True)["url"], authority).login())
+
+
+def pass_node_fault(run: Run, state: str, fault: str, steps: list[str]) -> None:
+    models = run.site.agents.models
+    before = None if state == "work" else run.item()
+    with run.site.node_fault(fault):
+        if before is None:
+            models.release(run.folder.name)
+            run.window.wait("cannot be checked")
+    item = run.item()
+    assert not (run.folder / "made").exists(), "only a person allows the call"
+    assert item["dangerous"] == (state == "rule")
+    if before is not None:
+        assert [item[name] for name in ("command", "asked", "actions")] == [
+            before[name] for name in ("command", "asked", "actions")
+        ]
+    if item["mode"] == "pass":
+        run.window.wait_said("finished")
+        request = (
+            f"A person has allowed the call that waited in the inbox as {item['id'][:12]}. "
+            "If you have not repeated it yet, repeat exactly that call now, and go on."
+        )
+        models.scripts[request] = "\n".join(steps)
+    run.say_yes(item)
+
+
+@pytest.mark.parametrize(
+    ("agent", "state", "fault"), [*IN_FULL, *soak_only(*(cell for cell in CELLS if cell not in IN_FULL))]
+)
+def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: str, fault: str) -> None:
+    models = site.agents.models
+    folder = repository(site.laptop, f"{agent}-{state}-{fault}")
+    options = ("--allowedTools", "Bash(mkdir:*)") if agent == "claude" else ()
+    run = Run(site, folder, site.agents.terminal(agent, folder, *options))
+    steps = [FIRST_STEPS[state], "SAY finished"]
+    try:
+        if state == "work":
+            run.window.prompt("DO mkdir begun", f"HOLD {folder.name}", *steps)
+            run.window.until("it works", lambda: folder.name in models.holding and (folder / "begun").exists())
+        else:
+            run.window.prompt(*steps)
+        if state == "prompt":
+            run.window.wait_dialog()
+        pass_node_fault(run, state, fault, steps)
+        if state == "question":
+            run.window.until("the model has the answer", lambda: models.heard('"Which?"="That"'))
+        else:
+            run.window.until("the call has run", (folder / "made").exists)
+        run.window.wait_said("finished")
+        run.window.until("nothing waits", lambda: not run.items())
+    finally:
+        run.window.close()
