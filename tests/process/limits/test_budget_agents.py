@@ -228,6 +228,28 @@ def test_a_task_is_ended_at_its_limit_and_the_next_waits_until_a_yes(pair: list[
         until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
 
 
+def test_a_task_whose_call_had_no_count_gets_an_ordinary_prompt(pair: list[Machine]):
+    laptop, mini = pair
+    top = repository(laptop.node, "uncounted")
+    with rules(mini.node, "limit usd=20 per=task then=pause"):
+        steps = "HOLD uncounted\nDO touch ran-0"
+        task = laptop.node.ask("delegate", "mini", "--agent", "claude", "--detach", steps, cwd=top)["task"]
+        until("it works", lambda: "uncounted" in mini.agents.models.holding, 60)
+        mini.node.kill()
+        mini.agents.models.release("uncounted")
+        until("its hook has decided", lambda: list(mini.node.home.glob(f"tasks/{task[:8]}*/**/*.decided")), 60)
+        mini.up()
+        linked(*pair)
+
+        def prompts() -> list[dict]:
+            return [item for item in ask(mini.node, "inbox") if item["task"] == task]
+
+        until("the call is judged anew", lambda: [item["dangerous"] for item in prompts()] == [False])
+        answer(mini.node, prompts()[0], "allow")
+        until("it is done", lambda: ask(laptop.node, "task", task=task)["state"] == "done", 60)
+        assert len(laptop.node.ask("diff", task, cwd=top)["files"]) == 1
+
+
 def test_a_sub_agent_of_claude_is_under_the_limit_of_its_session(pair: list[Machine]):
     laptop, top = pair[0], repository(pair[0].node, "helper")
     with rules(laptop.node, f"limit tokens={8 * REPLY_TOKENS} per=session then=stop"):

@@ -164,6 +164,8 @@ async def test_auto_needs_a_line_for_every_part_and_never_passes_caution(desk: D
     assert [one for one in asked if await desk.verdict(one) != "none"] == []
     assert {await desk.verdict("x", tool) for tool in ("AskUserQuestion", "ExitPlanMode")} == {"none"}
     assert await desk.verdict("make a", complete=False) == "none"
+    assert await desk.verdict("make a", decision={"verdict": "none"}) == "allow"
+    assert await desk.verdict("make a", decision={"verdict": "none", "was_uncounted": True}) == "none"
     assert await desk.verdict("make a", tool_input={"command": "make a", "dangerouslyDisableSandbox": True}) == "none"
     assert await desk.verdict("git push --force", decision={"verdict": "none"}) == "none", (
         "the node checks the hook's claim"
