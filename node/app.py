@@ -55,6 +55,7 @@ from node.limits.checkpoints.feature import CHECKPOINTS, SAVED_CHECKPOINTS
 from node.limits.everywhere.feature import EVERYWHERE
 from node.limits.feature import PAUSES
 from node.limits.hold.feature import HOLDS
+from node.limits.outage.feature import OUTAGES
 from node.limits.quota.feature import HAND_OVER, QUOTA, QUOTA_OVERVIEW
 from node.limits.report.feature import REPORT
 from node.limits.spend.feature import SPEND
@@ -109,7 +110,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     TERMINALS, WORKTREES, SANDBOX_HOOKS, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,
     DIALOGS, TERMINAL_COMMANDS, START,
     PAUSES, TURNS, HOLDS, EVERYWHERE, SPEND, QUOTA, QUOTA_OVERVIEW, SAVED_CHECKPOINTS, CHECKPOINTS, HAND_OVER,
-    BUDGETS, REPORT,
+    BUDGETS, OUTAGES, REPORT,
     ROLES, ROLE_COMMANDS, CLAIMS, EXCLUSIVE, MAIL, MAIL_COMMANDS, LOST_ROLES, AGENT_TOOLS, WORK, QUESTIONS,
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,

@@ -190,6 +190,7 @@ class InboxHandlers:
             "open": more.opener or None,
             "questions": more.questions or None,
             "options": list(more.options) or None,
+            "says": more.says,
         }
         row["covers"] = None
         if is_of_limit(item):

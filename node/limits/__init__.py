@@ -1,8 +1,8 @@
 """Money, quota and time: what agents have used, and what stops them. It imports ``learning`` and below.
 
 ``spend`` keeps the ledger, ``budgets`` enforces limits, ``quota`` follows the agents' logins, ``hold`` stops new work,
-``turns`` interrupts paused sessions, ``checkpoints`` restarts full sessions, and ``report`` tells what happened in an
-absence. Start with ``spend/ledger``.
+``turns`` interrupts paused sessions, ``checkpoints`` restarts full sessions, ``outage`` lets broken turns go on, and
+``report`` tells what happened in an absence. Start with ``spend/ledger``.
 
 The enforcement of a limit:
 

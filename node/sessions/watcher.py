@@ -31,6 +31,7 @@ from node.sessions.processes.process_scan import AgentProcess, AgentProcesses, P
 from node.sessions.shared_home import SharedHome
 from node.sessions.show import detail
 from node.sessions.status.conflicts_and_unguarded import MissedCall
+from node.sessions.status.fold import Evidence
 from node.sessions.status.health_checks import Finding
 from node.sessions.status.hook_state import HookState
 from node.sessions.status.session_list import KEPT_MAX, Listing, Recalled, RunningSession
@@ -205,6 +206,10 @@ class Watcher:
         """Return what a session's hooks have reported since the node started; None if nothing."""
         log = self._listing.log((agent, session))
         return None if log is None else log.state
+
+    def evidence(self, agent: str, session: str) -> Evidence | None:
+        """Return all that is known about a session in memory."""
+        return self._listing.evidence((agent, session)) if self._listing.knows((agent, session)) else None
 
     def refused_ms(self, agent: str, session: str) -> int | None:
         """Return when a session's service refused it for its quota, if that is the last that happened in it."""

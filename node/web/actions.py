@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from node.base.messages.inbox import EITHER, INSIDE
+from node.base.messages.inbox import DECISION, EITHER, INSIDE
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words
 from node.tasks.state.task import FINAL
@@ -22,6 +22,7 @@ _ANSWERS = {
     "answer": "answer",
 }
 """The actions of inbox items, each with the answer whose rights it needs; any other is refused."""
+_NO_SAY = "this device may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
 
 
 def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> dict[str, str | None]:
@@ -56,6 +57,8 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
             )
     if item.get("starts") and do != "deny" and "always" not in rights:
         return _start_refusal(rights, item)
+    if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
+        return None if "say" in rights else _NO_SAY
     yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
     needed = {"always": "always", "allow": yes}.get(do, "answer")
     has_words = do == "answer" or bool(words)
@@ -64,7 +67,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     if needed not in rights or (has_words and "always" not in rights and _is_order(item, words)):
         return "a device cannot give this answer; use a machine of the mesh"
     if has_words and "say" not in rights:
-        return "this device may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
+        return _NO_SAY
     return None
 
 

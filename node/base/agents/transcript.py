@@ -236,6 +236,7 @@ class Row(msgspec.Struct, gc=False):
         dialog: Id of a call, and whether its permission dialog has opened or closed.
         by_goal: The session's goal has started this turn, and no prompt.
         goal_set_ms: Time at which the goal was set that is active from this line on.
+        http_status: Status of the request at which the agent gave up; 0 if no reply came.
     """
 
     kind: Kind
@@ -279,6 +280,7 @@ class Row(msgspec.Struct, gc=False):
     dialog: tuple[str, bool] | None = None
     by_goal: bool = False
     goal_set_ms: int | None = None
+    http_status: int | None = None
 
 
 @dataclass(frozen=True, slots=True)

@@ -492,6 +492,7 @@ PARTS = (
             DataFile(
                 "quota.json", "checksum", RENEW, "readings of quotas, until an agent or another machine reports them"
             ),
+            DataFile("outages.json", "checksum", RENEW, "answers about turns that were cut short; you are asked again"),
             DataFile("lapses.json", "checksum", RENEW, "which sessions ran unguarded, and which denials were obeyed"),
             DataFile("attendance.json", "checksum", RENEW, "when you were present, for `fleet report`"),
             DataFile("update/*.json", "json", RENEW, "the result of the last update, or a waiting offer"),

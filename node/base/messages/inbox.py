@@ -133,6 +133,7 @@ class SessionRequest:
         lasting: The agent's own lasting choices.
         agent_reason: The agent's reason for asking, or empty.
         starts: If a yes starts an agent or lets it begin: where that runs; OUTSIDE, INSIDE or EITHER.
+        says: A yes only tells a running session to go on, as a message could.
     """
 
     mode: _Word
@@ -159,6 +160,7 @@ class SessionRequest:
     lasting: Annotated[tuple[Lasting, ...], Count(LASTING_MAX)] = field(default=(), metadata=LATER)
     agent_reason: _Field = field(default="", metadata=LATER)
     starts: _Word = field(default="", metadata=LATER)
+    says: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,7 +126,7 @@ def _question_json(row: Row, question: Asked) -> dict[str, Any]:
             elif (row["kind"], choice["label"]) == (GATE, "changes"):
                 choice.update(asks="what should be different")
     words: str | None = "instead"
-    if row.get("mode") == SCREEN or row.get("starts"):
+    if row.get("mode") == SCREEN or row.get("starts") or row.get("says"):
         words = None
     elif question.several or (is_decision and row["kind"] != PROPOSAL):
         words = "also"

@@ -62,6 +62,7 @@ class Question:
         session: The session that asks, beside which the screens show it.
         spans: Positions of the options and their explanations in the text; it then takes no other words.
         starts: See :class:`node.base.messages.inbox.SessionRequest`.
+        says: See there too.
     """
 
     key: str
@@ -77,6 +78,7 @@ class Question:
     session: str = ""
     spans: Spans = ()
     starts: str = ""
+    says: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -243,7 +245,9 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
         guessable = item.request.withheld == "secret" and question.published
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]
-    request = SessionRequest(DECISION, "", question.project, options=options, starts=question.starts)
+    request = SessionRequest(
+        DECISION, "", question.project, options=options, starts=question.starts, says=question.says
+    )
     make = partial(
         make_item,
         question.kind,

@@ -157,6 +157,7 @@ class Acts:
         process = find_agent_process(process_table(), subject.agent, [pid])[0]
         if process is None or process.pid != pid:
             return False
+        self.watcher.terminal_closes(subject.session)
         send_signal(process.pid, signal.SIGTERM)
         until_s = trio.current_time() + GRACE_S
         while start_time(process.pid) == process.start_ticks != 0 and stat_fields(process.pid)[:1] != [b"Z"]:

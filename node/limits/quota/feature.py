@@ -81,7 +81,7 @@ def _open(node: Node, nursery: Supervisor) -> QuotaTracker:
     due = Wakeup()
     at_limit = LimitQuestions(file, questions, partial(_load_hand_over, node), nursery, due.set)
     say = node.get(SAY).delivery
-    resumer = Resumer(node.get(WATCHER), tracker, questions, at_limit, node.get(DIALOGS), say, partial(_is_held, node))
+    resumer = Resumer(node.get(WATCHER), tracker, questions, at_limit, node.get(DIALOGS), say, partial(is_held, node))
     nursery.start_soon(_run_sessions, node, SessionMeter(node.get(WATCHER), tracker), resumer, due)
     return tracker
 
@@ -105,7 +105,8 @@ def _folders(live: LiveSettings, agent: str) -> Sequence[Path]:
     return live.current.agent_folders[agent]
 
 
-def _is_held(node: Node, body: SessionBody) -> bool:
+def is_held(node: Node, body: SessionBody) -> bool:
+    """Tell whether a pause or a hold covers a session; in doubt it does."""
     try:
         return bool(
             node.get(PAUSES).damaged

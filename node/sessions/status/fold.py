@@ -286,6 +286,8 @@ def _stopped(subagents: Sequence[Subagent], word: str) -> tuple[Subagent, ...]:
 def _failure(evidence: Evidence) -> tuple[str, ...]:
     hooks, seen = evidence.hooks, evidence.seen
     reported = hooks.failure not in (None, "rate_limit") and (seen.turn_ms or 0) <= hooks.last_ms
+    if hooks.failure == "throttle" and seen.event == Kind.LIMIT.value:  # Only the transcript has the reset.
+        reported = False
     written = seen.failure and (seen.event_ms or 0) >= max(hooks.words_ms, hooks.started_ms)
     return ("api_error",) if reported or written else ()
 

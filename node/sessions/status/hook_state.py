@@ -21,6 +21,7 @@ from node.base.agents.calls import tool_call
 from node.base.agents.formats import sessions_of
 from node.base.agents.registry import hook_of
 from node.base.agents.say_label import without_labels
+from node.base.agents.service_errors import names_used_up_quota
 from node.base.agents.transcript import fit
 from node.base.operations.caller import ProcessKey
 from node.hooks.event import HookEvent
@@ -310,8 +311,9 @@ def _start(state: HookState, signal: Signal) -> HookState:
 
 
 def _end(state: HookState, signal: Signal) -> HookState:
+    is_closed = state.end_reason == CLOSED and signal.reason in ("", "other")
     return (
-        replace(state, ended_ms=signal.at_ms, end_reason=signal.reason)
+        replace(state, ended_ms=signal.at_ms, end_reason=CLOSED if is_closed else signal.reason)
         if signal.actor == MAIN
         else _rest(state, signal)
     )
@@ -393,6 +395,8 @@ def _ended_by_gate(state: HookState, signal: Signal) -> HookState:
 def _stop(state: HookState, signal: Signal) -> HookState:
     if signal.actor == MAIN:
         failure = (signal.reason or "unknown") if signal.name == "StopFailure" else None
+        if failure == "rate_limit" and not names_used_up_quota(signal.text):
+            failure = "throttle"
         state = replace(
             state,
             failure=failure,

@@ -96,6 +96,7 @@ class InboxItem(TypedDict):
         "Where the agent runs that a yes starts or lets begin: `outside` a sandbox, `inside` one, or `either`, as the "
         "answer asks. Null for other items.",
     ]
+    says: Annotated[bool, "A yes only tells a running session to go on, so a phone needs `--say` for it."]
     summary: Annotated[str | None, "One line for a list. Agents always get null."]
     asked: Annotated[list[ItemQuestion], "The item's questions with their choices."]
     rest: Annotated[str | None, "The part of `command` that follows the questions."]

@@ -116,6 +116,8 @@ class Record(msgspec.Struct, gc=False, rename="camel"):
     forked_from: Reference | None = None
     is_api_error_message: bool | None = None
     error: Any = None
+    api_error: Any = None
+    api_error_status: Any = None
     quota_limits: Any = None
     is_meta: bool | None = None
     is_compact_summary: bool | None = None

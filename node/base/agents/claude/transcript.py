@@ -14,10 +14,12 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from node.base.agents.calls import tool_call
+from node.base.agents.claude.errors import http_status
 from node.base.agents.claude.records import Block, Counts, Record, Reference, load_record_untrusted
 from node.base.agents.parts.sessions import STATUS_BYTES_MAX
 from node.base.agents.pricing import WEB_SEARCH, priced_name
 from node.base.agents.say_label import labelled_part
+from node.base.agents.service_errors import names_used_up_quota
 from node.base.agents.transcript import (
     CALLS_MAX,
     LINE_BYTES_MAX,
@@ -73,7 +75,6 @@ _BLOCKED = re.compile(r"PreToolUse:\S+ hook error: \[(?!.*hivemesh)")
 _HOOK_FAILED = 'blocking because onFailure is "block"'
 _BACKGROUND = ("Command running in background", "Command was manually backgrounded")
 _USER_SOURCES = frozenset({"user_temporary", "user_permanent"})
-_LIMIT_TEXT = re.compile(r"(?:usage|session|weekly|[0-9]+-hour) limit|hit your limit", re.IGNORECASE)
 _LIMIT_RESET = re.compile(r"\|([0-9]{10})\b")
 _SYNTHETIC = "<synthetic>"
 _IN_OWN_COUNTS = (None, "message", "fallback_message")
@@ -299,12 +300,15 @@ def _reply(record: Record) -> Row:
 
 def _failure(record: Record, text: str) -> Row:
     """Parse an error line that takes the place of a model's reply, after the last retry."""
-    if record.error != "rate_limit" and not _LIMIT_TEXT.search(text):
-        return replace(_row(Kind.ENDED, record, text), failed=True)
+    quota = mapping(record.quota_limits)
+    is_rejected = record.error == "rate_limit" and "resetsAt" in quota and quota.get("status") in (None, "rejected")
+    if not is_rejected and not names_used_up_quota(text):
+        status = http_status(record.api_error_status, record.api_error)
+        return replace(_row(Kind.ENDED, record, text), failed=True, http_status=status)
     reset = _LIMIT_RESET.search(text)
     lower = text.lower()
     window = "5h" if "5-hour" in lower or "session limit" in lower else "7d" if "weekly" in lower else None
-    resets_ms = int(reset[1]) * 1000 if reset else instant_ms(mapping(record.quota_limits).get("resetsAt"), 1000)
+    resets_ms = int(reset[1]) * 1000 if reset else instant_ms(quota.get("resetsAt"), 1000)
     limit = QuotaNote(window, 100, resets_ms)
     return replace(_row(Kind.LIMIT, record, text.partition("|")[0]), limit=limit)
 

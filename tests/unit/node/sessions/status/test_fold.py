@@ -201,7 +201,11 @@ def test_a_failed_api_a_quota_retries_and_a_standstill_are_told_apart():
         ("api_error",),
     )
     machine.hook("UserPromptSubmit", 5)
-    assert machine.hook("StopFailure", 6, reason="rate_limit") == ("limited", 6, None)
+    throttle = "API Error: Server is temporarily limiting requests (not your usage limit)"
+    assert machine.hook("StopFailure", 5.2, reason="rate_limit", text=throttle)[0] == "your_turn"
+    assert machine.body.health == ("api_error",)
+    machine.hook("UserPromptSubmit", 5.4)
+    assert machine.hook("StopFailure", 6, reason="rate_limit", text="You've hit your limit") == ("limited", 6, None)
     machine.hook("UserPromptSubmit", 7)
     assert (machine.file("retry", 8), machine.body.health) == (("working", 7, None), ("retrying",))
     assert machine.process(400, children_known=True, quiet_since_ms=ms(9)) == ("stuck", 8, None)

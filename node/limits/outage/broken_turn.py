@@ -1,0 +1,83 @@
+"""Finds a turn that was cut short, and words its inbox item; no I/O."""
+
+from __future__ import annotations
+
+import time
+from dataclasses import dataclass
+from typing import Literal
+
+from node.base.agents.registry import title_of
+from node.base.agents.service_errors import Cause, cause_of
+from node.inbox.items.choices import Asked, Choice
+from node.limits.quota.question import DISMISS
+from node.sessions.status.fold import Evidence
+from node.sessions.status.summary import NO_PROJECT, SessionBody
+
+RETRY = "retry"
+CONTINUE = "continue"
+_HEADLINES = {
+    "outage": "{agent} has stopped: its model's service or the network failed",
+    "login": "{agent} needs a new login on {machine}",
+    "other": "{agent} has stopped at an error of its model's service",
+    "died": "{agent} died during a turn on {machine}",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class BrokenTurn:
+    """The last turn of a session, which did not come to its end.
+
+    Attributes:
+        at_ms: A time in the turn, which tells it from the session's other turns.
+        error: The service's own words, redacted.
+    """
+
+    body: SessionBody
+    cause: Cause | Literal["died"]
+    at_ms: int
+    error: str = ""
+
+    @property
+    def key(self) -> str:
+        """The name of its item."""
+        return key_of(self.body)
+
+
+def key_of(body: SessionBody) -> str:
+    """Name the item of a session."""
+    return f"outage {body.agent} {body.session}"
+
+
+def broken_turn(body: SessionBody, evidence: Evidence) -> BrokenTurn | None:
+    """Return a session's last turn if it was cut short."""
+    seen = evidence.seen
+    at_ms = seen.turn_ms or body.since_ms or 0
+    if "died" in body.health:
+        is_ended_by_script = seen.person is False and body.source == "hook"
+        return None if is_ended_by_script else BrokenTurn(body, "died", at_ms)
+    if "api_error" not in body.health or body.turn_status != "your_turn":
+        return None
+    error = seen.failure or body.last_words or ""
+    return BrokenTurn(body, cause_of(error, seen.failure_status), at_ms, error)
+
+
+def headline(turn: BrokenTurn, machine: str) -> str:
+    """Describe the cause in one line."""
+    project = "" if turn.body.project == NO_PROJECT else f" in {turn.body.project}"
+    return _HEADLINES[turn.cause].format(agent=title_of(turn.body.agent) + project, machine=machine)
+
+
+def question_of(turn: BrokenTurn, machine: str) -> Asked:
+    """Build the question; its first choice lets the work go on."""
+    lines = [turn.error] if turn.error else []
+    lines.append(time.strftime("The turn began on %a %d %b at %H:%M:%S %Z.", time.localtime(turn.at_ms // 1000)))
+    if turn.cause == "login":
+        lines.append(f"The login has expired or is not valid. Log in to {title_of(turn.body.agent)} on {machine}.")
+    lines.append("How should the work go on?")
+    if turn.cause == "died":
+        go_on = Choice(CONTINUE, f"The session continues in a terminal on {machine}.")
+    elif turn.cause == "outage":
+        go_on = Choice(RETRY, "It tries again now, and then at growing intervals for up to a day.")
+    else:
+        go_on = Choice(RETRY, "It tries once more.")
+    return Asked("\n".join(lines), (go_on, Choice(DISMISS, "The session stays as it is.")))
