@@ -39,6 +39,7 @@ from node.jobs.steps import (
     graph,
     merge_queue,
     orders,
+    outage,
     profile_change,
     refresh,
     review,
@@ -125,7 +126,7 @@ def handle(job: Job, event: Event, now: float) -> list[Action]:
         if isinstance(event, Ended | Judged):
             budget.book(job, pending, event)
         if not pending.is_dropped:
-            (lead.on_result if pending.is_lead else _on_result)(turn, pending, event)
+            _on_result(turn, pending, event)
     _advance(turn)
     return turn.actions
 
@@ -151,7 +152,7 @@ def wake_at(job: Job) -> float | None:
     if job.state in ENDED:
         return None
     times = [one.not_before for one in job.steps.values() if one.state == "ready"]
-    return min(filter(None, (*times, full_check.due_at(job))), default=None)
+    return min(filter(None, (*times, full_check.due_at(job), outage.due_at(job))), default=None)
 
 
 def refusal(job: Job, verb: str, step: str = "") -> str | None:
@@ -218,7 +219,16 @@ def _on_started(turn: Turn, event: Started) -> None:
 
 def _on_result(turn: Turn, pending: Pending, event: _Outcome) -> None:
     """Hand a result to the part that awaits it."""
-    if pending.step:
+    if isinstance(event, Ended) and event.is_outage:
+        outage.on_failure(turn, pending, event)
+    elif isinstance(event, Ended) and event.outcome == "ok" and pending.kind == "RunAgent":
+        outage.end(turn)
+    if pending.is_lead:
+        lead.on_result(turn, pending, event)
+    elif pending.stage == outage.STAGE:
+        assert isinstance(event, Answered | Failed)
+        outage.on_answer(turn, event)
+    elif pending.step:
         _on_step_result(turn, turn.job.steps[pending.step], pending, event)
     elif pending.stage == "base":
         assert isinstance(event, Ended | Answered | Failed)
@@ -260,6 +270,7 @@ def _on_step_result(turn: Turn, step: Step, pending: Pending, event: _Outcome) -
 
 def _advance(turn: Turn) -> None:
     job = turn.job
+    outage.advance(turn)
     for _ in range(_PASSES_MAX):
         changes = turn.changes
         if job.is_planned and job.state not in ENDED:
@@ -271,6 +282,8 @@ def _advance(turn: Turn) -> None:
             break
     else:
         raise AssertionError("the engine does not come to rest")
+    if not outage.why_agents_wait(job) and not is_working(job):  # No agent is left to try.
+        outage.end(turn)
     state, reason = _state_of(job)
     if state == "ready" and update.is_due(job):
         update.look(turn)
@@ -285,7 +298,7 @@ def _advance(turn: Turn) -> None:
 
 def _is_busy(job: Job) -> bool:
     """Tell whether the job goes on by itself, now or after a pause."""
-    return is_working(job) or any(one.not_before for one in job.steps.values())
+    return is_working(job) or bool(outage.due_at(job)) or any(one.not_before for one in job.steps.values())
 
 
 def _state_of(job: Job) -> tuple[JobState, str]:
@@ -294,6 +307,10 @@ def _state_of(job: Job) -> tuple[JobState, str]:
         return "held", job.halt
     if job.is_paused and (job.is_planning or job.lead.errands or any(one.state not in STEP_ENDED for one in steps)):
         return "held", "it is paused; `job resume` lets it go on"
+    if why := outage.why_agents_wait(job):
+        if not _is_busy(job):
+            return "waiting", why
+        return "planning" if job.state == "planning" else "running", why
     is_active = any(one.state in STEP_ACTIVE for one in steps)
     if job.is_planned and not is_active and (found := lead.state_of(job)) is not None:
         return found

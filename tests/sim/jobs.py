@@ -69,6 +69,7 @@ class Reply:
     outside: str = ""
     is_quarantined: bool = False
     lacks: str = ""
+    is_outage: bool = False
 
 
 def prompt_of(action) -> str:
@@ -277,6 +278,8 @@ class World:
         if self.random and action.step not in self.was_lost and self.random.random() < self.losses:
             self.was_lost.add(action.step)
             outcome = self.random.choice(("lost", "limited"))
+            if isinstance(action, a.RunAgent) and self.job.serial % 3 == 0:
+                return e.Ended(id=action.id, task=task, outcome="failed", reason="529", cost_usd=0.0, is_outage=True)
             return e.Ended(id=action.id, task=task, outcome=outcome, reason="its machine is gone", cost_usd=0.0)
         self.was_lost.discard(action.step)
         number = sum(one.action.step == action.step and stage_of(one.action) == stage for one in self.calls)
@@ -332,6 +335,7 @@ class World:
             outside=reply.outside,
             is_quarantined=reply.is_quarantined,
             lacks=reply.lacks,
+            is_outage=reply.is_outage,
             diagnosis=reply.lacks and f"a remedy for {reply.lacks}",
         )
 

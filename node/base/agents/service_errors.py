@@ -18,7 +18,7 @@ _LOGIN = re.compile(r"run /login|sign in again|token has expired", re.IGNORECASE
 _OUTAGE = re.compile(
     r"connection (error|failed|refused|reset|closed|lost)|(unable to|cannot) connect|stream disconnected|fetch failed"
     r"|error sending request|request timed out|\bE(CONN[A-Z]+|NOTFOUND|AI_AGAIN|TIMEDOUT|NETUNREACH|HOSTUNREACH)\b"
-    r"|overloaded|high demand|at capacity|internal server error|rate.limit|temporarily limiting",
+    r"|overloaded|high demand|at capacity|server.error|rate.limit|temporarily limiting",
     re.IGNORECASE,
 )
 _USED_UP = re.compile(

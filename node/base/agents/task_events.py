@@ -86,6 +86,7 @@ class AgentFinished:
         input_tokens: Input tokens of all kinds.
         denials: Number of denied permissions.
         kind: The agent's own code for the result.
+        http_status: Status of the request at which it gave up, if it states that apart; 0 if no reply came.
     """
 
     error: str
@@ -95,6 +96,7 @@ class AgentFinished:
     output_tokens: int
     denials: int
     kind: str
+    http_status: int | None = None
 
 
 Event = SessionStarted | AgentText | ToolUsed | AgentWarning | ModelReply | AgentFinished

@@ -18,6 +18,8 @@ COST_MICRO_MAX = 1 << 50
 """Highest cost that an agent's report can contain, in millionths of a dollar."""
 TOKENS_MAX = 1 << 50
 """Highest number of tokens that an agent's report can contain."""
+OUTAGE_BYTES_MAX = 300
+"""Bytes of a service's error in an agent's report; the task's output has all of it."""
 MESSAGE_BYTES_MAX = 8 * 1024
 """Bytes of an agent's final message; the rest is cut off."""
 
@@ -60,6 +62,7 @@ class AgentReport:
         cost_micro: Cost in millionths of a dollar, for Codex from its transcripts; None if unknown.
         denials: Number of denied permissions.
         session: The agent's id of the conversation; empty if it cannot be continued.
+        outage: The error of the model's service or the network at which the agent ended or still waited, or empty.
     """
 
     message: Annotated[str, Size(0, MESSAGE_BYTES_MAX)] = ""
@@ -68,3 +71,4 @@ class AgentReport:
     output_tokens: Annotated[int, Range(0, TOKENS_MAX)] = 0
     denials: Annotated[int, Range(0, 1 << 20)] = 0
     session: Annotated[str, Size(0, 64)] = ""
+    outage: Annotated[str, Size(0, OUTAGE_BYTES_MAX)] = field(default="", metadata=LATER)

@@ -21,7 +21,7 @@ from node.jobs.plan.profile import Choice
 from node.jobs.state.events import Answered, Ended, Failed
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Step
 from node.jobs.state.lead import Gate, LeadTurn, Predecessor
-from node.jobs.steps import base_check, budget, graph
+from node.jobs.steps import base_check, budget, graph, outage
 from node.jobs.steps.prompts import literal
 from node.jobs.steps.turn import Turn, brief
 
@@ -244,6 +244,8 @@ def _start(turn: Turn, lead_turn: LeadTurn) -> None:
     job, free = turn.job, budget.free_usd(turn.job)
     left = budget.own_left_usd(job)
     if (job.is_paused or (job.held and lead_turn.kind != "read_result")) and not lead_turn.task:
+        return
+    if outage.why_agents_wait(job):
         return
     if free is None or free >= budget.CENT:
         lead_turns.start(turn, lead_turn)

@@ -29,6 +29,8 @@ def on_ended(turn: Turn, lead_turn: LeadTurn, pending: Pending, event: Ended | F
     lead_turn.action = ""
     if isinstance(event, Ended):
         lead_turns.taint(turn, event.outside)
+        if event.is_outage:
+            return
     if isinstance(event, Failed) or event.outcome != "ok":
         _on_lost(turn, lead_turn, "failed" if isinstance(event, Failed) else event.outcome, event.reason)
         return

@@ -205,6 +205,7 @@ class ActionRunner:
                     settle,
                     action.options,
                     job.project,
+                    says=action.says,
                 )
             )
             self.changed()

@@ -234,6 +234,7 @@ class Ask(_Action, frozen=True, kw_only=True):
 
     Attributes:
         options: Words that answer it; ``allow`` means the first, ``deny`` the last, and any other text is passed on.
+        says: A yes only lets agents try again, so a phone that may write to agents can give it.
     """
 
     kind: Literal["gate", "problem", "question", "proposal"]
@@ -241,6 +242,7 @@ class Ask(_Action, frozen=True, kw_only=True):
     title: str
     text: str
     options: tuple[str, ...] = ()
+    says: bool = False
 
 
 class Cancel(_Action, frozen=True, kw_only=True):

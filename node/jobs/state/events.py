@@ -56,6 +56,7 @@ class Ended(_Result, frozen=True, kw_only=True):
         lacks: What a failed task's environment seems to lack: ``setup`` if the setup failed and nothing else ran, else
             words such as ``the program uv`` or ``the module hypothesis``. Equal for the same cause.
         diagnosis: Sentences for the user about ``lacks``, with the remedy if one is known.
+        is_outage: The agent failed because its model's service or the network did.
     """
 
     outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
@@ -81,6 +82,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     lacks: str = ""
     diagnosis: str = ""
     left_out: str = ""
+    is_outage: bool = False
 
 
 class Judged(_Result, frozen=True, kw_only=True):

@@ -348,6 +348,22 @@ class Bisect(Struct, omit_defaults=True):
     tail: str = ""
 
 
+class Outage(Struct, omit_defaults=True):
+    """A failure of the model's service or the network, since which no agent has ended well.
+
+    Attributes:
+        is_waiting: No agent starts: until ``next_try``, or if that is 0, until a person answers.
+        question: The action that asks the person.
+    """
+
+    since: float
+    reason: str = ""
+    tries: int = 0
+    is_waiting: bool = False
+    next_try: float = 0
+    question: str = ""
+
+
 class Job(Struct, omit_defaults=True):
     """A job.
 
@@ -426,4 +442,5 @@ class Job(Struct, omit_defaults=True):
     log: list[Entry] = []
     serial: int = 0
     charged: str = ""
+    outage: Outage | None = None
     ended: float = 0

@@ -162,6 +162,7 @@ def end_job(
             turn.cancel(action)
     job.state, job.reason, job.ended, job.halt, job.bisect = state, reason[:1000], turn.now, "", None
     job.is_paused = job.is_finishing = False
+    job.outage = None
     turn.log("", f"{state}: {reason}" if reason else state)
 
 

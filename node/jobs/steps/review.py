@@ -90,6 +90,8 @@ def ask_agent(turn: Turn, step: Step, amount: float | None, *, again: tuple[str,
 
 def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | Failed) -> None:
     """Take the answer of a model or an agent to a step's next check."""
+    if isinstance(event, Ended) and event.is_outage:
+        return  # The check stays the next one.
     check = step.todo[0]
     if isinstance(event, Judged) and not event.is_answered:
         _without_verdict(turn, step, pending, " ".join(event.reasons))

@@ -14,6 +14,7 @@ from node.jobs.steps import (
     full_check,
     graph,
     merge_queue,
+    outage,
     refresh,
     stages,
     update,
@@ -90,6 +91,9 @@ def _start_steps(turn: Turn) -> list[tuple[Step, float]]:
         is_paused = step.is_paused or job.is_paused
         if is_paused or stages.must_wait(job, step, is_checked=full_check.is_checked(job)):
             step.reason = PAUSED if is_paused else "waits for the stage before"
+            continue
+        if not step.plan.run and (why := outage.why_agents_wait(job)):
+            step.reason = why
             continue
         if unchecked or places <= 0:
             step.reason = unchecked or "waits for a free place"

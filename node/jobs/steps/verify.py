@@ -10,7 +10,7 @@ from msgspec.structs import replace
 from node.jobs.state.actions import Inspect, Merge
 from node.jobs.state.events import Ended, Failed, Inspected, Merged
 from node.jobs.state.job import Failure, Obstacle, Pending, Step
-from node.jobs.steps import budget, checks, commands, escalation, graph, refresh, review
+from node.jobs.steps import budget, checks, commands, escalation, graph, outage, refresh, review
 from node.jobs.steps.turn import Turn, brief, listed
 
 
@@ -20,6 +20,8 @@ def advance(turn: Turn) -> list[tuple[Step, float]]:
     busy = {one.step for one in job.pending.values() if not one.is_lead and not one.is_dropped}
     for name, step in job.steps.items():
         if step.state != "checking" or name in busy or step.is_paused:
+            continue
+        if step.todo and step.todo[0].kind in ("agent", "review") and outage.why_agents_wait(job):
             continue
         if step.stage == "inspect" and not refresh.begin(turn, step):
             _begin(turn, step)

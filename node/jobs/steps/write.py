@@ -81,6 +81,9 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
         else:
             escalation.park(turn, step, Obstacle(f"It could not start: {event.reason}"))
         return
+    if event.is_outage:
+        _repeat_after_outage(turn, step, event)
+        return
     if event.outcome in ("lost", "limited"):
         escalation.lose(turn, step, event.outcome, event.reason, pending.node)
         return
@@ -100,6 +103,21 @@ def on_ended(turn: Turn, step: Step, pending: Pending, event: Ended | Failed) ->
         turn.move(step, "checking", "inspect")
     else:
         _read_report(turn, step, pending, event)
+
+
+def _repeat_after_outage(turn: Turn, step: Step, event: Ended) -> None:
+    """Have a fresh conversation go on from the files of a turn that was cut short; that is no attempt."""
+    graph.stop(turn, step)
+    step.outside = step.outside or brief(event.outside, 200)
+    step.left_out = event.left_out or step.left_out
+    step.letters = 0
+    has_work = event.commit not in ("", step.commit) and step.plan.owns != ()
+    if has_work:
+        step.commit = event.commit
+        step.whole = ""
+    if has_work or step.next == "same":
+        step.next = "resume"
+    turn.move(step, "ready")
 
 
 def continue_with_words(turn: Turn, step: Step) -> None:

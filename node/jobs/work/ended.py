@@ -45,6 +45,8 @@ _BY_STATE: dict[str, Outcome] = {
     "lost": "lost",
     "refused": "refused",
 }
+_OF_OUTAGE = ("agent", "stalled", "effort")
+"""Reasons with which a task ends in an outage; without a network, Codex waits until it is ended."""
 _ADVICE = re.compile(r"[;.]? *`hivemesh say`[^.]*")
 """Advice for a task of its own, which a step does not take."""
 _SETUP_FAILED = re.compile(r"^the setup of the tree failed; see the output\.? ?")
@@ -85,7 +87,10 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     output = await trio.to_thread.run_sync(redact, output) if output else ""
     code = f"exit code {task.exit_code}" if task.reason == "exit" else ""
     # Only an agent's error is foreign text; the other sentences may have a command with a path, to be typed as it is.
-    detail = _ADVICE.sub("", redact(task.detail) if task.reason == "agent" else task.detail)
+    detail = _ADVICE.sub("", redact(task.detail) if task.reason in ("agent", "login_over") else task.detail)
+    outage = agent.outage if agent and (task.reason in _OF_OUTAGE or outcome == "timed_out") else ""
+    if outage:
+        detail = redact(outage)
     cost_micro = report.cost_micro if agent is None or agent.cost_micro is None else agent.cost_micro
     lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
     if task.reason == "exit" and task.spec.agent is None:
@@ -109,6 +114,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         has_carry=step.has_carry,
         left_out=_left_out(task),
         lacks=lacks,
+        is_outage=bool(outage),
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
 

@@ -12,10 +12,21 @@ from collections.abc import Awaitable, Callable, Iterable
 
 import trio
 
+from hive.redaction.redact import redact
+from mesh.base.printable import truncate
 from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
-from node.base.agents.task_events import AgentFinished, AgentText, Event, ModelReply, SessionStarted, ToolUsed
-from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, TOKENS_MAX, AgentReport
+from node.base.agents.service_errors import cause_of
+from node.base.agents.task_events import (
+    AgentFinished,
+    AgentText,
+    AgentWarning,
+    Event,
+    ModelReply,
+    SessionStarted,
+    ToolUsed,
+)
+from node.base.messages.agents import COST_MICRO_MAX, MESSAGE_BYTES_MAX, OUTAGE_BYTES_MAX, TOKENS_MAX, AgentReport
 from node.tasks.agent.conversations import earlier_usage, save_conversation, save_session_files
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
 from node.tasks.executor.output_log import STDOUT
@@ -30,11 +41,6 @@ REPLIES_MAX = 100_000
 MICRO_A_CENT = 10_000
 """Millionths of a dollar in a cent."""
 _BUDGET_USED = "budget", "the agent's budget is used up"
-_LOGIN_OVER = "login_over", "the agent's login expired while it worked; `hivemesh say` lets it continue with a new one"
-LOGIN_EXPIRED = "OAuth token has expired"
-"""Part of the error with which Claude Code ends when its login expires; a task cannot renew it
-(docs/internals/decisions/0028-agents.md).
-"""
 _REASONS = (
     ("error_max_budget_usd", *_BUDGET_USED),
     ("error_max_turns", "turns", "the agent reached its limit of turns"),
@@ -72,6 +78,7 @@ class AgentAccount:
         self._last_text = ""
         self._finished: AgentFinished | None = None
         self._denials = 0
+        self._warning = ""
         self.session = ""
         """Id that the agent gave the conversation."""
         self.steps = 0
@@ -86,6 +93,7 @@ class AgentAccount:
     def take(self, events: Iterable[Event]) -> None:
         """Add events."""
         for event in events:
+            self._warning = event.text if isinstance(event, AgentWarning) else ""
             if isinstance(event, AgentText):
                 self._last_text = event.text
             elif isinstance(event, AgentFinished):
@@ -148,13 +156,20 @@ class AgentAccount:
             input_tokens=_added(finished.input_tokens, before.input_tokens, TOKENS_MAX) if finished else 0,
             output_tokens=_added(finished.output_tokens, before.output_tokens, TOKENS_MAX) if finished else 0,
             denials=min(1 << 20, self._denials),
+            outage=truncate(self._outage(), OUTAGE_BYTES_MAX),
         )
 
-    def final_state(self, code: int) -> tuple[str, str, str]:
+    def _outage(self) -> str:
+        error = self._finished.error if self._finished else self._warning
+        status = self._finished.http_status if self._finished else None
+        return redact(error) if cause_of(error, status) == "outage" else ""
+
+    def final_state(self, code: int, machine: str = "its machine") -> tuple[str, str, str]:
         """Derive the final state of the task from the agent's own report.
 
         Args:
             code: Exit code of the agent.
+            machine: Name of the machine that has its login.
 
         Returns:
             ``done`` or ``failed``, a fixed reason code or an empty string, and a sentence or an empty string.
@@ -166,8 +181,12 @@ class AgentAccount:
             word, text = next(((word, text) for kind, word, text in _REASONS if kind == finished.kind), ("agent", ""))
             if COST_LIMIT_REACHED in finished.error:
                 word, text = _BUDGET_USED
-            if LOGIN_EXPIRED in finished.error:
-                word, text = _LOGIN_OVER
+            if word == "agent" and cause_of(finished.error, finished.http_status) == "login":
+                word = "login_over"
+                text = (
+                    f"the agent's login on {machine} has expired or is not valid ({finished.error}); "
+                    "`hivemesh say` lets it continue with a new one"
+                )
             if word == "budget":
                 text += (
                     f" after ${(self.report.cost_micro or self.spent_micro) / 1_000_000:.2f}; "
@@ -244,7 +263,7 @@ async def with_agent_report(context: TaskContext, task: Task, exited: Exited) ->
             account = await trio.to_thread.run_sync(monitor.read_all)
         finally:
             monitor.close()
-    final_state = account.final_state(exited.code) if exited.outcome == "exited" else None
+    final_state = account.final_state(exited.code, context.directory.me.name) if exited.outcome == "exited" else None
     # The task's home is deleted next, so the conversation is copied out first.
     kept = bool(account.session) and await save_conversation(context, task, account.session)
     note = await save_session_files(context, task) if kept else ""

@@ -115,7 +115,7 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
     assert [answer(phones[name], item, "allow") for name in ("plain", "start", "say")] == [403, 403, 200]
     until("the first try has failed", lambda: models.heard(feature.GO_ON) and scene.tries(agent) == 1)
     until("its turn has ended", lambda: terminal.screen().count("the service is down") == 2)
-    mini.down()
+    mini.stop()
     mini.up()
     clock.wait_looks()
     assert scene.tries(agent) == 1

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from typing import Any
 
+from node.base.agents.claude.errors import http_status
 from node.base.agents.task_events import (
     CALLS_MAX,
     AgentFinished,
@@ -56,6 +57,7 @@ def read_line(found: Any) -> list[Event]:
             output_tokens=sum(as_count(one.get("outputTokens")) for one in models),
             denials=len(denials) if isinstance(denials, list) else 0,
             kind=as_text(found.get("subtype"))[:100],
+            http_status=http_status(found.get("api_error_status"), found.get("api_error")),
         )
     ]
 

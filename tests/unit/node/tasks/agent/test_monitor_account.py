@@ -5,7 +5,7 @@ from __future__ import annotations
 import pytest
 
 from node.base.agents.pricing import PRICES
-from node.base.agents.task_events import AgentFinished, AgentText, Event, ModelReply
+from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, Event, ModelReply
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
 from node.tasks.agent.monitor import AgentAccount
 from node.tasks.executor.credential_proxy import COST_LIMIT_REACHED
@@ -44,6 +44,20 @@ def account(*events: Event) -> AgentAccount:
 )
 def test_the_final_state_follows_the_agents_report(events: list[Event], code: int, state: str, reason: str):
     assert account(*events).final_state(code)[:2] == (state, reason)
+
+
+def test_an_expired_login_is_known_by_its_status_and_names_the_machine():
+    _, reason, detail = account(over("unexpected status 401 Unauthorized: no")).final_state(1, "mini")
+    assert reason == "login_over"
+    assert "login on mini" in detail
+
+
+def test_an_outage_is_reported_only_if_it_is_the_last_that_happened():
+    waiting = AgentWarning("Reconnecting... waiting for network (Connection failed: error sending request)")
+    assert account(waiting).report.outage == waiting.text
+    assert account(over("API Error: 529 Overloaded")).report.outage == "API Error: 529 Overloaded"
+    for later in (AgentText("API Error: 529"), over(text="API Error: 529"), over("API Error: 400")):
+        assert not account(waiting, later).report.outage
 
 
 def test_an_agent_that_ends_with_a_question_is_marked():
