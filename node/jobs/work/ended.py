@@ -92,6 +92,8 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
     if outage:
         detail = redact(outage)
     cost_micro = report.cost_micro if agent is None or agent.cost_micro is None else agent.cost_micro
+    if task.reason == "login_over" and agent and not agent.input_tokens:
+        cost_micro = cost_micro or 0  # A lost task without a cost would be charged its whole budget.
     lacks = SETUP if task.reason == "setup" and outcome == "failed" else ""
     if task.reason == "exit" and task.spec.agent is None:
         lacks = await trio.to_thread.run_sync(find_lack_untrusted, task.exit_code or 0, output)

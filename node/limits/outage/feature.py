@@ -160,7 +160,7 @@ class Outages:
         starts = ""
         if turn.cause == "died":
             terminal = self._terminal(turn.body)
-            starts = EITHER if terminal and terminal.sandboxed else OUTSIDE
+            starts = EITHER if terminal and self.node.get(TERMINALS).is_isolated(terminal) else OUTSIDE
         # An older machine does not know ``says``, and lets no phone say yes to such a problem.
         return Question(
             turn.key,

@@ -40,10 +40,9 @@ def test_a_job_passes_through_an_outage_of_an_hour(tmp_path: Path, monkeypatch: 
             until("the job says why it waits", waits, 90)
             assert not fleet.call("inbox")
             if tries == 3:
-                fleet.home.stop()
+                fleet.home.end()
                 fleet.home.up()
                 shown = fleet.home.run("job", "show", job).out
-                print(shown)
                 assert "waits for the model's service" in shown
             now += pause_s(tries)
         assert now - began > 3_600

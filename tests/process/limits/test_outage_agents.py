@@ -55,7 +55,6 @@ class Scene:
 
     def item(self, project: str, words: str) -> Any:
         until(f"an item says {words!r}", lambda: [words in item["what"] for item in self.items(project)] == [True])
-        print(self.laptop.run("inbox").out)
         return self.items(project)[0]
 
     def row(self, project: str) -> Any:
@@ -115,7 +114,7 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
     assert [answer(phones[name], item, "allow") for name in ("plain", "start", "say")] == [403, 403, 200]
     until("the first try has failed", lambda: models.heard(feature.GO_ON) and scene.tries(agent) == 1)
     until("its turn has ended", lambda: terminal.screen().count("the service is down") == 2)
-    mini.stop()
+    mini.end()
     mini.up()
     clock.wait_looks()
     assert scene.tries(agent) == 1
@@ -129,7 +128,7 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
     until("the limit is gone", lambda: "at_limit" not in scene.row(agent)["health"])
     clock.wait_looks()
     assert (scene.tries(agent), scene.items(agent)) == (1, [])
-    mini.run("resume", item["session"])
+    mini.run("session", "resume", item["session"])
     until("the second try has failed", lambda: terminal.screen().count("the service is down") == 3)
 
     clock.shift_s = 25 * 3_600
