@@ -78,6 +78,7 @@ class Ticket:
         subject: The only thing that it gives access to, such as a session; its routes decide the form.
         consents: The rights of ``CONSENTS`` that a device gets.
         secret: That of a token which exists. A code then hands this token over, and none is made.
+        replaces: Id of a token that is revoked by the same write that stores the new one.
     """
 
     kind: str
@@ -86,6 +87,7 @@ class Ticket:
     subject: str = ""
     consents: frozenset[str] = frozenset()
     secret: str = field(default="", repr=False)
+    replaces: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -346,7 +348,11 @@ class TokenStore:
             secret = new_secret()
             token = self._make(ticket, secret, stored=ticket.kind != "page")
             surplus = self.listed("page")[: 1 - TOKENS_MAX] if ticket.kind == "page" else []
-            await self._keep([*(one for one in self._tokens.values() if one not in surplus), token], write=token.stored)
+            replaced = [old for old in self.listed(ticket.kind) if old.id == ticket.replaces]
+            kept = [old for old in self._tokens.values() if old not in surplus + replaced]
+            await self._keep([*kept, token], write=token.stored)
+        for old in replaced:
+            self._record("token.revoked", token=old.id, kind=old.kind, label=old.name)
         self._record("token.issued", token=token.id, kind=token.kind, label=token.name, rights=sorted(token.rights))
         return secret, token
 

@@ -96,9 +96,29 @@ def _pair_or_push(arguments: argparse.Namespace, console: Console) -> int:
         raise Usage("--webhook and --content need --push URL")
     asked = {"name": arguments.name, **dict.fromkeys(consents, True)}
     may_ask = console.may_ask() and console.is_typed() and not console.yes
+    if may_ask and arguments.name is not None:
+        asked["replace"] = _agree_to_replace(console, arguments.name)
     if way or (may_ask and not arguments.is_old_spelling):
         asked |= _agree(console, way, may_ask=may_ask, given=consents)
     return _pair(console, asked, waits=console.on_terminal and not (arguments.no_wait or console.as_json))
+
+
+def _agree_to_replace(console: Console, name: str) -> bool:
+    """Ask whether to replace the phone of a name; False if there is none.
+
+    Raises:
+        Refused: The user answered no.
+    """
+    devices: Any = call(console.home, "phone.list")
+    old = next((device for device in devices if device["name"] == name), None)
+    if old is None:
+        return False
+    console.warn(shown(f"A phone called {name} is paired already. It stays so until the new one has logged in."))
+    if options := [_option(right) for right in _CONSENTS if old.get(right)]:
+        console.warn(f"It has {' '.join(options)}. The new one gets only the rights that you give it now.")
+    if not console.ask("Replace it?"):
+        raise Refused("no phone was paired", reason="declined", hint="to keep both, choose another --name")
+    return True
 
 
 def pair_for_screen(console: Console) -> str:

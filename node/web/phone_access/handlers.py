@@ -45,6 +45,7 @@ class _Code:
     name: str = ""
     until_s: float = -math.inf
     way: str = DIRECT
+    replaces: str = ""
 
 
 class Opened(NamedTuple):
@@ -156,13 +157,14 @@ class Remote:
         """Tell the listener of each change of the tokens, until cancelled."""
         while True:
             await self.tokens.changed.next().wait()
-            if self.paired() is not None:
+            if self.paired(self.code) is not None:
                 self.end_code()
             self.wake()
 
-    def paired(self, name: str = "") -> Token | None:
-        """Return the device with a name, by default that of the open code."""
-        return next((token for token in self.tokens.listed("device") if token.name == (name or self.code.name)), None)
+    def paired(self, code: _Code) -> Token | None:
+        """Return the device that has logged in with a code."""
+        devices = self.tokens.listed("device")
+        return next((token for token in devices if token.name == code.name and token.id != code.replaces), None)
 
     def end_code(self) -> None:
         """Make the open code void."""
@@ -254,13 +256,14 @@ class PhoneHandlers:
 
     async def pair(self, call: Call) -> object:
         """Make the code for a new device, in place of an earlier one; with ``wait``, it lasts only as long
-        as the call.
+        as the call. With ``replace``, its login revokes the device of the same name.
         """
         remote, wanted, waits = self.remote, _name(call), call.flag("wait")
         consents = frozenset(filter(call.flag, CONSENTS))
         remote.refuse_on_relay()
         async with self._pairing:
-            names = [token.name for token in remote.tokens.listed("device")]
+            names = {token.name: token.id for token in remote.tokens.listed("device")}
+            replaces = names.pop(wanted, "") if wanted and call.flag("replace") else ""
             if len(names) >= DEVICES_MAX:
                 raise Refused(
                     f"{DEVICES_MAX} devices are paired already",
@@ -278,9 +281,10 @@ class PhoneHandlers:
                 if name not in names
             )
             async with self._open(call) as (way, place, fingerprint):
-                secret = remote.tokens.new_code(Ticket("device", name, DEVICE_LIFE_S, way, consents), CODE_S)
+                ticket = Ticket("device", name, DEVICE_LIFE_S, way, consents, replaces=replaces)
+                secret = remote.tokens.new_code(ticket, CODE_S)
                 remote.end_code()
-                remote.code = code = _Code(secret, name, trio.current_time() + CODE_S, way)
+                remote.code = code = _Code(secret, name, trio.current_time() + CODE_S, way, replaces)
         until = rfc3339(read_clock().wall_ms + int(1000 * CODE_S))
         found = {
             "url": f"{place.url}#code={secret}",
@@ -298,12 +302,12 @@ class PhoneHandlers:
         try:
             await call.event({"kind": "code", **found})
             with trio.move_on_at(code.until_s):
-                while remote.paired(name) is None:
+                while remote.paired(code) is None:
                     await remote.tokens.changed.wait()
         finally:
             if remote.code is code:
                 remote.end_code()
-        device = remote.paired(name)
+        device = remote.paired(code)
         return {"device": device and self._row(device), "push": self.has_push()}
 
     async def list_devices(self, call: Call) -> object:

@@ -49,14 +49,24 @@ _FINISHED = (_trigger("status", "your_turn", 2), _trigger("status", "ended", 2))
 
 @dataclass(frozen=True, slots=True)
 class _Stored:
-    """This machine's private key, and the subscriptions by the id of their phone's token."""
+    """This machine's private key, and the subscriptions by the id of their phone's token.
+
+    Attributes:
+        ended: The phones whose subscription the push service has ended.
+    """
 
     key: str = field(repr=False)
     phones: Mapping[str, Subscription]
+    ended: tuple[str, ...] = ()
 
 
 def _decode(fields: dict[str, Any]) -> _Stored:
-    return _Stored(fields["key"], {id_: Subscription(**one) for id_, one in fields["phones"].items()})
+    phones = {id_: Subscription(**one) for id_, one in fields["phones"].items()}
+    return _Stored(fields["key"], phones, tuple(fields.get("ended", ())))
+
+
+def _encode(stored: _Stored) -> dict[str, Any] | None:
+    return asdict(stored) if stored.phones or stored.ended else None
 
 
 @dataclass(slots=True)
@@ -85,7 +95,7 @@ class WebPush:
         self._outboxes: dict[str, _Outbox] = {}
         self._has_shown = Wakeup()
         path = str(node.home.tokens_dir / "push.json")
-        self._file = StateFile(path, _Stored(new_key(), {}), _decode, lambda new: asdict(new) if new.phones else None)
+        self._file = StateFile(path, _Stored(new_key(), {}), _decode, _encode)
 
     async def run(self) -> None:
         """Forget the subscription of each phone that is removed, until cancelled."""
@@ -113,10 +123,13 @@ class WebPush:
 
     def warnings(self) -> list[str]:
         """Name the phones whose last notification failed."""
+        failures = {id_: outbox.failure for id_, outbox in self._outboxes.items()}
+        for id_ in self._file.state.ended:
+            failures[id_] = "its subscription has ended; to renew it, open the page on the phone"
         return [
-            f"the last notification to the phone {name} failed: {outbox.failure}"
+            f"the last notification to the phone {name} failed: {failures[id_]}"
             for id_, name in self._names().items()
-            if (outbox := self._outboxes.get(id_)) and outbox.failure
+            if failures.get(id_)
         ]
 
     async def show(self, request: Request) -> object:
@@ -136,7 +149,7 @@ class WebPush:
         await public_addresses(new.host)
         old = self._file.state.phones.get(id_)
         # A browser that was paired twice must not be notified twice.
-        await self._keep(lambda _, one: one.endpoint != new.endpoint, {id_: new})
+        await self._keep(lambda _, endpoint: endpoint != new.endpoint, {id_: new})
         if old is None or old.endpoint != new.endpoint:
             if not is_renewed:
                 self._queue(id_, CONFIRMATION)
@@ -155,12 +168,14 @@ class WebPush:
         return {token.id: token.name for token in self._tokens.listed("device")}
 
     async def _keep(
-        self, stays: Callable[[str, Subscription], bool], added: Mapping[str, Subscription] | None = None
+        self, stays: Callable[[str, str], bool], added: Mapping[str, Subscription] | None = None, *, ended: str = ""
     ) -> None:
+        """Keep the phones that ``stays`` accepts by id and endpoint; the one with the id ``ended`` gets a warning."""
+
         def change(old: _Stored) -> _Stored:
-            return _Stored(
-                old.key, {id_: one for id_, one in old.phones.items() if stays(id_, one)} | dict(added or {})
-            )
+            phones = {id_: phone for id_, phone in old.phones.items() if stays(id_, phone.endpoint)} | dict(added or {})
+            warned = {id_ for id_ in (*old.ended, ended) if id_ and id_ not in phones and stays(id_, "")}
+            return _Stored(old.key, phones, tuple(sorted(warned)))
 
         await self._file.change(change, if_changed=True)
         phones = self._file.state.phones.values()
@@ -210,16 +225,16 @@ class WebPush:
             outbox.next_s = trio.current_time() + max(gap_s, pause_s)
             gap_s = min(2 * gap_s, GAP_S_MAX)
             if status in (404, 410):
-                outbox.failure = "its subscription has ended; to renew it, open the page on the phone"
-                await self._forget(subscription.endpoint)
+                await self._forget(id_, subscription.endpoint)
+                outbox.failure = None
                 return
             if status == 413 and not short:
                 short = True
             elif status is not None and status != 429 and status < 500:
                 return
 
-    async def _forget(self, endpoint: str) -> None:
-        await self._keep(lambda _, one: one.endpoint != endpoint)
+    async def _forget(self, id_: str, endpoint: str) -> None:
+        await self._keep(lambda _, other: other != endpoint, ended=id_)
 
 
 def open_push(node: Node, nursery: Supervisor) -> WebPush:

@@ -24,11 +24,18 @@ const SPAN = new RegExp([CODE, BOLD, EMPHASIS, LINK, ADDRESS].map((one) => one.s
 /** Text before a pair of marks that makes them a pattern for file names: an option, a program for files, or a sign that touches them. */
 const IN_COMMAND = /(?:^|\s)(?:--?[a-z][\w-]*|ls|rm|cp|mv|cat|du|grep|rg|find|chmod|git|pytest) (?:\S*[^\s.,:;!?] )*$|[!#-'+./<-@\\^`|~-]$/;
 
+function isForeign(address) {
+  try {
+    return new URL(address).host !== location.host;
+  } catch {
+    return false;
+  }
+}
+
 /** A link whose text is its address. It stays text if it could mislead about its host, or leads to this page. */
 function addressLink(address) {
   const host = /^https?:\/\/([a-z\d.-]+(?::\d+)?)(?:[/?#][!-[\]-~]*)?$/i.exec(address)?.[1];
-  const isForeign = host && URL.canParse(address) && new URL(address).host !== location.host;
-  return isForeign ? h("a", { href: address, target: "_blank", rel: "noopener noreferrer" }, address) : address;
+  return host && isForeign(address) ? h("a", { href: address, target: "_blank", rel: "noopener noreferrer" }, address) : address;
 }
 
 function bareAddress(typed, after) {
