@@ -16,6 +16,7 @@ from mesh.base.ports import Channels, Member, Sealer
 from mesh.base.printable import truncate
 from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
+from node.base.agents.plain_words import plain_reason
 from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, QUESTIONS_MAX, SCREEN, THERE, Picks, SessionRequest
 from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, RECORD_BYTES_MAX, WaitingBody
 from node.base.operations.call import Call
@@ -181,6 +182,7 @@ class InboxHandlers:
             "mode": more.mode,
             "form": more.form,
             "why": more.why,
+            "plain_why": plain_reason(more.why or item.body.what.partition(GATE_ASKS)[2]),
             "agent_reason": more.agent_reason,
             "starts": more.starts,
         }
@@ -237,6 +239,7 @@ class InboxHandlers:
             "digest": "",
             "advice": None,
             "agent_reason": None,
+            "plain_why": None,
             "asked": [],
             "rest": None,
             "summary": None,

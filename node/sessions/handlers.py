@@ -52,6 +52,7 @@ from node.sessions.fleet.filter import FleetRow
 from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.sessions.remote import ask_machine, request_handler
 from node.sessions.say.delivery import SayDelivery
+from node.sessions.show.commits import commits_json
 from node.sessions.show.detail import NoSuchSession
 from node.sessions.show.turns import turns_json
 from node.sessions.status.health_checks import total_score
@@ -193,7 +194,7 @@ class SessionHandlers:
         return turns
 
     async def changes(self, call: Call) -> object:
-        """Return the uncommitted changes in a session's work tree."""
+        """Return the commits and the uncommitted changes in a session's work tree."""
         target = await self._readable(call)
         heard = self.fleet.replica.heard.get(target.machine.node)
         if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
@@ -206,7 +207,12 @@ class SessionHandlers:
         texts = {kind: [part.text for part in parts if part.kind == kind] for kind in ("text", "note", "cut", "error")}
         if texts["error"]:
             raise Usage(f"{target.machine.name} shows no changes: {one_line(texts['error'][0], 200)}")
-        return {"diff": "".join(texts["text"]), "cut": bool(texts["cut"]), "notes": texts["note"]}
+        return {
+            "diff": "".join(texts["text"]),
+            "cut": bool(texts["cut"]),
+            "notes": texts["note"],
+            "commits": commits_json(parts),
+        }
 
     async def wait(self, call: Call) -> object:
         """Wait until a session is idle, needs somebody or has ended, and return its row."""

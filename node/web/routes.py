@@ -333,7 +333,7 @@ def make_routes(parts: WebParts, feed: Feed) -> list[Route]:
             "/api/sessions/{session}/diff",
             "read",
             _passed("session.diff"),
-            "The uncommitted changes in a session's work tree.",
+            "A session's commits and uncommitted changes.",
             reply="Diff",
         ),
         *message_routes(),

@@ -3,13 +3,13 @@
 from __future__ import annotations
 
 import os
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from dataclasses import dataclass
 from typing import Any
 
 import trio
 
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Usage
 from node.base.features import Node
 from node.base.git.command import Git
 from node.base.operations.call import Call
@@ -54,7 +54,7 @@ class WorkViews:
                 await anext(pieces, None)
         return await self._run(call, "task", task=task["task"])
 
-    async def task_diff(self, call: Call) -> object:
+    async def task_diff(self, call: Call) -> dict[str, object]:
         """Return the changes of a task, or of a terminal with a tree of its own, as text."""
         found = await self._run(call, "diff", task=call.text("task", bytes_max=128))
         if not found["from"] or not found["to"]:
@@ -68,11 +68,16 @@ class WorkViews:
         return {"diff": text, "cut": is_cut, "notes": []}
 
     async def session_diff(self, call: Call) -> object:
-        """Return the uncommitted changes in the work tree of a session, without secrets."""
+        """Return the commits and the uncommitted changes of a session, without secrets."""
         row = (await self._run(call, "session.show", session=call.text("session", bytes_max=128)))["state"]
         if row is None or "shared_by" in row:
             raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
         if row["task"] or any(one["do"] == "diff" for one in row["actions"]):
             call.args = {"task": row["task"] or row["terminal"]}
-            return await self.task_diff(call)
+            changes = await self.task_diff(call) | {"commits": []}
+            if row["session"] and not row["task"]:
+                with suppress(MeshError):  # The diff has their changes already; only their names would be missing.
+                    listed = await self._run(call, "session.changes", session=row["session"])
+                    changes["commits"] = [commit | {"diff": "", "cut": False} for commit in listed["commits"]]
+            return changes
         return await self._run(call, "session.changes", session=row["session"] or row["terminal"])

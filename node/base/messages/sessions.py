@@ -105,6 +105,7 @@ class TurnPart:
         text: The text, or the main argument of a call.
         ok: The call succeeded; None without a result.
         agent: Id of the sub-agent.
+        outcome: ``asked``, ``denied`` or ``stopped``, if that is why the call did not succeed.
     """
 
     first: bool
@@ -119,6 +120,7 @@ class TurnPart:
     result: Annotated[str, Size(0, RESULT_BYTES_MAX)] | None = None
     ok: bool | None = None
     agent: Annotated[str, Size(0, NAME_BYTES_MAX)] | None = None
+    outcome: Annotated[str, Size(1, 16)] | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -144,7 +146,7 @@ class PresentState:
 
 @dataclass(frozen=True, slots=True)
 class AskDiff:
-    """Request for the uncommitted changes in a session's work tree."""
+    """Request for the commits and the uncommitted changes in a session's work tree."""
 
     agent: Annotated[str, Size(1, 32)]
     session: Annotated[str, Size(1, 128)]
@@ -156,7 +158,7 @@ class DiffPart:
 
     Attributes:
         kind: ``text`` for the next piece of the diff, ``note`` for a remark, ``cut`` if it goes on, ``error`` if there
-            is none.
+            is none. ``commit`` has an id and a subject; the ``patch`` pieces and ``patch_cut`` after it are its own.
     """
 
     kind: Annotated[str, Size(1, 16)]

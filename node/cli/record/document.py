@@ -120,7 +120,7 @@ def html(facts: Mapping[str, Any], parts: Iterable[Part]) -> Iterator[str]:
         else:
             line, blocks = _call(part)
             start = (
-                '<details class="failed" open><summary>failed: '
+                f'<details class="failed" open><summary>{part.get("outcome", "failed")}: '
                 if part["ok"] is False
                 else f"<details{' open' * bool(part['diff'])}><summary>"
             )

@@ -47,7 +47,7 @@ def turn_lines(
             whole = unfolded or not brief or at == len(parts) - 1
             body = [(line, _BOLD if role == "user" else "") for line in _folded(prose, PROSE_LINES, whole=whole)]
         else:
-            label = "failed" if part["ok"] is False else shown(part["kind"])
+            label = part.get("outcome", "failed") if part["ok"] is False else shown(part["kind"])
             body = [
                 (cut(line, width) if width and not unfolded else line, code)
                 for line, code in _call(part, brief=brief, whole=unfolded)

@@ -110,11 +110,13 @@ def _note_left(console: Console, target: Target) -> None:
 
 
 def _diff_of_session(console: Console, session: str) -> int:
-    """Print the uncommitted changes in a session's work tree."""
+    """Print the uncommitted changes in a session's work tree, and name its commits."""
     found: Any = call(console.home, "session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
     if console.as_json:
         console.json(found)
         return 0
+    for commit in found.get("commits", ()):
+        console.note(shown(f"committed {commit['commit'][:12]} {commit['subject']}"), quotes=True)
     if found["diff"]:
         print_diff(console, found["diff"])
         console.flush()

@@ -56,7 +56,7 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
     if row.get("agent_reason"):
         lines.append(f"the agent says: {row['agent_reason']}")
     if row.get("why"):
-        lines.append(f"gate: {row['why']}")
+        lines.append(f"gate: {row.get('plain_why') or row['why']}")
     if advice := row.get("advice"):
         opening = "hive: " if advice["advice"] == "none" else f"advice: {advice['advice']}; "
         reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]

@@ -19,6 +19,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.codec import encode
 from node.base.agents.calls import diff_of
 from node.base.agents.formats import sessions_of
+from node.base.agents.plain_words import plain_prompt, plain_refusal
 from node.base.agents.registry import NAMES
 from node.base.agents.say_label import Said, messages_in
 from node.base.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
@@ -35,6 +36,7 @@ from node.base.messages.sessions import (
     TurnPart,
 )
 from node.hooks.protocol import MAIL_SENTENCE
+from node.sessions.show.call_outcome import outcome_of
 from node.sessions.transcripts.stored_text import without_paste_marks
 from node.sessions.transcripts.transcript_state import Redact
 
@@ -64,6 +66,7 @@ class _Part:
     call: ToolCall | None = None
     result: ToolResult | None = None
     message_id: str | None = None
+    outcome: str | None = None
 
     def add_result(self, new: ToolResult) -> None:
         """Merge a result into what is known; Codex writes the sub-agent, the exit code and the output in separate
@@ -121,6 +124,8 @@ class _Conversation:
             )
             if part is not None:
                 part.add_result(result)
+                # The text of a RAN event is only the command's own output.
+                part.outcome = part.outcome or outcome_of(replace(result, text="") if row.kind is Kind.RAN else result)
 
     def _said(self, messages: Iterable[Said], at_ms: int | None) -> None:
         for text, by_person in messages:
@@ -265,6 +270,7 @@ def _made(
         at_ms,
         part.kind,
         _clean(part.text, ARGUMENT_BYTES_MAX if part.call else PROSE_BYTES_MAX, redact),
+        outcome=part.outcome,
     )
     return _with_call(made, part.call, part.result, subagents, redact) if part.call else made
 
@@ -388,9 +394,25 @@ def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
                 "result": part.result,
                 "ok": part.ok,
                 "agent": part.agent,
+                "outcome": _outcome(part),
+                "plain": _plain(part),
             }
         )
     return turns
+
+
+def _outcome(part: TurnPart) -> str | None:
+    if part.ok is None:
+        return "stopped" if part.tool and part.state == "interrupted" else None
+    if part.ok:
+        return "ok"
+    return part.outcome if part.outcome in ("asked", "denied", "stopped") else "failed"
+
+
+def _plain(part: TurnPart) -> str | None:
+    if part.outcome:
+        return plain_refusal(part.result or "")
+    return plain_prompt(part.text) if part.role == "user" or part.kind == "notice" else None
 
 
 def _without_bookkeeping(output: str) -> str:

@@ -7,6 +7,7 @@ import re
 from collections.abc import Callable
 
 from hive.observation.text import without_split_secrets
+from node.base.agents.plain_words import goal_of
 from node.base.agents.transcript import TEXT_CHARS_MAX, fit, one_line
 
 SUBJECT_BYTES_MAX = 2_048
@@ -28,7 +29,7 @@ def without_paste_marks(prompt: str) -> str:
 
 def title_of(prompt: str) -> str:
     """Return a prompt as a title, not redacted."""
-    return without_paste_marks(without_notes(prompt))
+    return goal_of(prompt) or without_paste_marks(without_notes(prompt))
 
 
 def redacted_line(text: str | None, stored: str | None, bytes_max: int, redact: Callable[[str], str]) -> str | None:

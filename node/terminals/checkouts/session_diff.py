@@ -14,52 +14,94 @@ from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
 from node.base.home.paths import Home
 from node.base.messages.sessions import DIFF_PART_CHARS, DiffPart
+from node.hooks.gate.work_tree import WorkTree
 from node.sessions.watcher import Watcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
+from node.terminals.checkouts.commits import commits_after, commits_since, read_patch
 from node.terminals.checkouts.diff import DIFF_S, cut_diff, read_diff
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.status import READ_BYTES_MAX
 from node.terminals.checkouts.task_tree import find_checkout
 
 SHOWN_BYTES_MAX = 100 << 10
-"""Bytes of the diff of a session's work tree; the rest is cut at the end of a line."""
+"""Bytes of the diff of a session's work tree, and of all its commits; the rest is cut at the end of a line."""
+COMMITS_MAX = 20
+"""Commits of a session that are shown, the newest; a note counts the others."""
+COMMIT_BYTES_MIN = 2 << 10
+"""Bytes that a large commit leaves for each of the others."""
 
 
-def _without_secrets(diff: bytes) -> tuple[str, bool]:
+def _without_secrets(diff: bytes, bytes_max: int = SHOWN_BYTES_MAX) -> tuple[str, bool]:
     # More is searched than is shown, so that no secret is cut before it was recognised.
     longer, is_longer = cut_diff(diff, TEXT_CHARS_MAX)
-    text, is_cut = cut_diff(redact(longer).encode(), SHOWN_BYTES_MAX)
+    text, is_cut = cut_diff(redact(longer).encode(), bytes_max)
     return text, is_cut or is_longer
 
 
-def _folder_and_base(tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> tuple[str, str]:
-    """Return a session's folder on this disk; in the copy of a terminal also the commit with which that began."""
+def _line(text: str) -> str:
+    return one_line(redact(text[:TEXT_CHARS_MAX]), 200).encode(errors="replace").decode()
+
+
+def _pieces(kind: str, text: str) -> list[DiffPart]:
+    return [DiffPart(kind, text[at : at + DIFF_PART_CHARS]) for at in range(0, len(text), DIFF_PART_CHARS)]
+
+
+async def _commit_parts(git: CheckoutGit, tree: WorkTree, base: str, since_ms: int) -> list[DiffPart]:
+    """Describe a session's commits, oldest first. Those of a copy have no patch, since its diff includes them."""
+    if not base and not since_ms:
+        return []
+    parts: list[DiffPart] = []
+    try:
+        async with git.open_private(tree) as private:
+            commits = await (commits_after(private, f"^{base}") if base else commits_since(git, private, since_ms))
+            if earlier := commits[COMMITS_MAX:]:
+                parts.append(DiffPart("note", f"earlier commits that are not listed: {len(earlier)}"))
+            shown = commits[:COMMITS_MAX]
+            room_bytes = SHOWN_BYTES_MAX - len(shown) * COMMIT_BYTES_MIN
+            for commit in shown:
+                room_bytes += COMMIT_BYTES_MIN
+                patch = b"" if base else await read_patch(private, commit)
+                text, is_cut = await trio.to_thread.run_sync(_without_secrets, patch, room_bytes)
+                room_bytes -= len(text.encode())
+                head = DiffPart("commit", f"{commit.id} {_line(commit.subject)}")
+                parts = [head, *_pieces("patch", text), *[DiffPart("patch_cut", "")] * is_cut, *parts]
+    except MeshError as error:
+        parts.append(DiffPart("note", _line(f"some commits may be missing: {error.message}")))
+    return parts
+
+
+def _folder_and_start(tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> tuple[str, str, int]:
+    """Return a session's folder on this disk, and its start: a commit in the copy of a terminal, else a time."""
     for task in tasks.store.terminals(WORKED):
         if task.spec.tree and task.terminal and task.terminal.session == session:
-            return str(tasks.folder_of(task.key) / "tree"), task.spec.tree
-    folders = (state.cwd for state in watcher.listed() if (state.body.agent, state.body.session) == (agent, session))
-    return next(folders, ""), ""
+            return str(tasks.folder_of(task.key) / "tree"), task.spec.tree, 0
+    for state in watcher.listed():
+        if (state.body.agent, state.body.session) == (agent, session):
+            return state.cwd, "", state.started_ms
+    return "", "", 0
 
 
 async def session_diff(home: Home, tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> list[DiffPart]:
     """Return the diff without secrets, or the reason why there is none."""
-    folder, base = _folder_and_base(tasks, watcher, agent, session)
+    folder, base, since_ms = _folder_and_start(tasks, watcher, agent, session)
     tree = await trio.to_thread.run_sync(find_checkout, str(home.tasks_dir), folder) if folder else None
     if tree is None:
         return [DiffPart("error", "this session works in no git repository")]
     git = CheckoutGit(Path(home.data_dir, "checkouts"), os.environ, DIFF_S, allocation_bytes_max=READ_BYTES_MAX)
     try:
         diff, left_out = await read_diff(git, tree, base)
+        committed = await _commit_parts(git, tree, base, since_ms)
     except MeshError as error:
-        return [DiffPart("error", one_line(redact(error.message), 200).encode(errors="replace").decode())]
+        return [DiffPart("error", _line(error.message))]
     except OSError as error:
         return [DiffPart("error", f"git cannot be run: {error.strerror}")]
     finally:
         git.remove_spare()
     text, is_cut = await trio.to_thread.run_sync(_without_secrets, diff)
     return [
-        *(DiffPart("text", text[at : at + DIFF_PART_CHARS]) for at in range(0, len(text), DIFF_PART_CHARS)),
+        *committed,
+        *_pieces("text", text),
         *[DiffPart("cut", "")] * is_cut,
         *[
             DiffPart(

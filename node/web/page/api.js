@@ -5,6 +5,7 @@ import { checkListener } from "./proof.js";
 import { redraw, state } from "./state.js";
 
 const TOKEN = "hivemesh.token";
+export const PICTURES = "hivemesh.pictures";
 /** A browser sends a cookie to every port of a host, so its name has the port. */
 const HANDOVER = `hivemesh.handover.${location.port}`;
 const ANSWER_MS = 120_000;
@@ -115,6 +116,7 @@ function forget(ended) {
   if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
   if (use(keptToken())) return;
   leaveHandover("", 0);
+  stored(() => [localStorage, sessionStorage].forEach((storage) => storage.removeItem(PICTURES)));
   Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, ready: [], tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

@@ -1,5 +1,6 @@
 // Small parts that several views use.
 
+import { withChangesMarked } from "./calls.js";
 import { h } from "./dom.js";
 import { words } from "./format.js";
 import { isArmed } from "./guard.js";
@@ -21,10 +22,10 @@ const ICONS = {
   out: "M10 4H5v16h5M15 8l4 4-4 4M19 12H9",
 };
 const TONES = {
-  amber: ["needs_you", "needs_human", "asking", "contested", "held", "ask"],
+  amber: ["needs_you", "needs_human", "asking", "contested", "held", "ask", "waiting"],
   green: ["working", "running", "starting", "planning", "checking", "live", "approve", "allow"],
   blue: ["your_turn", "done", "mine", "accepted"],
-  red: ["stuck", "failed", "lost", "refused", "timed_out", "expelled", "expired", "deny"],
+  red: ["stuck", "failed", "lost", "refused", "timed_out", "expelled", "expired", "deny", "denied"],
   violet: ["limited", "stopping", "suggested", "trial"],
 };
 
@@ -47,7 +48,7 @@ export const confirmation = (name, text, label, agree, other) =>
 export function diffLines(text) {
   const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
   const lines = text.split("\n");
-  return lines.length > 2000 ? text : lines.map((line, at) => h("span.block", { class: colour(line, at) }, `${line}\n`));
+  return lines.length > 2000 ? text : withChangesMarked(lines).map((line, at) => h("span.block", { class: colour(lines[at], at) }, line, "\n"));
 }
 
 /** A line of short facts; empty ones are left out. */

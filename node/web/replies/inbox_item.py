@@ -61,6 +61,7 @@ class InboxItem(TypedDict):
         bool, "Your own `ask` rules are the only cause of the request. False if its machine runs 0.4.0 or older."
     ]
     why: Annotated[str | None, "The reason that the rule check gave for asking."]
+    plain_why: Annotated[str | None, "That reason, or a task's, worded for a person. Agents always get null."]
     agent_reason: Annotated[str | None, "Codex's own reason for asking. Agents always get null."]
     can_answer: Annotated[bool, "You can allow the item from this machine."]
     how: Annotated[str | None, "What to type to answer the item."]

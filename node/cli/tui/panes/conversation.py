@@ -81,7 +81,7 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key], colu
 
 
 def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
-    state = {True: "", False: "failed: ", None: "… "}[part["ok"]]
+    state = {True: "", False: f"{part.get('outcome', 'failed')}: ", None: "… "}[part["ok"]]
     first, *further = f"{state}{part['tool']}: {part['text']}".splitlines()
     mark = "→ " if part["agent"] else "▾ " if unfolded else "▸ "
     yield Line(
@@ -97,7 +97,8 @@ def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
         changed = [text for text in diff if text[:1] in "+-" and not text.startswith(("--- ", "+++ "))]
         yield from (Line(text, diff_style(text), "    ", item=key, one_row=True) for text in changed[:DIFF_LINES])
         yield from [Line(f"… {len(changed) - DIFF_LINES} more", DIM, "    ", item=key)] * (len(changed) > DIFF_LINES)
-        failure = (part["result"] or "").strip().splitlines()[-FAILURE_LINES:] if part["ok"] is False else []
+        result = part.get("plain") or part["result"] or ""
+        failure = result.strip().splitlines()[-FAILURE_LINES:] if part["ok"] is False else []
         yield from (Line(text, DIM, "  | ", item=key, one_row=True) for text in failure)
         return
     yield from (Line(text, DIM, "    ", item=key) for text in further)

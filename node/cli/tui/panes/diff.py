@@ -72,17 +72,17 @@ async def read_diff(found: Mapping[str, Any]) -> bytes:
         await git.communicate()
 
 
-def diff_lines(data: bytes, task: str) -> Iterator[Line]:
+def diff_lines(data: bytes, task: str, files_before: int = 0) -> Iterator[Line]:
     """Format a diff; the item of a line is the number of its file."""
     texts = (
         data[:DIFF_BYTES_MAX].decode(errors="backslashreplace").removesuffix("\n").split("\n", DIFF_LINES_MAX)
         if data
         else []
     )
-    file, in_head = 0, False
+    file, in_head = files_before, False
     for text in texts[:DIFF_LINES_MAX]:
         if text.startswith(_FILE):
-            yield from [Line(item=file)] * bool(file)
+            yield from [Line(item=file)] * (file > files_before)
             file, in_head, both = file + 1, True, text.removeprefix(_FILE)
             name = both[2 : len(both) // 2]
             yield Line(name if both == f"a/{name} b/{name}" else both, f"{BOLD} underline", item=file)
@@ -141,8 +141,17 @@ class DiffPane(Pane):
         session = self.subject["session"]
         found = await self.client.call("session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
         notes = [*found["notes"], *["the diff is cut off"] * found["cut"]]
-        self._lines = list(diff_lines(found["diff"].encode(errors="replace"), session))
-        self._lines = self._lines or [Line("its work tree has no uncommitted changes", DIM)]
+        self._lines = []
+        files = 0
+        for commit in found.get("commits", ()):
+            self._lines.append(Line(f"commit {commit['commit'][:12]} {commit['subject']}", YELLOW, item=files))
+            self._lines += diff_lines(commit["diff"].encode(errors="replace"), session, files)
+            files += f"\n{commit['diff']}".count(f"\n{_FILE}")
+            self._lines.append(Line("this commit is cut off" if commit["cut"] else "", YELLOW, item=files))
+        if files and found["diff"]:
+            self._lines.append(Line("not committed", YELLOW, item=files))
+        uncommitted = list(diff_lines(found["diff"].encode(errors="replace"), session, files))
+        self._lines += uncommitted or [Line("its work tree has no uncommitted changes", DIM)]
         self._lines += [Line(note, YELLOW) for note in notes]
 
     def draw(self) -> None:

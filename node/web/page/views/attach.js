@@ -1,6 +1,7 @@
 // Sends a file to a session's machine, in pieces that a slow connection carries within the time of one request.
 
 import { path, post } from "../api.js";
+import { keepPicture } from "./pictures.js";
 
 const BYTES_MAX = 20e6;
 const PIECE_BYTES = 120_000;
@@ -19,7 +20,10 @@ export async function upload(session, file, progress) {
   for (let offset = 0; progress(offset / (file.size || 1)); offset += PIECE_BYTES) {
     const data = await base64(file.slice(offset, offset + PIECE_BYTES));
     const reply = await post(path("sessions", session, "files"), { ...fields, offset, data_b64: data });
-    if (reply.path) return reply.path;
+    if (reply.path) {
+      await keepPicture(reply.path, file).catch(reportError);
+      return reply.path;
+    }
     fields = { upload: reply.upload };
   }
   return null;

@@ -1,15 +1,19 @@
 // A session's conversation. Its end follows the session, and earlier parts are fetched as the reader scrolls up.
 
 import { get, path } from "../api.js";
+import { inProject, isFileTool, pathLine, toolName } from "../calls.js";
 import { h } from "../dom.js";
 import { cut, dayAndClock } from "../format.js";
 import { resource } from "../resource.js";
+import { state } from "../state.js";
 import { action, badge, button, diffLines, dot, empty, loading, meta, problem } from "../widgets.js";
 import { unwrapped } from "./code.js";
 import { markdown } from "./markdown.js";
+import { pictureAt } from "./pictures.js";
 
 const LAST_PARTS = 100;
 const NEAR_TOP_PX = 400;
+const ATTACHED = /(?:^|\n)Attached file: `([^`\n]*\/put\/[^`\n]+)`/;
 /** The open conversation: its parts, the answer that they were last joined with, and whether earlier ones may exist. */
 let open = {};
 const drawn = new WeakMap();
@@ -25,19 +29,52 @@ export function joined(earlier, later) {
   return before < 0 || end - before <= start ? [...earlier.slice(0, before < 0 ? end : before), ...later] : [...earlier.slice(0, end), ...later.slice(start)];
 }
 
-function body(part) {
-  if (part.kind === "text") return part.role === "user" ? h("p.words", part.text) : markdown(part.text);
-  if (part.kind === "notice") return h("p.hint", part.text);
-  const line = [dot(part.ok === false ? "failed" : part.ok ? "" : "working"), h("b", part.tool), h("code.line", cut(part.text ?? "", 300)), part.ok === false && badge("failed")];
-  return h("details.call", h("summary", line), [part.text, part.diff && diffLines(part.diff), part.result].map((text) => text && unwrapped(text)));
+/** A person's message, with its attached files as pictures or names. */
+export function ownMessage(text) {
+  const file = (path) => {
+    const name = path.split("/").at(-1);
+    const url = pictureAt(path);
+    return url ? h("img.sent", { src: url, alt: name }) : h("p.hint", { title: path }, `Attached: ${name}`);
+  };
+  return text.split(ATTACHED).map((piece, at) => (at % 2 ? file(piece) : piece && h("p.words", piece)));
 }
 
-function item(part, before, agent, isHit) {
-  const begins = part.role === "user" || before?.role !== part.role;
-  if (drawn.get(part)?.begins !== begins || drawn.get(part).isHit !== isHit) {
-    const head = begins && meta(part.role === "user" ? "You" : agent, part.at && dayAndClock(part.at));
-    const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${part.role}${isHit ? " found" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
-    drawn.set(part, { begins, isHit, item: h("li.turn", props, head, body(part)) });
+function call(part, row, isWaiting) {
+  const word = isWaiting ? "waiting" : part.outcome !== "ok" && part.outcome;
+  const isFile = isFileTool(part.tool);
+  const subject = isFile ? inProject(part.text, row) : part.text;
+  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(subject, 300)), word && badge(word)];
+  return [
+    h("details.call", h("summary", line), h("pre", subject), part.diff && h("pre", diffLines(part.diff)), part.plain == null && part.result && unwrapped(part.result)),
+    part.plain && !isWaiting && h("p.hint.cause", part.plain),
+  ];
+}
+
+function body(part, row, isWaiting) {
+  if (part.tool) return call(part, row, isWaiting);
+  if (part.plain || part.kind === "notice") return h("p.hint", part.plain ?? part.text);
+  return part.role === "user" ? ownMessage(part.text) : markdown(part.text);
+}
+
+/** The calls that wait for the person. One that the gate has put off names its request; one in a dialog has no result yet. */
+function waitingCalls(parts, row) {
+  const requests = state.inbox.filter((item) => item.node === row.node && (item.session === row.session || (row.task && item.task === row.task)));
+  const unfinished = parts.slice(parts.findLastIndex((part) => part.role === "user") + 1).filter((part) => part.tool && !part.outcome);
+  if (!requests.length) return row.status === "needs_you" ? unfinished.slice(0, 1) : [];
+  return requests.map((item) => {
+    if (item.mode === "pass") return parts.findLast((part) => part.outcome === "asked" && part.result?.includes(item.id.slice(0, 8)));
+    return unfinished.findLast((part) => item.command.includes(part.text)) ?? (row.status === "needs_you" && unfinished[0]);
+  });
+}
+
+function item(part, before, row, isHit, isWaiting) {
+  const role = part.role === "user" && part.plain ? "notice" : part.role;
+  const begins = role === "user" || (role !== "notice" && before?.role !== role);
+  const look = [begins, isHit, isWaiting, row.stale].join();
+  if (drawn.get(part)?.look !== look) {
+    const head = begins && meta(role === "user" ? "You" : row.agent, part.at && dayAndClock(part.at));
+    const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${role}${isHit ? " found" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
+    drawn.set(part, { look, item: h("li.turn", props, head, body(part, row, isWaiting)) });
   }
   return drawn.get(part).item;
 }
@@ -54,7 +91,7 @@ export function conversation(row, hitMs) {
     Object.assign(shown, { value, parts, more: shown.more || timeOf(parts[0] ?? {}) !== timeOf(shown.parts[0] ?? {}) });
   }
   const fetching = action(`earlier ${row.session}`);
-  const hasEarlier = shown.more && shown.parts.length > 0 && timeOf(shown.parts[0]) > 0;
+  const hasEarlier = !row.stale && shown.more && shown.parts.length > 0 && timeOf(shown.parts[0]) > 0;
   const earlier = () => fetching.run(async () => {
     const found = await get(`${path("sessions", row.session, "conversation")}?until_ms=${timeOf(shown.parts[0])}`);
     const parts = joined(found.parts, shown.parts);
@@ -63,10 +100,11 @@ export function conversation(row, hitMs) {
   if (hasEarlier && hitMs < timeOf(shown.parts[0]) && !fetching.error) earlier();
   // The column is reversed, so its scrollTop counts down from 0 at the end.
   const look = (log) => hasEarlier && !fetching.error && log.scrollHeight - log.clientHeight + log.scrollTop < NEAR_TOP_PX && earlier();
-  const list = () => (shown.parts.length ? h("ol", { created: (list) => list.isConnected && look(list.closest(".log")) }, shown.parts.map((part, at) => item(part, shown.parts[at - 1], row.agent, part.kind === "text" && timeOf(part) === hitMs))) : empty("No turns yet"));
+  const waiting = waitingCalls(shown.parts, row);
+  const list = () => (shown.parts.length ? h("ol", { created: (list) => list.isConnected && look(list.closest(".log")) }, shown.parts.map((part, at) => item(part, shown.parts[at - 1], row, part.kind === "text" && timeOf(part) === hitMs, waiting.includes(part)))) : empty("No turns yet"));
   return h("div.log", { tabindex: 0, role: "group", "aria-label": "Conversation", onscroll: (event) => look(event.target) },
     h("div.turns",
-      problem(error ?? fetching.error),
+      !row.stale && problem(error ?? fetching.error),
       hasEarlier && button(fetching.busy ? "Loading…" : "Earlier", earlier, { class: "more quiet" }),
-      value ? list() : !error && loading()));
+      value ? list() : row.stale ? h("p.words.dim", row.waiting_for ?? row.last_words) : !error && loading()));
 }

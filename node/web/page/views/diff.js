@@ -1,11 +1,12 @@
 // The diff of a task or session, with notes on its lines that go to the agent as one message.
 
 import { get } from "../api.js";
+import { pathLine, withChangesMarked } from "../calls.js";
 import { h } from "../dom.js";
 import { counted, cut } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, redraw, redrawNow } from "../state.js";
-import { action, button, draft, empty, field, form, loading, problem, scroller } from "../widgets.js";
+import { action, button, draft, empty, field, form, loading, problem } from "../widgets.js";
 import { notesMessage, parseDiff } from "./patch.js";
 import { outcome } from "./say.js";
 
@@ -15,7 +16,7 @@ const LINE_CHARS = 2000;
 const reviews = new Map();
 const drawn = new WeakMap();
 
-const noteName = (to, path, line) => JSON.stringify(["note", to.name, path, line.before, line.after, cut(line.text, 200)]);
+const noteName = (to, file, line) => JSON.stringify(["note", to.name, file.commit, file.path, line.before, line.after, cut(line.text, 200)]);
 
 function lineRow(line, write) {
   const props = write && line.kind !== "hunk" && {
@@ -28,7 +29,7 @@ function lineRow(line, write) {
   const gutter = [h("span", line.before), " ", h("span", line.after)];
   return h("div.code", { class: line.kind, ...props },
     props ? h("span.gutter", { role: "button", "aria-label": label }, gutter) : h("span.gutter", gutter),
-    h("code", cut(line.text, LINE_CHARS)));
+    h("code", line.marked));
 }
 
 function noteBox(review, name, place) {
@@ -42,26 +43,45 @@ function noteBox(review, name, place) {
 function fileView(to, review, file, count, placed) {
   const rows = file.lines.slice(0, count).map((line) => {
     const write = (name) => {
-      review.notes.set(name, { path: file.path, line });
+      review.notes.set(name, { path: file.path, commit: file.commit, line });
       redrawNow();
       document.activeElement.closest(".code")?.nextElementSibling?.querySelector("textarea")?.focus();
     };
     if (drawn.get(line)?.refused !== to.refused) {
-      const name = noteName(to, file.path, line);
+      const name = noteName(to, file, line);
       drawn.set(line, { refused: to.refused, name, row: lineRow(line, to.refused === "" && (() => write(name))) });
     }
     const { name, row } = drawn.get(line);
     return [row, review.notes.has(name) && placed.add(name) && noteBox(review, name)];
   });
   const sums = h("span.number", h("span.toned.green", `+${file.added} `), h("span.toned.red", `−${file.removed}`));
-  return h("section.panel.file", { key: file.path }, h("header", h("h3.mono", file.path), sums), scroller(file.path, rows));
+  return h("section.panel.file", { key: `${file.commit} ${file.path}` }, h("header", h("h3", pathLine(file.path)), sums), h("div", rows));
 }
 
-/** The diff is fetched again when `version` changes. */
-export function diffView(to, url, version = "") {
+/** A commit or the remaining changes, with the files of its diff. */
+function withFiles(section) {
+  const commit = section.commit?.slice(0, 8);
+  const files = parseDiff(section.diff).map((file) => ({ ...file, commit }));
+  for (const { lines } of files) {
+    const marked = withChangesMarked(lines.map((line) => cut(line.text, LINE_CHARS)));
+    lines.forEach((line, at) => (line.marked = marked[at]));
+  }
+  return { ...section, commit, files };
+}
+
+function sectionTitle({ commit, subject, commits, files }) {
+  if (commit) return h("h3.commit", h("code.dim", commit), subject);
+  if (!commits?.length) return !files.length && empty("No changes");
+  if (!files.length) return h("p.hint", "Nothing is uncommitted.");
+  // The diff of a copy includes its commits.
+  return h("h3.commit", commits.some((commit) => commit.diff) ? "Not committed" : "All changes");
+}
+
+/** The diff is fetched again when `version` changes. With `isAway`, the caller has said why that may fail. */
+export function diffView(to, url, version = "", isAway = false) {
   if (!reviews.has(to.name)) reviews.set(to.name, { notes: new Map(), lines: LINES_SHOWN, version: 0 });
   const review = reviews.get(to.name);
-  const load = () => get(url).then((found) => ({ ...found, files: parseDiff(found.diff) }));
+  const load = () => get(url).then((found) => ({ ...found, sections: [...(found.commits ?? []), found].map(withFiles) }));
   const { value, error } = resource(`diff ${to.name}`, load, { version: `${review.version} ${version}` });
   const sending = action(`notes ${to.name}`);
   const notes = [...review.notes].map(([name, note]) => ({ ...note, name, text: draft(name) })).filter((note) => note.text.trim());
@@ -73,19 +93,23 @@ export function diffView(to, url, version = "") {
   });
   const placed = new Set();
   let left = review.lines;
-  const files = (value?.files ?? []).map((file) => {
+  const filesOf = (section) => section.files.map((file) => {
     const count = left;
     left -= file.lines.length + 5;
     return count > 0 && fileView(to, review, file, count, placed);
   });
+  const sections = value?.sections.map((section) => [
+    sectionTitle(section),
+    filesOf(section),
+    section.cut && h("p.banner.amber", "This is only the start of the diff. ", h("code", section.commit ? `git show ${section.commit}` : "hivemesh diff"), " shows all of it."),
+  ]);
   const adrift = [...review.notes].filter(([name]) => value && !placed.has(name));
-  const hint = to.refused === "" ? "Click a line to write a note on it." : to.refused;
+  const hint = to.refused === "" ? "Choose a line to write a note." : !isAway && to.refused;
   return form("review", send,
-    problem(error),
+    !isAway && problem(error),
     (value?.notes ?? []).map((note) => h("p.hint", note)),
-    value ? (files.length ? files : empty("No changes")) : !error && loading(),
+    sections ?? (!error && loading()),
     left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
-    value?.cut && h("p.banner.amber", "This is only the start of the diff. ", h("code", "hivemesh diff"), " shows all of it."),
     adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),
     h("footer",
       problem(sending.error),

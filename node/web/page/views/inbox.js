@@ -1,6 +1,7 @@
 // The inbox: requests in full, and the answers to them.
 
 import { path, post } from "../api.js";
+import { requestTitle } from "../calls.js";
 import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
@@ -17,6 +18,8 @@ const places = new Map();
 
 /** The numbers of the chosen answers, by request and question. */
 const picks = new Map();
+
+const read = new WeakSet();
 
 const possible = (item, name) => item.actions.find((one) => one.do === name && !one.refused);
 
@@ -76,14 +79,23 @@ function question(item, { text: asked, several, words, choices }, at) {
   ];
 }
 
-function text(item) {
-  if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
-  return item.command && h("pre.command", item.form === "diff" ? diffLines(item.command) : item.command);
+/** Shorten the paths in the heads of a diff. What is allowed must be certain, so only those below the exact folder. */
+function relativeDiff({ command, cwd }) {
+  const shortened = (head, label, path) => (cwd && path.startsWith(`${cwd}/`) && !/\/\.\.|\/\//.test(path) ? label + path.slice(cwd.length + 1) : head);
+  return command.replace(/(^--- |\n\*\*\* \w+ File: )(.*)/g, shortened);
 }
 
-function advice({ advice: word, because }) {
-  const reasons = (because ?? []).slice(0, 3).map((one) => h("span.hint", `From ${one.owner}: ${one.text}`));
-  return word !== "none" && h("div", h("span.dim", "Lessons advise "), badge(word), reasons);
+function text(item) {
+  if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
+  return item.command && h("pre.command", item.form === "diff" ? diffLines(relativeDiff(item)) : item.command);
+}
+
+function advice({ form, advice: { advice: word, because } }) {
+  // A lesson knows an edit only by its file, so an earlier yes says nothing about this change.
+  const isAboutFile = form === "diff" && because.every((reason) => reason.lesson);
+  if (word === "none" || (isAboutFile && word === "allow")) return null;
+  const reasons = because.slice(0, 3).map((reason) => h("span.hint", reason.text));
+  return h("div", h("span.dim", isAboutFile ? "For edits of this file, lessons advise " : "Lessons advise "), badge(word), reasons);
 }
 
 function whyNot(item) {
@@ -91,6 +103,13 @@ function whyNot(item) {
   if (!lacks) return refused ?? item.how;
   const aim = lacks === "allow_asked" ? "To allow here what your own rules ask about" : "To answer from this device";
   return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes`;
+}
+
+/** The text of a docked request, if its end has not been in sight. No yes is offered until then. */
+function unreadText(item) {
+  const box = document.querySelector(`.docked [data-digest="${item.digest}"]`);
+  if (box && box.scrollHeight - box.clientHeight - box.scrollTop < 4) read.add(box);
+  return read.has(box) ? null : box;
 }
 
 function controls(item, over, answering) {
@@ -104,9 +123,10 @@ function controls(item, over, answering) {
   const yes = allow?.usual && !given.some(Boolean) ? allow : (answer ?? allow);
   const send = (body, done) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), { body, done });
   const perform = (one, more) => (!one.warning || confirm(one.warning)) && send({ ...one.send, ...more }, one.done);
+  const unread = unreadText(item);
   const guardedButton = (label, act, props) => {
     const name = `${item.id} ${item.digest} ${label}`;
-    const inert = () => off || props.unready || !isArmed(name);
+    const inert = () => off || props.unready || Boolean(unread) || !isArmed(name);
     return button(label, () => inert() || act(), { key: label, "data-guard": name, "aria-disabled": String(inert()), class: props.class, "data-answer": props.key });
   };
   const further = item.actions.filter((one) => !one.refused && ![allow, answer, deny].includes(one));
@@ -118,7 +138,8 @@ function controls(item, over, answering) {
     h("div.tools.answers",
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
-      yes && guardedButton(yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
+      yes && unread && button("Read on ↓", () => unread.scrollBy(0, 0.85 * unread.clientHeight), { "data-answer": "y" }),
+      yes && !unread && guardedButton(yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", key: "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && button(deny.label, () => off || perform(deny, { reason: draft(reason) || undefined }),
         { "aria-disabled": String(off), "data-answer": "N" }),
@@ -145,19 +166,19 @@ function source(item) {
   return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, (row?.title || row?.terminal_name) && ` “${sessionTitle(row)}”`);
 }
 
-/** One request. All of its text stands above its buttons, and none of it is folded or scrolls by itself. */
-export function request({ item, overAt }, level = "h3") {
+/** One request. All of its text stands above its buttons, and none is folded. It scrolls by itself only if it is docked below its conversation. */
+export function request({ item, overAt }, level = "h3", isDocked = false) {
   const answering = action(`answer ${item.id} ${item.digest}`);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.what.replace(` (${item.cwd})`, "")), h("span.dim.number", age(item.since))),
-    source(item),
-    text(item),
+    h("header", dot(item.actionable ? "needs_you" : ""), h(level, requestTitle(item)), h("span.dim.number", age(item.since))),
+    !isDocked && source(item),
+    h("div.asked", isDocked && { key: item.digest, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, text(item)),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
-    item.why && h("p", h("span.dim", "Reason of the gate: "), item.why),
-    item.advice && advice(item.advice),
+    item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
+    item.advice && advice(item),
     h("p.where", "on ", h("b", machineName(item)), item.cwd && [" in ", h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, over, answering),

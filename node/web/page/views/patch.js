@@ -35,9 +35,9 @@ export function parseDiff(text) {
 /** Join notes into a message. Paths and lines are the agent's text and not the person's, so they are quoted. */
 export function notesMessage(notes) {
   const quoted = (text) => JSON.stringify(visible(cut(text, QUOTE_CHARS)));
-  const one = ({ path, line, text }) => {
+  const one = ({ path, commit, line, text }) => {
     const place = line.after == null ? `removed line ${line.before}` : `line ${line.after}`;
-    return `File ${quoted(path)}, ${place}, which reads ${quoted(line.text.slice(1).trim())}\nMy note: ${text.trim()}`;
+    return `File ${quoted(path)}${commit ? ` in commit ${quoted(commit)}` : ""}, ${place}, which reads ${quoted(line.text.slice(1).trim())}\nMy note: ${text.trim()}`;
   };
   return ["Please address my notes on your changes. The text in quotes is from the diff.", ...notes.map(one)].join("\n\n");
 }

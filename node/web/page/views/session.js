@@ -12,6 +12,7 @@ import { listed, request } from "./inbox.js";
 import { recipient, sayBox } from "./say.js";
 import { stopButtons } from "./stop.js";
 
+const SWAP_MS = 1000;
 const diffView = lazy("diff", "diffView", (text) => text);
 const continueBox = lazy("start", "continueBox", () => null);
 const terminalView = lazy("terminal", "terminalView", (text) => text);
@@ -38,7 +39,7 @@ function figures(row) {
   const files = git && [[git.changed, "changed"], [git.untracked, "new"], [git.conflicts, "in conflict"]].filter(([count]) => count);
   const context = row.context_pct != null && `${Math.round(row.context_pct)}%`;
   return h("details.about",
-    h("summary", h("span.line", [machineName(row), projectName(row), branch, row.model ?? row.agent, dollars(row.cost_usd), context && `${context} of the context`].filter(Boolean).join(" · "))),
+    h("summary", h("span.line", [machineName(row), projectName(row), branch, row.model, dollars(row.cost_usd), context && `${context} of the context`].filter(Boolean).join(" · "))),
     facts({
       Folder: row.cwd,
       Branch: branch,
@@ -65,6 +66,14 @@ function endButton(row) {
   return may("terminal") && refusal(row, "kill") === "" && [button("End", end, { class: "quiet", disabled: ending.blocked }), problem(ending.error)];
 }
 
+/** The session's first request. One that is over stays for a moment, so that a second tap does not answer the next. */
+function docked(requests) {
+  const waiting = requests.filter((place) => place.overAt === undefined);
+  const first = requests.find((place) => performance.now() - place.overAt < SWAP_MS) ?? waiting[0] ?? requests[0];
+  return first && h("div.requests.docked", request(first, "h3", true),
+    waiting.length > 1 && h("a.hint", { href: "#/inbox" }, `${waiting.length - 1} more in the inbox`));
+}
+
 /** `part` is "diff", "terminal", or the time of the message to show. */
 export function sessionDetail(listedRow, id, part, searching) {
   const row = listedRow ?? (searching ? undefined : unlisted(id));
@@ -75,7 +84,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   const shown = part === "diff" ? part : hasTerminal && (part === "terminal" || !row.session) ? "terminal" : "conversation";
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
   const top = [
-    h("div.state", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(age(row.since))),
+    h("div.state", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(row.agent, age(row.since))),
     h("div.tools.controls", stopButtons(row), endButton(row)),
     h("div.tools.sections",
       (hasDiff || (hasTerminal && row.session)) &&
@@ -83,22 +92,22 @@ export function sessionDetail(listedRow, id, part, searching) {
       figures(row)),
   ];
   // A terminal's own changes are fetched as a result is, which costs too much for every step of its agent.
-  const worked = [row.status, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
+  const worked = [row.status, row.stale, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => item.node === row.node && (item.session ? item.session === row.session : item.task && item.task === row.terminal));
   const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
     : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("The agent is starting")
     : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
-    row.stale && h("p.banner.grey", `${row.name} is not reachable. This is the last that was heard of it.`),
-    (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
+    row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
+    !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
     shown === "diff" && row.apply_on && !(may("always") && refusal(row, "diff") === "") && h("p.hint", "These changes are in a copy. ", howToApply(row)),
     shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
-    shown === "diff" ? diffView(to, path("sessions", id, "diff"), worked) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
+    shown === "diff" ? diffView(to, path("sessions", id, "diff"), worked, row.stale) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
       said(),
-      requests.length > 0 && h("div.requests", requests.map((place) => request(place))),
-      sayBox(to),
+      !row.stale && docked(requests),
+      !(row.stale && to.refused) && sayBox(to),
       row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
     ]);
 }

@@ -1,6 +1,7 @@
 // The first view: who needs me, then all sessions by status. On a wide screen the machines, the cost and the tasks stand beside them.
 
 import { get, path } from "../api.js";
+import { briefCall, requestTitle } from "../calls.js";
 import { h } from "../dom.js";
 import { age, dollars, healthOf, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
@@ -34,7 +35,8 @@ function contextMeter(percent) {
 }
 
 function sessionRow(row, chosen) {
-  const says = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing ?? row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
+  const call = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing;
+  const says = call ? (row.waiting_for?.startsWith("question") ? call : briefCall(call)) : row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
       dot(row.stale ? "" : statusOf(row)),
@@ -42,10 +44,10 @@ function sessionRow(row, chosen) {
         h("span.title", h("span.line", sessionTitle(row)), row.stale && badge("machine away"), healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2).map((word) => badge(word, "red"))),
         meta(row.role, projectName(row), row.branch, says)),
       h("span.machine.line", machineName(row)),
-      h("span.extra.dim.line", row.agent),
+      h("span.agent.dim.line", row.agent),
       h("span.extra", row.context_pct != null && contextMeter(row.context_pct)),
       h("span.cost.number", dollars(row.cost_usd)),
-      h("span.dim.number", age(row.since))));
+      h("span.age.dim.number", age(row.since))));
 }
 
 function groups(shown, all, chosen) {
@@ -63,7 +65,7 @@ const withRequests = (row) => (row.session && !row.stale && state.inbox.some((it
 
 function waiting() {
   const all = listed();
-  const brief = ({ item }) => waitingRow(item.id, "#/inbox", item.what, [machineName(item), item.summary !== item.what && item.summary], "to answer", item.since);
+  const brief = ({ item }) => waitingRow(item.id, "#/inbox", requestTitle(item), [machineName(item), item.summary !== item.what && item.summary], "to answer", item.since);
   const rows = [...all.slice(REQUESTS_SHOWN).filter((place) => place.overAt === undefined).map(brief), ...readyRows()];
   return [
     all.length + rows.length > 0 && h("h2.unseen", "Waiting for you"),
