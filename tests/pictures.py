@@ -18,7 +18,7 @@ from tests.fakes.browser import Browser, open_browser
 from tests.fakes.fleet_screen import app_of, part, ready, sample, shows, turns
 from tests.process.nodes import ROOT, open_network
 
-PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "inbox", 380, 780, "light", 1.5))
+PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "sessions/{session}", 390, 800, "light", 1.5))
 """Name, view, width, height, colour scheme and pixels per point."""
 
 
@@ -38,8 +38,9 @@ def dashboard(browser: Browser, folder: Path) -> None:
                 browser.emulate(*screen)
                 page.log_in(laptop)
                 page.find(".overview .plot" if view == "sessions" else ".request")
-                page.go(view)
                 page.find("main", "to apply")
+                page.go(view.format(**ids))
+                page.find(".request" if view == "sessions" else ".call")
                 page.settle()
                 assert str(folder) not in page.text()
                 save(f"{name}.png", browser.screenshot())

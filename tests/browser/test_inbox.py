@@ -215,7 +215,8 @@ def test_a_note_on_a_sessions_diff_outlives_a_change_of_its_line(page: Page, mac
     page.click("a.session", "Count on")
     page.click(".detail a", "Diff")
     page.find(".code.added", "two")
-    page.browser.keys(f"jj{ENTER}why two?")
+    page.find(".commit", "Not committed")  # The first row is that of the repository's commit.
+    page.browser.keys(f"jjj{ENTER}why two?")
     (folder / "a.txt").write_text("three\n")
     page.click("button", "Refresh")
     page.find(".note", "has changed since")

@@ -92,6 +92,14 @@ def test_a_subscription_that_has_ended_is_forgotten(world: SimpleNamespace, phon
     world.service.next()
     until("it is forgotten", lambda: phone.ask("/api/push")[1]["service"] is None)
     warned(world, "its subscription has ended")
+    world.laptop.kill()
+    world.laptop.up()
+    warned(world, "its subscription has ended")
+    link(world, "unused")  # It returns once the port for phones is open.
+    if status == 410:
+        subscribe(phone, "renewed")
+        world.service.next()
+        assert "has ended" not in str(verb(world.laptop, "status")["warnings"])
 
 
 def test_429_waits_413_shortens_and_a_redirect_is_not_followed(world: SimpleNamespace, phone: Visitor):

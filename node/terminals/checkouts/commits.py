@@ -34,12 +34,12 @@ async def commits_since(git: CheckoutGit, private: PrivateRepository, since_ms: 
     """List the commits of HEAD since a time, newest first, without other people's that came from a remote."""
     since = f"--max-age={since_ms // 1000}"
     commits = await commits_after(private, since)
-    if not commits:
-        return []
-    identity = await git.ask(private.tree.top, "var", "GIT_COMMITTER_IDENT")
+    own_address = await git.ask(private.tree.top, "config", "--get", "user.email")
+    if not commits or not own_address:
+        return commits
     remote_tips = await git.ask(private.tree.top, "rev-parse", "--not", "--remotes")
     unpushed = set(await commits_after(private, since, "--ignore-missing", "--stdin", feed=remote_tips.encode()))
-    return [commit for commit in commits if commit in unpushed or f"<{commit.committer}>" in identity]
+    return [commit for commit in commits if commit in unpushed or commit.committer == own_address]
 
 
 async def read_patch(private: PrivateRepository, commit: Commit) -> bytes:

@@ -42,7 +42,7 @@ export function briefCall(text) {
 export function pathLine(path) {
   const chars = [...path];
   const at = Math.max(0, chars.lastIndexOf("/"), chars.length - 20);
-  return h("code.path", { title: path }, h("span.line", chars.slice(0, at).join("")), h("span", chars.slice(at).join("")));
+  return h("code.path", { title: path }, at > 0 && h("span.line", chars.slice(0, at).join("")), h("span", chars.slice(at).join("")));
 }
 
 function marked(line, other) {

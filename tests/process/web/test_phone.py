@@ -244,6 +244,23 @@ def test_devices_links_and_viewers_are_bounded_and_mistakes_get_one_line(world: 
     assert laptop.ask("rules") == []
 
 
+def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) -> None:
+    old = world.phone(name="pixel", start=True)
+    command = ("dashboard", "phone", "--name", "pixel")
+    assert "already called" in world.laptop.fault(*command, "--yes", code=2)["message"]
+    with Terminal(world.laptop.words(*command), world.laptop.environ, columns=80) as terminal:
+        terminal.until("Replace it?")
+        terminal.say("y\n")
+        terminal.until("May this phone also")
+        terminal.say("n\n")
+        terminal.until("Ctrl-C")
+        assert old.ask("/api/me")[0] == 200
+        new = Visitor(re.findall(r"https://\S+", terminal.text)[0], world.authority).login()
+        assert terminal.end() == 0
+    assert (old.ask("/api/me")[0], new.ask("/api/me")[0]) == (401, 200)
+    assert [(phone["name"], phone["start"]) for phone in verb(world.laptop, "phone.list")] == [("pixel", False)]
+
+
 def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -> None:
     world.phone(name="tablet")
     for is_used in (False, True):

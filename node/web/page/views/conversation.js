@@ -1,7 +1,7 @@
 // A session's conversation. Its end follows the session, and earlier parts are fetched as the reader scrolls up.
 
 import { get, path } from "../api.js";
-import { inProject, isFileTool, pathLine, toolName } from "../calls.js";
+import { inProject, isFileTool, pathLine, requestTitle, toolName } from "../calls.js";
 import { h } from "../dom.js";
 import { cut, dayAndClock } from "../format.js";
 import { resource } from "../resource.js";
@@ -63,7 +63,7 @@ function waitingCalls(parts, row) {
   if (!requests.length) return row.status === "needs_you" ? unfinished.slice(0, 1) : [];
   return requests.map((item) => {
     if (item.mode === "pass") return parts.findLast((part) => part.outcome === "asked" && part.result?.includes(item.id.slice(0, 8)));
-    return unfinished.findLast((part) => item.command.includes(part.text)) ?? (row.status === "needs_you" && unfinished[0]);
+    return unfinished.findLast((part) => item.command.includes(part.text)) ?? unfinished.find((part) => item.kind !== "permission" || requestTitle(item).includes(toolName(part.tool)));
   });
 }
 

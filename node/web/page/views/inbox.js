@@ -1,7 +1,7 @@
 // The inbox: requests in full, and the answers to them.
 
 import { path, post } from "../api.js";
-import { requestTitle } from "../calls.js";
+import { pathLine, requestTitle } from "../calls.js";
 import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
@@ -173,13 +173,13 @@ export function request({ item, overAt }, level = "h3", isDocked = false) {
   const over = overAt !== undefined;
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(item.actionable ? "needs_you" : ""), h(level, requestTitle(item)), h("span.dim.number", age(item.since))),
+    h("header", dot(item.actionable ? "needs_you" : ""), h(level, isDocked ? requestTitle(item).replace(` in ${item.project}`, "") : requestTitle(item)), h("span.dim.number", age(item.since))),
     !isDocked && source(item),
     h("div.asked", isDocked && { key: item.digest, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, text(item)),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
     item.advice && advice(item),
-    h("p.where", "on ", h("b", machineName(item)), item.cwd && [" in ", h("code", item.cwd)],
+    h("p.where", "on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, over, answering),
     over && h("p.outcome", { role: "status" }, outcome(answering)));

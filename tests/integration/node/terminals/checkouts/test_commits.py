@@ -1,0 +1,54 @@
+"""The commits of a session."""
+
+from __future__ import annotations
+
+import os
+import subprocess
+from pathlib import Path
+
+from node.hooks.gate.work_tree import WorkTree
+from node.sessions.show.commits import commits_json
+from node.terminals.checkouts.private_repository import CheckoutGit
+from node.terminals.checkouts.session_diff import SHOWN_BYTES_MAX, _commit_parts
+
+START_S = 1_700_000_000
+KEY = "ghp_" + "aB3dE5fG7h" * 4
+
+
+def git(top: Path, *words: str, **environ: str) -> str:
+    return subprocess.check_output(["git", "-C", top, *words], env=os.environ | environ, text=True).strip()
+
+
+def commit(top: Path, name: str, text: str = "line\n", **environ: str) -> str:
+    (top / name).write_text(text)
+    git(top, "add", name)
+    git(top, "commit", "-qm", name, **environ)
+    return git(top, "rev-parse", "HEAD")
+
+
+async def test_own_commits_are_shown_without_earlier_and_pulled_ones(tmp_path: Path):
+    top = tmp_path / "shop"
+    git(tmp_path, "init", "-q", "shop")
+    git(top, "config", "user.name", "Ana")
+    git(top, "config", "user.email", "ana@example.com")
+    reader = CheckoutGit(tmp_path / "private", os.environ, 60)
+    assert await _commit_parts(reader, WorkTree(str(top)), "", 1000 * START_S) == []
+    commit(top, "earlier", GIT_COMMITTER_DATE=f"{START_S - 1} +0000")
+    commit(top, "pulled", GIT_COMMITTER_EMAIL="bob@example.com")
+    pushed = commit(top, "pushed", GIT_COMMITTER_EMAIL="ana@example.com")
+    patch = git(top, "show", "--format=")
+    git(top, "update-ref", "refs/remotes/origin/main", pushed)
+    base = commit(top, "secret", f"token {KEY}\n", GIT_COMMITTER_EMAIL="agent@example.com")
+    commit(top, "large", "a line of text\n" * 10_000)
+    (top / ".gitattributes").write_text("* diff=x\n")
+    for name in ("diff.external", "diff.x.textconv", "core.fsmonitor"):
+        git(top, "config", name, f"touch {tmp_path}/ran")
+
+    shown = commits_json(await _commit_parts(reader, WorkTree(str(top)), "", 1000 * START_S))
+    assert [(row["subject"], row["cut"]) for row in shown] == [("pushed", False), ("secret", False), ("large", True)]
+    assert (shown[0]["commit"], shown[0]["diff"].strip()) == (pushed, patch)
+    assert sum(len(row["diff"]) for row in shown) <= SHOWN_BYTES_MAX
+    assert KEY not in str(shown)
+    assert not (tmp_path / "ran").exists()
+    of_copy = commits_json(await _commit_parts(reader, WorkTree(str(top)), base, 0))
+    assert [(row["subject"], row["diff"]) for row in of_copy] == [("large", "")]
