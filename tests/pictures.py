@@ -18,7 +18,7 @@ from tests.fakes.browser import Browser, open_browser
 from tests.fakes.fleet_screen import app_of, part, ready, sample, shows, turns
 from tests.process.nodes import ROOT, open_network
 
-PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "sessions/{session}", 390, 800, "light", 1.5))
+PICTURES = (("dashboard", "sessions", 1440, 900, "dark", 1.25), ("phone", "sessions/{session}", 390, 810, "light", 1.5))
 """Name, view, width, height, colour scheme and pixels per point."""
 
 

@@ -104,7 +104,7 @@ export function diffView(to, url, version = "", isAway = false) {
     section.cut && h("p.banner.amber", "This is only the start of the diff. ", h("code", section.commit ? `git show ${section.commit}` : "hivemesh diff"), " shows all of it."),
   ]);
   const adrift = [...review.notes].filter(([name]) => value && !placed.has(name));
-  const hint = to.refused === "" ? "Choose a line to write a note." : !isAway && to.refused;
+  const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.refused;
   return form("review", send,
     !isAway && problem(error),
     (value?.notes ?? []).map((note) => h("p.hint", note)),

@@ -108,7 +108,7 @@ function whyNot(item) {
 /** The text of a docked request, if its end has not been in sight. No yes is offered until then. */
 function unreadText(item) {
   const box = document.querySelector(`.docked [data-digest="${item.digest}"]`);
-  if (box && box.scrollHeight - box.clientHeight - box.scrollTop < 4) read.add(box);
+  if (box?.clientHeight && box.scrollHeight - box.clientHeight - box.scrollTop < 4) read.add(box);
   return read.has(box) ? null : box;
 }
 
