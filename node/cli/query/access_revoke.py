@@ -30,7 +30,9 @@ class ProjectLinks:
         with suppress(MeshError):  # A label need not be a valid project name.
             rows = all_grants(console, is_quiet=True)
             self.project = typed_project(word)
-        self.active = grant_names(row for row in rows if row["project"] == self.project and row["state"] == "active")
+        self.active = grant_names(
+            row for row in rows if row["project"] == self.project and row.get("state") == "active"
+        )
         self.named = named_grants(word, grant_names(rows))
 
     def warn(self) -> None:

@@ -91,7 +91,7 @@ def grant_names(rows: Iterable[Any]) -> list[GrantName]:
     """Return the ids and labels of rows of :func:`all_grants`."""
     from query.access.grants import GrantName
 
-    return [GrantName(GrantId(unbase32(row["grant"])), row["label"], row["state"] == "active") for row in rows]
+    return [GrantName(GrantId(unbase32(row["grant"])), row["label"], row.get("state") == "active") for row in rows]
 
 
 def active_here(console: Console) -> Sequence[GrantRow]:
