@@ -69,6 +69,7 @@ from node.tasks.requester.submit import RunRequest, SubmittedTask, TaskSubmitter
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.requester.validate import checked_seconds
 from node.tasks.space.keeper import SpaceKeeper
+from node.tasks.space.notices import why_task_is_gone
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
@@ -229,7 +230,7 @@ class Tasks:
         found = find_by_id("tasks", start, self._context.store.find(start), lambda task: task.text_id)
         if not found:
             raise Usage(
-                f"no task {text[:40]!r} on this machine",
+                f"no task {text[:40]!r} on this machine{why_task_is_gone(self._context, start)}",
                 reason=NOT_FOUND,
                 hint=(
                     "see hivemesh task list --all; only the submitter machine and the worker know a task. "
@@ -657,6 +658,7 @@ async def _run_services(
     find_renamed(context)
     space = SpaceKeeper(context)
     context.space.make_room = space.check
+    context.space.forecast = space.forecast
     await end_without_variables(context, queue)
     async with trio.open_nursery() as nursery:
         await nursery.start(remove_orphans, context)

@@ -68,9 +68,11 @@ def play(folder: Path, amounts: Play) -> dict[str, Any]:
     assert (report["runs"], report["results_waiting"]) == (amounts.runs, report["results_left"])
     assert report["warm_runs"] >= amounts.runs // 2
     for machine in report["machines"].values():
-        assert machine["most_bytes"] <= 1.02 * machine["budget_bytes"], "the budget holds, as du measures it"
+        if amounts.budget_bytes:
+            assert machine["most_bytes"] <= 1.02 * machine["budget_bytes"], "a set budget holds, as du measures it"
         assert machine["least_free_bytes"] >= 400_000_000
-        assert machine["deleted_for_space"], "the play must fill the budget"
+        is_filled = machine["deleted_for_space"] or machine["most_bytes"] > machine["budget_bytes"]
+        assert is_filled, "the play must fill the budget"
         assert (machine["unnamed"], machine["deleted_young"]) == ([], [])
         assert len(machine["warnings"]) <= 3
     return report
@@ -152,7 +154,9 @@ class Machine:
             "only_copies": len(self.saved),
             "deleted_for_space": len(early),
             "unnamed": sorted(self.saved - stored - {entry["id"] for entry in listed["deleted"]}),
-            "deleted_young": [entry for entry in early if _age(entry) < timedelta(days=1)],
+            "deleted_young": [
+                entry for entry in early if _age(entry) < timedelta(days=1) and "older version" not in entry["what"]
+            ],
             "warnings": warnings,
         }
 

@@ -1,4 +1,4 @@
-"""A home that version 0.4.0 has filled beyond the disk budget opens whole, and all its copies restore."""
+"""The homes of 0.4.0 and 0.5.0 open whole, and all their copies restore."""
 
 from __future__ import annotations
 
@@ -10,9 +10,9 @@ from pathlib import Path
 
 from node.hooks.undo.deleted import list_deleted
 from tests.fakes.destroyed import shell
-from tests.process.nodes import PROGRAM, PYTHONPATH, git, open_network, repository, until
+from tests.process.nodes import PROGRAM, PYTHONPATH, Network, Node, git, open_network, repository, until
 from tests.process.troubles import set_clock
-from tests.released.installation import V0_4_0, Installation
+from tests.released.installation import V0_4_0, V0_5_0, Installation
 
 UNHURRIED = """import sys
 from node.hooks import program, save_before_call as save, watchdog
@@ -21,32 +21,38 @@ program.Hook(sys.argv[1:]).run()
 """
 
 
-def test_its_copies_keep_their_term_while_new_ones_and_caches_go(tmp_path: Path):
+def fill_home(network: Network, old: Installation) -> tuple[Node, Node, Path, dict[Path, bytes]]:
+    """Let an old worker save output and deleted files; returns the nodes, the built project and those files."""
+    laptop, mini = network.node("laptop").up(), old.given_to(network.node("mini")).up("--runs", "mine")
+    network.pair(laptop, mini)
+    built, shop = repository(laptop, "built"), repository(mini, "shop")
+    (built / ".gitignore").write_text("dist/\n")
+    git(laptop, built, "add", "-A")
+    for number in range(3):
+        script = f"mkdir dist; seq {number} 500000 > dist/app"
+        laptop.run("run", "mini", "--fresh", "--yes", "--", "sh", "-c", script, cwd=built)
+    wanted = {name: os.urandom(3_000_000) for name in ("named1", "named2", "hidden1", "hidden2")}
+    for name, content in wanted.items():
+        (shop / name).write_bytes(content)
+        command = f"rm {name}" if name.startswith("named") else "./tidy.sh"
+        event = {"session_id": "1a2b3c4d", "cwd": str(shop), "tool_name": "Bash", "tool_use_id": name}
+        for hook in ("PreToolUse", "PostToolUse"):
+            subprocess.run(
+                [sys.executable, "-S", "-c", UNHURRIED, hook, "--agent", "claude", "--home", mini.home],
+                input=json.dumps(event | {"tool_input": {"command": command}}).encode(),
+                env={"HOME": str(mini.user), "PATH": os.environ["PATH"]},
+                cwd=old.packages / "hivemesh/packages",
+                capture_output=True,
+                check=True,
+            )
+            (shop / name).unlink(missing_ok=True)
+    return laptop, mini, built, {shop / name: content for name, content in wanted.items()}
+
+
+def test_copies_of_0_4_0_keep_their_term_while_new_ones_and_caches_go(tmp_path: Path):
     old = Installation(tmp_path / "old", V0_4_0)
     with open_network(tmp_path) as network:
-        laptop, mini = network.node("laptop").up(), old.given_to(network.node("mini")).up("--runs", "mine")
-        network.pair(laptop, mini)
-        built, shop = repository(laptop, "built"), repository(mini, "shop")
-        (built / ".gitignore").write_text("dist/\n")
-        git(laptop, built, "add", "-A")
-        for number in range(3):
-            script = f"mkdir dist; seq {number} 500000 > dist/app"
-            laptop.run("run", "mini", "--fresh", "--yes", "--", "sh", "-c", script, cwd=built)
-        wanted = {name: os.urandom(3_000_000) for name in ("named1", "named2", "hidden1", "hidden2")}
-        for name, content in wanted.items():
-            (shop / name).write_bytes(content)
-            command = f"rm {name}" if name.startswith("named") else "./tidy.sh"
-            event = {"session_id": "1a2b3c4d", "cwd": str(shop), "tool_name": "Bash", "tool_use_id": name}
-            for hook in ("PreToolUse", "PostToolUse"):
-                subprocess.run(
-                    [sys.executable, "-S", "-c", UNHURRIED, hook, "--agent", "claude", "--home", mini.home],
-                    input=json.dumps(event | {"tool_input": {"command": command}}).encode(),
-                    env={"HOME": str(mini.user), "PATH": os.environ["PATH"]},
-                    cwd=old.packages / "hivemesh/packages",
-                    capture_output=True,
-                    check=True,
-                )
-                (shop / name).unlink(missing_ok=True)
+        _, mini, _, wanted = fill_home(network, old)
         before = [row["id"] for row in mini.ask("undo", "--all")]
         assert len(before) == 6
         mini.end()
@@ -68,4 +74,30 @@ def test_its_copies_keep_their_term_while_new_ones_and_caches_go(tmp_path: Path)
             if row["id"] in before and row["files"] == ["dist/app"]:
                 outputs.append(shell(Path(row["path"]), "head -1 dist/app").strip())
         assert sorted(outputs) == ["0", "1"]
-        assert {name: (shop / name).read_bytes() for name in wanted} == wanted
+        assert {path: path.read_bytes() for path in wanted} == wanted
+
+
+def test_copies_of_0_5_0_restore_and_its_saved_output_outlasts_a_later_run(tmp_path: Path):
+    with open_network(tmp_path) as network:
+        laptop, mini, built, wanted = fill_home(network, Installation(tmp_path / "old", V0_5_0))
+        before = mini.ask("undo", "--all")
+        assert len(before) == 5
+        mini.end()
+
+        mini.program, mini.environ["PYTHONPATH"] = PROGRAM, PYTHONPATH
+        mini.up("--runs", "mine")
+        assert [row["id"] for row in mini.ask("undo", "--all")] == [row["id"] for row in before]
+        until("they are linked", lambda: laptop.sees(mini))
+        third, second, _ = (row["task"] for row in laptop.ask("task", "list", "--all"))
+        [saved] = laptop.ask("run", "mini", "--fresh", "--yes", "--", "true", cwd=built)["output_set_aside"]
+        assert saved["id"] in [row["id"] for row in before]
+        for task, line in ((second, "1\n"), (third, "2\n")):
+            laptop.run("apply", task, "--artifact", "dist", cwd=built)
+            assert shell(built, "head -1 dist/app") == line
+        outputs = {}
+        for row in mini.ask("undo", "--all"):
+            assert mini.ask("undo", row["id"])["not_restored"] == []
+            if row["files"] == ["dist/app"]:
+                outputs[row["id"]] = shell(Path(row["path"]), "head -1 dist/app")
+        assert outputs == {saved["older_id"]: "1\n", saved["id"]: "2\n"}
+        assert {path: path.read_bytes() for path in wanted} == wanted

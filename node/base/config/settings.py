@@ -289,8 +289,8 @@ SETTINGS: tuple[Setting, ...] = (
         "tasks.kept_bytes_max",
         "number",
         20 * _GIB,
-        "Bytes of received source trees, cached dependencies and workspaces that are kept for later tasks; "
-        "workspaces are deleted first, beginning with the least recently used.",
+        "Bytes of received source trees, cached dependencies, workspaces and older versions of saved output; "
+        "workspaces are deleted first, and versions last.",
         0,
         16 << 40,
     ),
@@ -318,8 +318,8 @@ SETTINGS: tuple[Setting, ...] = (
         "Total bytes that HiveMesh stores on this machine; 0 is a tenth of the disk, and at least 1 GB.",
         0,
         1 << 50,
-        details="On a well-filled disk HiveMesh takes less. [The disk budget](files.md#the-disk-budget) says what is "
-        "deleted first.",
+        details="With 0, only caches are deleted for it. Another value also [deletes copies](files.md#the-disk-budget) "
+        "that exist nowhere else.",
     ),
     Setting(
         "undo.snapshots_bytes_max",

@@ -22,6 +22,7 @@ CHUNK_BYTES_MAX = 56 * 1024
 """Bytes of a file in one message."""
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
+_Time = Annotated[int, Range(0, 1 << 47)]
 _Word = Annotated[str, Size(0, 32)]
 
 
@@ -51,7 +52,8 @@ class OutputCopy:
         reason: Code of the cause.
         task: Id of the last task that ran with these files; empty if unknown.
         folder: The folder in which that task started, where its patterns begin.
-        replaced_files: Number of the files that replace a saved version with other content.
+        replaced_files: Number of the files whose earlier saved version was deleted, which only version 0.5.0 does.
+        older_id: Id of the copy with the versions that these files replace; else empty.
     """
 
     id: _Word
@@ -60,6 +62,16 @@ class OutputCopy:
     folder: Annotated[bytes, Size(0, 1_024)]
     paths: LeftPaths
     replaced_files: _Number = field(default=0, metadata=LATER)
+    older_id: _Word = field(default="", metadata=LATER)
+
+
+@dataclass(frozen=True, slots=True)
+class DeletedOutput:
+    """Saved files that were deleted, with time and reason (:mod:`node.base.storage.disk_budget`) of the last."""
+
+    at_ms: _Time
+    reason: _Word
+    paths: LeftPaths
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,11 +82,17 @@ class LeftOutput:
         tree: Ignored files that it wrote, which can be fetched.
         home: Files that it wrote in its temporary home, which are deleted.
         set_aside: Copies that no earlier task of the workspace has reported.
+        early_ms: The time from which lack of space will delete some of these files; 0 if they fit.
+        drops_older: Lack of space is about to delete older versions of output.
+        deleted: What was deleted since the task's end.
     """
 
     tree: LeftPaths
     home: LeftPaths
     set_aside: Annotated[tuple[OutputCopy, ...], Count(NAMED_MAX)]
+    early_ms: _Time = field(default=0, metadata=LATER)
+    drops_older: bool = field(default=False, metadata=LATER)
+    deleted: DeletedOutput | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,6 +127,16 @@ class FilesEnd:
 
     left_out: _Number
     fault: Annotated[str, Size(0, 400)] = ""
+    deleted: DeletedOutput | None = field(default=None, metadata=LATER)
 
 
-OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd})
+@dataclass(frozen=True, slots=True)
+class DeletionNotice:
+    """Notice of deleted output, which the receiver confirms by repeating it. ``task`` is empty if that has expired."""
+
+    task: Annotated[bytes, Size(0, 16)]
+    attempt: Annotated[int, Range(1, 100)]
+    deleted: DeletedOutput
+
+
+OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd, 424: DeletionNotice})

@@ -27,6 +27,8 @@ TASK_SOCKET = "run/control.sock"
 """The socket of a delegated task, in the folder of its gate."""
 STEP_SOCKET = "run/step.sock"
 """The socket of a job's agent, in the folder of its gate."""
+STARTS_WITHOUT = "hivemesh: this run starts without "
+"""Start of the first lines of a task that lacks an earlier one's output."""
 NOTE = "Note: "
 """In a task's detail, the start of remarks on its environment, which need not be the cause of its end."""
 FINAL = frozenset({"done", "failed", "cancelled", "timed_out", "refused", "lost"})

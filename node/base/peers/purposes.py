@@ -110,6 +110,7 @@ PURPOSE_MEMORY = Purpose(261, "notes on projects", READ, role="member", at_once=
 PURPOSE_PUBLISH = Purpose(262, "published index", own_only=False, serve_s=1_800)
 PURPOSE_SEARCH = Purpose(265, "search in conversations", READ, at_once=8, serve_s=15)
 PURPOSE_OUTPUT = Purpose(420, "files of a workspace", at_once=8)
+PURPOSE_DELETED = Purpose(424, "deleted output", role="worker", at_once=8, serve_s=60)
 PURPOSE_PHONE_PORT = Purpose(480, "port for phones", role="member")
 PURPOSE_PHONE_PIPE = Purpose(482, "connection of a phone", role="relay", at_once=96)
 PURPOSE_SPACE = Purpose(500, "stored data", READ, at_once=4, serve_s=600)

@@ -6,6 +6,7 @@ The node plans for all that it stores. A hook plans for its own copies, so this 
 from __future__ import annotations
 
 from collections.abc import Collection, Iterable, Sequence
+from itertools import groupby
 from typing import NamedTuple
 
 DAY_MS = 86_400_000
@@ -19,6 +20,8 @@ LEFT_FREE_BYTES_MIN = 400_000_000
 """Free space that is left to the person even on a nearly full disk; twice what a new task needs."""
 FEW_BYTES = 100_000_000
 """Size of the only copies up to which a full disk deletes none of them, since that would not help."""
+LARGE_BYTES = 1 << 20
+"""Size below which a copy is deleted last, and an ended task is not deleted early."""
 IDLE_MS = 10 * 60_000
 """Time after its last run at which the workspace that a person works with counts as idle."""
 NEVER = 1 << 62
@@ -28,16 +31,17 @@ TASKS, RESULTS, OTHER = "tasks", "results", "other"
 OUTPUT, COPIES, REPLACED, SNAPSHOTS = "output", "copies", "replaced", "snapshots"
 """Kinds of items, by the words of ``self disk``."""
 
-DISPOSABLE, REPLACEABLE, LOG, ONLY_COPY, PROMISED, UNAPPLIED, FIXED = range(7)
+DISPOSABLE, REPLACEABLE, OLDER, LOG, ONLY_COPY, PROMISED, UNAPPLIED, FIXED = range(8)
 """The worth of an item; the lower one goes first.
 
-``DISPOSABLE`` is an agent's workspace, and ``LOG`` an ended task with its output. ``PROMISED`` is a copy from before
-there was a budget, which only its own bound deletes early. Only a person deletes the ``UNAPPLIED``, and nobody the
-``FIXED``, such as a database or a cache in use.
+``DISPOSABLE`` is an agent's workspace, ``OLDER`` saved output of which a later version was saved too, and ``LOG`` an
+ended task with what it printed. ``PROMISED`` is a copy from before there was a budget, which only its own bound deletes
+early. Only a person deletes the ``UNAPPLIED``, and nobody the ``FIXED``, such as a database or a cache in use.
 """
 
 EXPIRED, OVER_BOUND, OVER_BUDGET, CHOSEN, SUPERSEDED = "expired", "limit", "budget", "chosen", "replaced"
 """Reasons for a deletion."""
+REASON_WORDS = {EXPIRED: "after its term", OVER_BOUND: "for a limit", OVER_BUDGET: "for space", CHOSEN: "by you"}
 
 
 class Item(NamedTuple):
@@ -60,8 +64,13 @@ class Item(NamedTuple):
     part: str = ""
     id: str = ""
 
+    @property
+    def is_only_copy(self) -> bool:
+        """True if it has files that may exist nowhere else."""
+        return self.worth in (OLDER, ONLY_COPY, PROMISED, UNAPPLIED)
+
     def is_young(self, now_ms: int) -> bool:
-        """Return whether it cannot be made again, and is in its first day."""
+        """Return whether its first day protects it from every limit."""
         return self.worth >= LOG and now_ms - self.at_ms < YOUNG_MS
 
 
@@ -130,14 +139,16 @@ def plan_deletions(
     now_ms: int,
     bounds: Iterable[Bound] = (),
     *,
+    kept_bytes: int = NEVER,
     budget_bytes: int = NEVER,
+    is_budget_set: bool = True,
     room_bytes: int = NEVER,
     spared: Collection[Item] = (),
 ) -> list[Deletion]:
     """Choose what has expired, then what exceeds its own bound, then what exceeds the budget or the room.
 
-    What stays may still exceed them, since some items are never chosen. The ``spared`` ones count for the room, and
-    not for the budget.
+    What stays may still exceed them, since some items are never chosen. ``kept_bytes`` limits the caches and the older
+    versions together. A budget that no person has set takes only caches. The ``spared`` items count for neither.
     """
     left = sorted(items, key=lambda item: (item.worth, item.at_ms, item.key, item.part))
     plan = [Deletion(item, EXPIRED) for item in left if item.worth < UNAPPLIED and item.expires_ms <= now_ms]
@@ -147,19 +158,52 @@ def plan_deletions(
         choose = _from_largest_project if bound.by_project else _beyond_bound
         plan += [Deletion(item, OVER_BOUND) for item in choose(counted, bound, now_ms)]
         left = _without(left, plan)
-    used_bytes = total_bytes(left)
-    budget_bytes += total_bytes(item for item in left if item in spared)
-    copies_bytes = total_bytes(item for item in left if item.worth == ONLY_COPY)
-    for item in left:
-        if item.worth > ONLY_COPY or item.is_young(now_ms):
-            continue
-        would_help = item.worth < ONLY_COPY or copies_bytes > FEW_BYTES
-        if (used_bytes > budget_bytes and item not in spared) or (used_bytes > room_bytes and would_help):
+
+    kept = [item for item in left if item.worth <= OLDER and item not in spared]
+    plan += [Deletion(item, OVER_BOUND) for item in _choose(kept, total_bytes(kept) - kept_bytes, now_ms)]
+
+    counted = [item for item in _without(left, plan) if item not in spared]
+    worth_max = ONLY_COPY if is_budget_set else REPLACEABLE
+    allowed = [item for item in counted if item.worth <= worth_max]
+    for item in _choose(allowed, total_bytes(counted) - budget_bytes, now_ms):
+        # A budget can wait until the first day of a large copy is over, so nothing else goes in its place.
+        if item.worth <= REPLACEABLE or now_ms - item.at_ms >= YOUNG_MS:
             plan.append(Deletion(item, OVER_BUDGET))
-            used_bytes -= item.size_bytes
-            budget_bytes -= item.size_bytes if item in spared else 0
-            copies_bytes -= item.size_bytes if item.worth == ONLY_COPY else 0
-    return plan
+
+    left = _without(left, plan)
+    copies_bytes = total_bytes(item for item in left if item.worth == ONLY_COPY)
+    worth_max = ONLY_COPY if copies_bytes > FEW_BYTES else LOG
+    allowed = [item for item in left if item.worth <= worth_max and not item.is_young(now_ms)]
+    return plan + [Deletion(item, OVER_BUDGET) for item in _choose(allowed, total_bytes(left) - room_bytes, now_ms)]
+
+
+def _choose(items: list[Item], excess_bytes: int, now_ms: int) -> list[Item]:
+    """Choose the items of least worth that free some space. Besides caches, none is chosen that does not help."""
+    chosen = []
+    ordered = sorted(items, key=lambda item: (_rank(item), item.is_young(now_ms), item.kind != OUTPUT, item.at_ms))
+    for (worth, is_small), of_rank in groupby(ordered, _rank):
+        group = list(of_rank)
+        helpful_bytes = excess_bytes // 2 if is_small else min(excess_bytes // 10, FEW_BYTES)
+        if worth > REPLACEABLE and total_bytes(group) < helpful_bytes:
+            continue
+        for item in group:
+            if excess_bytes > 0:
+                chosen.append(item)
+                excess_bytes -= item.size_bytes
+    # The last one may free so much that earlier ones can stay.
+    for item in sorted(chosen, key=lambda item: (-item.worth, item.size_bytes)):
+        if item.worth > REPLACEABLE and item.kind != SNAPSHOTS and excess_bytes + item.size_bytes <= 0:
+            chosen.remove(item)
+            excess_bytes += item.size_bytes
+    return chosen
+
+
+def _rank(item: Item) -> tuple[int, bool]:
+    """Return an item's worth, and whether it counts as a small copy.
+
+    All snapshots do: they share their contents, so one frees its size only after the older ones have gone.
+    """
+    return item.worth, item.worth == ONLY_COPY and (item.size_bytes < LARGE_BYTES or item.kind == SNAPSHOTS)
 
 
 def _without(items: list[Item], plan: list[Deletion]) -> list[Item]:

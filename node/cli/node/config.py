@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import argparse
 import sys
+import time
 from typing import Any
 
 from mesh.base.errors import MeshError
@@ -14,12 +15,15 @@ from node.base.config.settings import CHANGES, load_settings, parse_setting, set
 from node.base.config.settings_form import read_form, save_form, without_secrets
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
+from node.base.storage.disk_budget import NEVER, total_bytes
 from node.cli.client import call
-from node.cli.console import Console, shown
+from node.cli.console import Console, counted, shown, size
 from node.cli.node.offline_change import open_change
 from node.cli.table import Column, print_table
+from node.tasks.space.limits import LIMIT_KEYS, SpaceLimits
 
 HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
+_MEASURE_S = 600.0
 _OF_THE_HOOK = ("rules", "danger")
 """Settings that take effect without a node."""
 _READ_AT_USE = ("tui.", "bell.", "models.", "query.")
@@ -109,6 +113,8 @@ def _unset(arguments: argparse.Namespace, console: Console) -> int:
     key = setting_of(arguments.key).key
     if key in ("rules", "policy"):
         console.confirm_deletion(f"Delete all lines of the setting {key}?")
+    if key in LIMIT_KEYS:
+        _confirm_limit(console, key, setting_of(key).default)
     if lock_holder(console.home) is not None:
         found = call(console.home, "config.unset", {"key": key})
     else:
@@ -122,6 +128,8 @@ def _unset(arguments: argparse.Namespace, console: Console) -> int:
 def _change(arguments: argparse.Namespace, console: Console) -> int:
     key, value, how = arguments.key, arguments.value, arguments.how
     changes, file_hash = {key: read_typed(setting_of(key), value)}, arguments.if_hash
+    if key in LIMIT_KEYS and how == "set":
+        _confirm_limit(console, key, parse_setting(key, value))
     if lock_holder(console.home) is not None:
         args = dict(key=key, value=value, how=how) if file_hash is None else dict(changes=changes, file_hash=file_hash)
         found = call(console.home, "config.set", args, on_event=console.show_event)
@@ -144,6 +152,31 @@ def _change(arguments: argparse.Namespace, console: Console) -> int:
     assert isinstance(found, dict)
     found["value"] = without_secrets(key, found["value"])
     return console.show(found, _print_changed, arguments, key)
+
+
+def _confirm_limit(console: Console, key: str, value: Any) -> None:
+    """Ask a person before a new limit deletes only copies."""
+    if console.yes or not console.may_ask() or not console.is_typed():
+        return
+    try:
+        losses: Any = call(console.home, "space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
+    except MeshError:  # No node runs, or one of an earlier version.
+        from node.hooks.undo.stored_items import list_stored
+
+        if key == "tasks.keep_d" and value < load_settings(console.home, console.environ).tasks_keep_d:
+            console.confirm_deletion(
+                "Older tasks go with their artifacts, which only a running node can count. Set it?"
+            )
+        limits = SpaceLimits(NEVER, NEVER, NEVER, NEVER, NEVER).with_setting(key, value)
+        items = limits.losses(list_stored(console.home.undo_dir), time.time_ns() // 1_000_000)
+        losses = {"count": len(items), "bytes": total_bytes(items)}
+    if losses["count"]:
+        amount = counted(value, "day") if key == "tasks.keep_d" else f"{size(value)}B"
+        copies = "1 copy" if losses["count"] == 1 else f"{losses['count']} copies"
+        console.confirm_deletion(
+            f"A limit of {amount} deletes {copies} ({size(losses['bytes'])}B) that may exist nowhere else, "
+            "now or within a day. Set it?"
+        )
 
 
 def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, key: str) -> None:

@@ -106,7 +106,8 @@ def _diff(arguments: argparse.Namespace, console: Console) -> int:
 def _note_left(console: Console, target: Target) -> None:
     """Name the ignored files that an agent wrote, since its changes may not work without them."""
     if target.facts.get("agent") and target.facts.get("left") and not console.as_json:
-        console.note(f"ignored by git, and {output_lines(target.facts)[-1]}")
+        lines = output_lines({**target.facts, "output_set_aside": (), "lost_in_home": None})
+        console.note(f"ignored by git, and {'; '.join(lines)}")
 
 
 def _diff_of_session(console: Console, session: str) -> int:

@@ -11,7 +11,7 @@ from shlex import quote
 from types import FrameType
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT, NotRunning, OurFault
-from node.base.operations.protocol import FINAL, NOTE
+from node.base.operations.protocol import FINAL, NOTE, STARTS_WITHOUT
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.console import Console, OutputLost, columns_of, counted, dollars, shown, size
 from node.cli.tasks.install_output import InstallOutput
@@ -233,7 +233,12 @@ class TaskOutput:
         """
         self.at = _offset(event) + len(data)
         if self._console.as_json:
-            self._show_json(str(event.get("stream")), _offset(event), data)
+            # A script may expect a single document from the run of a silent command.
+            while self._answers and not _offset(event) and data.startswith(STARTS_WITHOUT.encode()):
+                notice, _, data = data.partition(b"\n")
+                self._console.note(shown(notice.decode(errors="replace")))
+            if data:
+                self._show_json(str(event.get("stream")), self.at - len(data), data)
             return ""
         data = self.installs.take(_offset(event), data)
         if self._agent is None:
@@ -573,7 +578,7 @@ def _print_result(task: Mapping[str, Any], console: Console) -> None:
         console.note(shown(task["detail"]))
     for command in commands:
         console.note(command)
-    if task.get("left") or task.get("lost_in_home") or task.get("output_set_aside"):
+    if any(map(task.get, ("left", "lost_in_home", "output_set_aside", "output_goes_at", "older_output_goes"))):
         from node.cli.tasks.left_output import output_lines
 
         for line in output_lines(task):

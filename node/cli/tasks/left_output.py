@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 from collections.abc import Mapping
+from datetime import datetime
 from shlex import quote
 from typing import Any
 
+from node.base.storage.disk_budget import REASON_WORDS
 from node.cli.console import counted, shown, size
 
 SHOWN_MAX = 3
@@ -34,6 +36,10 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
             continue
         if count := copy.get("replaced_files"):
             lines.append(f"  this replaced {counted(count, 'file')} of an earlier run, whose saved version is now gone")
+        if older_id := copy.get("older_id"):
+            lines.append(
+                f"  an earlier run's version stays while there is room; there: hivemesh undo {shown(older_id)}"
+            )
         if copy["task"] and not (copy["task"] == task["task"] and task.get("left")):
             lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
         lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")
@@ -46,9 +52,35 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
             )
         elif not task.get("agent"):
             lines.append("  to use your real home there, add --as-me")
-    if left := task.get("left"):
+    if (left := task.get("left")) and not _is_all_deleted(left, task.get("output_deleted")):
         lines.append(f"left on {machine}: {_some(left)}; {_apply_command(task['task'], left)}")
+    return lines + _space_lines(task, machine)
+
+
+def _space_lines(task: Mapping[str, Any], machine: str) -> list[str]:
+    if deleted := task.get("output_deleted"):
+        why = REASON_WORDS.get(deleted["reason"], "early")
+        return [f"since deleted on {machine}, {why}, at {_local_time(deleted['at'])}: {_some(deleted)}"]
+    lines = []
+    if task.get("older_output_goes"):
+        lines.append(f"{machine} lacks the space for all older versions of output, so the oldest will go")
+    if goes_at := task.get("output_goes_at"):
+        lines.append(f"warning: {machine} lacks the space to keep this output; fetch it before {_local_time(goes_at)}")
     return lines
+
+
+def _is_all_deleted(left: Mapping[str, Any], deleted: Mapping[str, Any] | None) -> bool:
+    if deleted is None or left["more"]:
+        return False
+    for group in left["paths"]:
+        sizes = [file["bytes"] for file in deleted["paths"] if file["path"].startswith(group["path"])]
+        if (len(sizes), sum(sizes)) != (group["files"], group["bytes"]):
+            return False
+    return True
+
+
+def _local_time(stamp: str) -> str:
+    return f"{datetime.fromisoformat(stamp).astimezone():%Y-%m-%d %H:%M}"
 
 
 def _apply_command(task: str, found: Mapping[str, Any]) -> str:

@@ -1,11 +1,13 @@
-"""Copies of the output of workspaces: one for each workspace, in which a newer file replaces the older one of its path.
+"""Copies of the output of workspaces. Each workspace has one with the newest version of each file, under a stable id.
+
+The versions that a saving replaces stay behind as an older copy, under a new id.
 
 Beside the usual fields, the manifest of such a copy has these:
 
 - ``sizes`` of the files that had no other link. Only they are shared, by hard links, with equal files of other copies:
   a task may have linked any other file to one that still changes.
 - ``carried``: the files that come from earlier copies, each with the time of that copy. They keep their own term.
-- ``successors``: a :class:`Successor` for each file that took the place of an earlier version.
+- ``written``: the time since which the workspace had each file's content, which tells whose output it is.
 """
 
 from __future__ import annotations
@@ -37,25 +39,11 @@ _COMPARED_MAX = 8
 """Files of the same size with which a new one is compared, first those of the same name."""
 
 
-class Successor(NamedTuple):
-    """A saved file that took the place of earlier versions.
-
-    Attributes:
-        since_ms: When the first of those was written.
-        until_ms: A task that ended from then until this time had one with other content; 0 if all were equal.
-        task: The last task that had the present content when it was first saved.
-    """
-
-    since_ms: int
-    until_ms: int = 0
-    task: str = ""
-
-
 class Adopted(NamedTuple):
-    """A new copy, with the number of its files that replace a saved version with other content."""
+    """The ids of a new copy, and of the copy with the versions that it replaces, if any."""
 
     id: str
-    replaced_files: int
+    older_id: str
 
 
 def read_manifest(copy: Copy) -> dict[str, Any]:
@@ -77,7 +65,6 @@ def adopt(
     what: str,
     project: str | None,
     is_repeat: bool = False,
-    task: str = "",
 ) -> Adopted:
     """Make a folder the copy of a workspace by renaming it, which needs no space however large it is.
 
@@ -89,7 +76,6 @@ def adopt(
         what: The command or event, for the list.
         project: For the list.
         is_repeat: The files that the same event saved last time exist elsewhere, and are not kept.
-        task: Id of the last task that had the files.
 
     Returns:
         The copy. Its id is that of the workspace's earlier copy, so that a hint with that id still works.
@@ -98,95 +84,101 @@ def adopt(
         OSError: The disk failed; the folder stays.
     """
     now_ms = time.time_ns() // 1_000_000
-    copies = [copy for copy in list_copies(store) if copy.kind == OUTPUT and copy.is_budgeted]
+    copies = [copy for copy in list_copies(store) if copy.kind == OUTPUT and copy.is_budgeted and not copy.is_older]
     similar = [copy for copy in copies if copy.project == project and copy.path != path][:_COPIES_COMPARED_MAX]
     others = [(copy, read_manifest(copy)) for copy in copies if copy.path == path or copy in similar]
     others = [(copy, manifest) for copy, manifest in others if "sizes" in manifest]
-    manifest: dict[str, Any] = {"folders": {}, "absent": [], "repositories": [], "carried": {}, "successors": {}}
+    manifest: dict[str, Any] = {"folders": {}, "absent": [], "repositories": [], "carried": {}}
+    manifest["written"] = {name: status.st_mtime_ns // 1_000_000 for name, status in files.items()}
     manifest["files"] = {name: status.st_mode for name, status in files.items()}
     manifest["sizes"] = {
         name: status.st_size for name, status in files.items() if stat.S_ISREG(status.st_mode) and status.st_nlink == 1
     }
     _share_equal(folder, manifest, [(copy, theirs) for copy, theirs in others if copy.path != path])
     merged = []
-    replaced_files = 0
     for copy, theirs in others:
         if copy.path == path:
             kept = theirs["carried"] if is_repeat and copy.what == what else theirs["files"]
             with suppress(OSError):  # On a disk without hard links, the earlier copy stays beside the new one.
-                merged.append((copy, _carry_over(copy, theirs, kept, folder, manifest)))
-                manifest["successors"] |= theirs.get("successors", {})
-                rewritten = {name: status for name, status in files.items() if name in kept}
-                replaced_files += _note_successors(copy, theirs, rewritten, folder, manifest, task)
-    successors = manifest["successors"]
-    manifest["successors"] = {name: list(successors[name]) for name in successors if name in manifest["files"]}
+                _carry_over(copy, theirs, kept, folder, manifest)
+                merged.append((copy, theirs, kept, _find_replaced(copy, theirs, kept, folder, manifest)))
     sizes = manifest["sizes"] | {name: status.st_size for name, status in files.items()}
     names = sorted(manifest["files"], key=lambda name: -sizes.get(name, 0))
     about = {"what": what, "project": project, "path": path, "by": "hivemesh", "is_budgeted": True}
     replace_file(f"{folder}/manifest.json", dumps(manifest).encode(), durable=False)
     write_object(f"{folder}/about.json", about | {"files": names[:NAMES_MAX], "files_count": len(names)}, durable=False)
     id_ = merged[0][0].id if merged else new_id()
-    at_ms = max([now_ms, *(copy.at_ms + 1 for copy, _ in merged)])
+    at_ms = max([now_ms, *(copy.at_ms + 1 for copy, *_ in merged)])
     os.makedirs(store, 0o700, exist_ok=True)
     os.chmod(folder, 0o700)
     shutil.move(folder, f"{store}/{at_ms}-{sum(sizes.values())}-{id_}{MOVED}")
     # Only now, so that a crash leaves two copies and never none.
-    for copy, replaced in merged:
-        entries = [deleted_part(deleted_entry(copy, SUPERSEDED, now_ms), replaced)] if replaced else []
+    older_id = ""
+    for copy, theirs, kept, replaced in merged:
+        repeated = {name: theirs["sizes"].get(name, 0) for name in theirs["files"] if name not in kept}
+        entries = [deleted_part(deleted_entry(copy, SUPERSEDED, now_ms), repeated)] if repeated else []
         with suppress(OSError), naming(store, entries):
-            shutil.rmtree(copy.folder, ignore_errors=True)
+            if replaced:
+                older_id = _keep_older(copy, theirs, replaced)
+            else:
+                shutil.rmtree(copy.folder, ignore_errors=True)
     with suppress(OSError):
         os.unlink(f"{store}/{RESTORED}/{id_}")
-    return Adopted(id_, replaced_files)
+    return Adopted(id_, older_id)
 
 
-def _note_successors(
-    earlier: Copy,
-    theirs: Mapping[str, Any],
-    files: Mapping[str, os.stat_result],
-    folder: str,
-    manifest: dict[str, Any],
-    task: str,
-) -> int:
-    """Note for which tasks some new files replace those of an earlier copy; returns how many have other content."""
-    count = 0
-    old_states = {}
-    with opened_folder(Path(earlier.folder, "files")) as top:
-        for name in files:
-            with suppress(OSError), inner_place(top, os.fsencode(name)) as (at, last):
-                old_states[name] = os.lstat(last, dir_fd=at)
-    for name, old in old_states.items():
-        new = files[name]
-        if not (stat.S_ISREG(old.st_mode) and stat.S_ISREG(new.st_mode)):
-            continue
-        saved_ms = theirs["carried"].get(name, earlier.at_ms)
-        successor = Successor(*manifest["successors"].get(name, [min(saved_ms, old.st_mtime_ns // 1_000_000)]))
-        if not _is_equal(f"{earlier.folder}/files/{name}", f"{folder}/files/{name}"):
-            # A program may give its files old times, so the time of the last saving counts too.
-            successor = successor._replace(until_ms=max(saved_ms, new.st_mtime_ns // 1_000_000), task=task)
-            count += 1
-        manifest["successors"][name] = successor
+def _find_replaced(
+    earlier: Copy, theirs: Mapping[str, Any], names: Collection[str], folder: str, manifest: dict[str, Any]
+) -> set[str]:
+    """Return those files of an earlier copy whose content a new one lacks, and bring its ``written`` up to date."""
+    replaced = set()
+    written = manifest["written"]
+    for name in names:
+        if name not in manifest["files"]:
+            replaced.add(name)
+        elif _is_equal(f"{earlier.folder}/files/{name}", f"{folder}/files/{name}"):
+            written[name] = theirs.get("written", {}).get(name, 0)
+        else:
+            replaced.add(name)
+            # A program may give its files old times.
+            written[name] = max(written.get(name, 0), theirs["carried"].get(name, earlier.at_ms) + 1)
     filecmp.clear_cache()
-    return count
+    return replaced
 
 
 def _is_equal(path: str, other: str) -> bool:
     try:
-        return filecmp.cmp(path, other, shallow=False)
+        if os.path.islink(path) or os.path.islink(other):
+            return os.readlink(path) == os.readlink(other)
+        return os.path.samefile(path, other) or filecmp.cmp(path, other, shallow=False)
     except OSError:
         return False
 
 
-def replaced_since(copy: Copy, ended_ms: int) -> dict[str, str]:
-    """Return the files of a copy that replace the versions of a task that ended at some time, each with its task."""
-    successors = {name: Successor(*fields) for name, fields in read_manifest(copy).get("successors", {}).items()}
-    return {name: later.task for name, later in successors.items() if later.since_ms <= ended_ms < later.until_ms}
+def _keep_older(copy: Copy, manifest: dict[str, Any], names: set[str]) -> str:
+    """Make a copy the older one of some of its files, and return its new id. It keeps its time, and so its term."""
+    id_ = new_id()
+    folder = f"{os.path.dirname(copy.folder)}/{copy.at_ms}-{sum(file_sizes(copy, names).values())}-{id_}{MOVED}"
+    os.rename(copy.folder, folder)
+    _remove_files(copy._replace(folder=folder), manifest, manifest["files"].keys() - names)
+    mark_older(copy._replace(folder=folder))
+    return id_
+
+
+def mark_older(copy: Copy) -> None:
+    """Note that a later version of each file of a copy was saved; raises OSError."""
+    _update_about(copy, {"is_older": True, "what": f"{copy.what} (older version)"})
+
+
+def _update_about(copy: Copy, fields: dict[str, Any]) -> None:
+    path = f"{copy.folder}/about.json"
+    write_object(path, (read_object(path) or {}) | fields, durable=False)
 
 
 def _carry_over(
     earlier: Copy, theirs: Mapping[str, Any], names: Collection[str], folder: str, manifest: dict[str, Any]
-) -> dict[str, int]:
-    """Link those files of an earlier copy into a new one whose places are free; returns the sizes of the others."""
+) -> None:
+    """Link those files of an earlier copy into a new one whose places are free."""
     taken = set(manifest["files"])
     taken_folders = {above for name in taken for above in _folders_above(name)}
     with opened_folder(Path(earlier.folder, "files")) as source, opened_folder(Path(folder, "files")) as target:
@@ -203,8 +195,6 @@ def _carry_over(
                 manifest["carried"][name] = theirs["carried"].get(name, earlier.at_ms)
                 if name in theirs["sizes"]:
                     manifest["sizes"][name] = theirs["sizes"][name]
-    replaced = [name for name in theirs["files"] if name in taken or name not in manifest["carried"]]
-    return {name: theirs["sizes"].get(name, 0) for name in replaced}
 
 
 def _folders_above(name: str) -> list[str]:
@@ -240,25 +230,36 @@ def drop_files(copy: Copy, names: Collection[str], reason: str, now_ms: int) -> 
     Raises:
         OSError: The disk failed.
     """
-    manifest, sizes = read_manifest(copy), dict.fromkeys(names, 0)
+    manifest = read_manifest(copy)
+    saved_ms = max(manifest.get("carried", {}).get(name, copy.at_ms) for name in names)
+    entry = deleted_part(deleted_entry(copy, reason, now_ms), file_sizes(copy, names))._replace(saved_ms=saved_ms)
+    with naming(os.path.dirname(copy.folder), [entry]):
+        _remove_files(copy, manifest, set(names))
+
+
+def file_sizes(copy: Copy, names: Collection[str]) -> dict[str, int]:
+    """Measure some files of a copy; raises OSError."""
+    sizes = dict.fromkeys(names, 0)
     with opened_folder(Path(copy.folder, "files")) as top:
         for name in names:
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(name)) as (at, last):
                 sizes[name] = os.lstat(last, dir_fd=at).st_size
-        saved_ms = max(manifest.get("carried", {}).get(name, copy.at_ms) for name in names)
-        entry = deleted_part(deleted_entry(copy, reason, now_ms), sizes)._replace(saved_ms=saved_ms)
-        with naming(os.path.dirname(copy.folder), [entry]):
-            for name in names:
-                with suppress(FileNotFoundError), inner_place(top, os.fsencode(name)) as (at, last):
-                    os.unlink(last, dir_fd=at)
+    return sizes
+
+
+def _remove_files(copy: Copy, manifest: dict[str, Any], names: set[str]) -> None:
+    with opened_folder(Path(copy.folder, "files")) as top:
+        for name in names:
+            with suppress(FileNotFoundError), inner_place(top, os.fsencode(name)) as (at, last):
+                os.unlink(last, dir_fd=at)
     for name in names:
-        for table in ("files", "sizes", "carried", "successors"):
+        for table in ("files", "sizes", "carried", "written"):
             manifest.get(table, {}).pop(name, None)
         manifest.get("marks", {}).pop(os.path.join(copy.path, name), None)
     if not manifest["files"] and not any(name.endswith(".pack") for name in os.listdir(copy.folder)):
         shutil.rmtree(copy.folder)
         return
     replace_file(f"{copy.folder}/manifest.json", dumps(manifest).encode(), durable=False)
-    listed = [name for name in copy.files if name not in sizes]
-    about = {"files": listed, "files_count": max(len(listed), copy.files_count - len(sizes)), "fingerprint": ""}
-    write_object(f"{copy.folder}/about.json", (read_object(f"{copy.folder}/about.json") or {}) | about, durable=False)
+    listed = [name for name in copy.files if name not in names] or list(manifest["files"])[:NAMES_MAX]
+    count = max(len(listed), copy.files_count - len(names))
+    _update_about(copy, {"files": listed, "files_count": count, "fingerprint": ""})

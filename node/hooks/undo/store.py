@@ -61,6 +61,7 @@ class Copy(NamedTuple):
         fingerprint: Equal for copies of the same, unchanged files.
         left_out: Names that were not saved, with a key of ``REASONS``; at most ``NAMES_MAX`` of ``left_out_count``.
         is_budgeted: The disk budget may delete it early, which it may not do to the copies of earlier versions.
+        is_older: It is output, and a later version of each of its files was saved too.
     """
 
     id: str
@@ -77,6 +78,7 @@ class Copy(NamedTuple):
     left_out: Mapping[str, str] = {}
     left_out_count: int = 0
     is_budgeted: bool = False
+    is_older: bool = False
 
     @property
     def size_bytes(self) -> int:

@@ -10,6 +10,8 @@ from typing import Any
 
 from node.base.storage.disk_budget import (
     FIXED,
+    NEVER,
+    OLDER,
     ONLY_COPY,
     OUTPUT,
     PROMISED,
@@ -19,6 +21,7 @@ from node.base.storage.disk_budget import (
     Item,
     budget_for,
     plan_deletions,
+    room_for,
 )
 from node.hooks.undo.loss import Deadline, NotSaved
 from node.hooks.undo.output_copies import drop_files, read_manifest
@@ -42,6 +45,8 @@ def copy_items(copy: Copy, size_bytes: int) -> list[Item]:
     whole = Item(copy.folder, copy.kind, project, size_bytes, copy.at_ms, worth, id=copy.id)
     if copy.kind != OUTPUT or worth != ONLY_COPY:
         return [whole]
+    if copy.is_older:
+        whole = whole._replace(worth=OLDER)
     manifest, earlier = read_manifest(copy), dict[int, int]()
     for name, at_ms in manifest.get("carried", {}).items():
         earlier[at_ms] = earlier.get(at_ms, 0) + manifest["sizes"].get(name, 0)
@@ -96,23 +101,38 @@ def delete_stored(deletions: Iterable[Deletion], now_ms: int) -> None:
             _log.warning("snapshots in %s were not deleted: %s", folder, error)
 
 
+def files_of_part(manifest: Mapping[str, Any], part: str) -> list[str]:
+    """List the files of a copy that belong to one of its items."""
+    carried = manifest.get("carried", {})
+    return [name for name in manifest.get("files", ()) if str(carried.get(name, "")) == part]
+
+
 def _delete_from_copy(copy: Copy, part: str, reason: str, now_ms: int) -> None:
-    if not part:
+    manifest = read_manifest(copy)
+    if not part and not manifest.get("carried"):
         delete_copy(copy, reason, now_ms)
-    elif names := [name for name, at_ms in read_manifest(copy).get("carried", {}).items() if str(at_ms) == part]:
+    elif names := files_of_part(manifest, part):
         drop_files(copy, names, reason, now_ms)
 
 
+def list_stored(store: str) -> list[Item]:
+    """List all items of the store with their recorded sizes, which needs no node."""
+    items = list(snapshot_items(store, by_call=True))
+    for copy in list_copies(store, with_routine=True):
+        items += copy_items(copy, copy.size_bytes)
+    return items
+
+
 def keep_budget_alone(store: str, setting: int, now_ms: int) -> None:
-    """Keep the copies that hooks make within the disk budget, while no node does that; raises OSError.
+    """Keep the copies that hooks make within a set budget and the disk's room, while no node does; raises OSError.
 
     Only the node can delete caches, which go first. So a hook deletes nothing until its own copies exceed the budget.
     """
     disk = os.statvfs(store)
-    budget_bytes = budget_for(setting, disk.f_blocks * disk.f_frsize)
-    if stored_bytes(store) + sum(tree.used_bytes() for tree in TreeStore.all_in(store)) <= budget_bytes:
+    disk_bytes = disk.f_blocks * disk.f_frsize
+    used_bytes = stored_bytes(store) + sum(tree.used_bytes() for tree in TreeStore.all_in(store))
+    if used_bytes <= budget_for(setting, disk_bytes):
         return
-    items = list(snapshot_items(store, by_call=True))
-    for copy in list_copies(store, with_routine=True):
-        items += copy_items(copy, copy.size_bytes) if copy.kind != OUTPUT else []
-    delete_stored(plan_deletions(items, now_ms, budget_bytes=budget_bytes), now_ms)
+    room_bytes = room_for(used_bytes, disk.f_bavail * disk.f_frsize, disk_bytes) if disk_bytes else NEVER
+    items = [item for item in list_stored(store) if item.kind != OUTPUT]
+    delete_stored(plan_deletions(items, now_ms, budget_bytes=setting or NEVER, room_bytes=room_bytes), now_ms)

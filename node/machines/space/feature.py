@@ -9,10 +9,11 @@ from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
-from node.base.peers.purposes import PURPOSE_SESSION_ENDED, PURPOSE_SPACE
+from node.base.peers.purposes import PURPOSE_DELETED, PURPOSE_SESSION_ENDED, PURPOSE_SPACE
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
 from node.tasks.feature import TASKS
+from node.tasks.space.notices import run_sender
 
 
 def _report_budget(node: Node, nursery: Supervisor) -> None:
@@ -32,6 +33,7 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
 
     node.wrap("status", status)
     node.wrap("doctor", doctor)
+    nursery.keep_running("the notices of deleted output", lambda: run_sender(tasks.context))
     node.warnings.append(keeper.warnings)
     node.get(HOOKS).observe(lambda event: tasks.context.space.note_change())
 
@@ -52,10 +54,11 @@ SPACE: Feature[object] = Feature(
     operations=(
         Operation("space.show", "show", agents="allowed", command="self disk"),
         Operation("space.deleted", "deleted", agents="refused", command="self disk --deleted"),
+        Operation("space.losses", "losses", agents="refused", command="config set"),
         Operation("space.free", "free", agents="refused", command="self disk --free"),
         Operation("space.delete_file", "delete_file", agents="refused", command="self disk --delete-file"),
     ),
-    serves={PURPOSE_SPACE: "serve"},
+    serves={PURPOSE_SPACE: "serve", PURPOSE_DELETED: "serve_notice"},
     prepare=_report_budget,
 )
 ENDED_SESSIONS: Feature[object] = Feature(

@@ -30,10 +30,14 @@ from node.base.peers.channels import Conversation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SPACE
 from node.base.peers.rights import SPEAK, RightSettings, may
+from node.base.storage.disk_budget import total_bytes
 from node.base.supervisor import Supervisor
 from node.hooks.gate.work_tree import resolved
 from node.hooks.undo.repository import tree_around
 from node.machines.space.local import FREED_KINDS, ID_CHARS_MIN, LocalSpace, Report, Request, deletes
+from node.tasks.feature import TASKS
+from node.tasks.space.limits import LIMIT_KEYS
+from node.tasks.space.notices import receive_notice
 
 LIST_S = 45.0
 """Time for another machine's answer, for which it may have to measure much."""
@@ -57,6 +61,20 @@ class SpaceHandlers:
     async def deleted(self, call: Call) -> object:
         """List the copies that the machines have deleted."""
         return _as_json(*await self._ask_machines(call, AskDeleted()))
+
+    async def losses(self, call: Call) -> object:
+        """Count the only copies here that a new value of a setting would delete."""
+        key = call.text("key")
+        if key not in LIMIT_KEYS:
+            raise Usage("that setting limits nothing that is stored")
+        losses = await self._node.get(TASKS).space.losses_by(key, call.integer("value", low=0, high=1 << 62))
+        return {"count": len(losses), "bytes": total_bytes(losses)}
+
+    async def serve_notice(self, incoming: Incoming) -> None:
+        """Take a worker's notice of deleted output."""
+        tasks = self._node.get(TASKS)
+        await receive_notice(tasks.context, incoming)
+        await tasks.space.read_deleted()
 
     async def free(self, call: Call) -> object:
         """List what some kinds and ids stand for on one machine; with that list's ``before_ms``, delete it."""

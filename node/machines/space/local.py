@@ -30,7 +30,6 @@ from node.base.storage.disk_budget import (
     CACHES,
     COPIES,
     FIXED,
-    ONLY_COPY,
     OTHER,
     OUTPUT,
     REPLACED,
@@ -225,7 +224,7 @@ def _grouped(items: Iterable[Item]) -> list[StoredRow]:
         group.sort(key=lambda item: -item.size_bytes)
         # The parts of one copy count once.
         count = len({(item.key, item.id) for item in group})
-        only_copies = len({(item.key, item.id) for item in group if ONLY_COPY <= item.worth < FIXED})
+        only_copies = len({(item.key, item.id) for item in group if item.is_only_copy})
         ids = _names(list(dict.fromkeys(item.id[:12] for item in group if item.id)))
         rows.append(StoredRow(kind, _text(project), count, total_bytes(group), only_copies, ids))
     return sorted(rows, key=lambda row: -row.size_bytes)

@@ -27,7 +27,7 @@ from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
 from node.tasks.requester.validate import checked_patterns
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
-from node.tasks.state.left_output import folders_of
+from node.tasks.state.left_output import deleted_words, folders_of
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
 from node.tasks.worker.workspace.files import DEPENDENCIES
@@ -84,6 +84,8 @@ async def gather_artifacts(
     received.files |= of_result
     received.newer = [path for path in received.newer if path not in of_result]
     unmatched = [one for one in missing if not any(map(matcher([one]), map(os.fsdecode, received.files)))]
+    if received.deleted:
+        notes.append(f"that task's {deleted_words(received.deleted)}")
     notes += [f"no file of that task matches {one!r}" for one in unmatched]
     if not received.files:
         raise Usage(notes[0], hint=_why_nothing(task, received, may_fetch=may_fetch))

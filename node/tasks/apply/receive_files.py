@@ -13,7 +13,15 @@ import trio
 from mesh.base.errors import PeerFault, Refused, Unreachable
 from mesh.base.printable import one_line
 from node.base.git.tree_check import is_git_name
-from node.base.messages.output import FILES_MAX, OUTPUT_MESSAGES, FileChunk, FilesEnd, FileStart, WantFiles
+from node.base.messages.output import (
+    FILES_MAX,
+    OUTPUT_MESSAGES,
+    DeletedOutput,
+    FileChunk,
+    FilesEnd,
+    FileStart,
+    WantFiles,
+)
 from node.base.peers.asking import open_request
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.purposes import PURPOSE_OUTPUT
@@ -34,11 +42,13 @@ class Received:
         files: Their private copies, by path in the tree.
         newer: Those that were written after the task's end.
         left_out: Number of matches that the worker cannot send, such as links.
+        deleted: The task's files that the worker has deleted.
     """
 
     files: dict[bytes, Path] = field(default_factory=dict)
     newer: list[bytes] = field(default_factory=list)
     left_out: int = 0
+    deleted: DeletedOutput | None = None
 
 
 def check_path(path: bytes, matches: Callable[[str], bool]) -> None:
@@ -79,6 +89,7 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
             if start.is_newer:
                 received.newer.append(start.path)
     received.left_out = message.left_out
+    received.deleted = message.deleted
     return received
 
 

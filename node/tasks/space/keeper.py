@@ -8,6 +8,7 @@ import shutil
 from collections import Counter
 from collections.abc import AsyncIterator, Sequence
 from contextlib import asynccontextmanager, suppress
+from dataclasses import replace
 from pathlib import Path
 from typing import NamedTuple
 
@@ -16,23 +17,28 @@ from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import escaped_exactly
+from node.base.messages.output import LeftOutput
 from node.base.storage.disk_budget import (
     CACHES,
     CHOSEN,
-    COPIES,
     DAY_MS,
     EXPIRED,
     FEW_BYTES,
     FIXED,
     IDLE_MS,
     LOG,
+    NEVER,
+    OLDER,
+    ONLY_COPY,
     OTHER,
     OUTPUT,
     OVER_BOUND,
     OVER_BUDGET,
+    REPLACEABLE,
     RESULTS,
     TASKS,
     WORKSPACES,
+    YOUNG_MS,
     Bound,
     Deletion,
     Item,
@@ -48,16 +54,19 @@ from node.base.wakeup import Wakeup
 from node.hooks.undo.budget_check import note_check
 from node.hooks.undo.deleted import Deleted, list_deleted, naming, seen_ms
 from node.hooks.undo.snapshots.prune import fit_space
-from node.hooks.undo.store import COPIES_MAX
 from node.hooks.undo.stored_items import delete_stored
+from node.tasks.apply.apply import Results
 from node.tasks.gc import delete_early, let_node_start, sweep_old
 from node.tasks.launcher.executor_handle import has_executor
+from node.tasks.space.limits import SpaceLimits
+from node.tasks.space.notices import announce, find_losses, received_lines
 from node.tasks.space.survey import Survey, find_task, used_ms
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import REQUESTED
+from node.tasks.state.task import REQUESTED, Task
 from node.tasks.worker.uncollected import MARK, sweep_uncollected
 from node.tasks.worker.workspace import lifecycle
-from node.tasks.worker.workspace.discard import discard_kept, save_discarded
+from node.tasks.worker.workspace.discard import discard_kept, output_in, save_discarded
+from node.tasks.worker.workspace_parts import WORKSPACE
 
 IDLE_S = 3_600.0
 """Time between two checks while nothing is stored."""
@@ -68,6 +77,8 @@ PAUSE_FACTOR = 200
 """A change is checked after so many times the duration of the last check, unless the disk has filled meanwhile."""
 PASSES_MAX = 20
 """Plans of one check. A workspace that is given up leaves its output, so the sizes are taken again after each."""
+FORECAST_S = 20.0
+"""Longest time by which the forecast for its output delays the end of a task."""
 WARNED_D = 14
 """Days for which ``status`` names a deleted copy, unless a person has read the list."""
 
@@ -107,7 +118,7 @@ class SpaceKeeper:
         self._context = context
         self._survey = Survey(context)
         self._lock = trio.Lock()
-        self._unseen = ""
+        self._unseen: list[str] = []
         self._changed_ms = 0
         self.totals: Totals | None = None
 
@@ -153,10 +164,10 @@ class SpaceKeeper:
                 await sweep_old(self._context)
             await next_change.wait()
 
-    def _limits(self) -> tuple[int, ...]:
+    def _limits(self) -> SpaceLimits:
         settings = self._context.settings
         sizes = settings.budget_bytes, settings.kept_bytes_max, settings.copies_bytes_max, settings.snapshots_bytes_max
-        return *sizes, settings.keep_d
+        return SpaceLimits(*sizes, settings.keep_d)
 
     async def check(self) -> None:
         """Delete what has expired or exceeds a limit. After an error, the rest waits for the next check."""
@@ -189,15 +200,25 @@ class SpaceKeeper:
 
         def plan(items: list[Item], totals: Totals) -> list[Deletion]:
             items = [item._replace(worth=FIXED) if (item.key, item.part) in tried else item for item in items]
-            limits = {"budget_bytes": totals.budget_bytes, "room_bytes": totals.room_bytes}
-            return plan_deletions(items, self._context.now_ms(), self._bounds(), spared=self._at_work(items), **limits)
+            limits = self._limits()
+            return plan_deletions(
+                items,
+                self._context.now_ms(),
+                [Bound((WORKSPACES,), count_max=lifecycle.WORKSPACES_MAX), *limits.bounds()],
+                kept_bytes=limits.kept_bytes,
+                budget_bytes=totals.budget_bytes,
+                is_budget_set=bool(limits.budget_bytes),
+                room_bytes=totals.room_bytes,
+                spared=self._at_work(items),
+            )
 
         items = await self._survey.list_items()
         self.totals = self._totals(items)
         deletions = plan(items, self.totals)
-        if replaceable := [deletion for deletion in deletions if deletion.item.worth <= LOG]:
-            return replaceable
-        if self.totals.used_bytes <= self.totals.limit_bytes:
+        for worth_max in (REPLACEABLE, LOG):
+            if first := [deletion for deletion in deletions if deletion.item.worth <= worth_max]:
+                return first
+        if not self._is_short(self.totals):
             return deletions
         items = await self._survey.list_items(by_call=True)
         # A running task gives its space back, so it must not push out anybody's work.
@@ -207,21 +228,54 @@ class SpaceKeeper:
         """Choose the caches that are spared for now; a changed setting spares none that was used before it."""
         return at_work([item for item in items if item.at_ms > self._changed_ms], self._context.now_ms())
 
-    def _bounds(self) -> list[Bound]:
-        settings = self._context.settings
-        return [
-            Bound((WORKSPACES,), count_max=lifecycle.WORKSPACES_MAX),
-            Bound(CACHES, settings.kept_bytes_max, first=WORKSPACES),
-            Bound((COPIES,), settings.copies_bytes_max, COPIES_MAX, by_project=True),
-            Bound((OUTPUT,), count_max=COPIES_MAX),
-        ]
+    def _is_short(self, totals: Totals) -> bool:
+        return totals.used_bytes > min(totals.room_bytes, self._limits().budget_bytes or NEVER)
+
+    async def forecast(self, task: Task, left: LeftOutput) -> LeftOutput:
+        """Add to the report of a task that has just ended what will be deleted early, if nothing else changes."""
+        context = self._context
+        size_bytes = sum(path.size_bytes for path in left.tree.largest)
+        new = Item("", OUTPUT, task.spec.project, size_bytes, context.now_ms(), ONLY_COPY)
+        known = Item("", OTHER, "", self.totals.used_bytes if self.totals else 0, 0, FIXED)
+        with trio.move_on_after(FORECAST_S), suppress(MeshError, OSError):
+            has_older = any(copy.older_id for copy in left.set_aside)
+            if not (has_older or self._may_be_over() or self._is_short(self._totals([known, new]))):
+                return left
+            async with self._lock:
+                items = await self._survey.list_items()
+            items = [item._replace(worth=REPLACEABLE) if item.kind in CACHES else item for item in items]
+            if size_bytes and (context.folder_of(task.key) / WORKSPACE).exists():  # Else the store has it.
+                items.append(new)
+            losses = self._limits().losses(items, context.now_ms(), self._totals(items).room_bytes)
+            outputs = [item for item in losses if item.kind == OUTPUT and item.worth == ONLY_COPY]
+            own = [item for item in outputs if item.project == new.project and item.at_ms >= task.created_ms]
+            early_ms = min((item.at_ms + YOUNG_MS for item in own), default=0)
+            return replace(left, early_ms=early_ms, drops_older=any(item.worth == OLDER for item in losses))
+        return left
+
+    async def losses_by(self, key: str, value: int) -> set[Item]:
+        """Return the only copies that a new value of a setting would delete within a day."""
+        context = self._context
+        now_ms = context.now_ms()
+        async with self._lock:
+            items = await self.list_all()
+        items += await run_sync(_output_of_workspaces, items, now_ms)
+        before = self._limits()
+        after = before.with_setting(key, value)
+        losses = after.losses(items, now_ms) - before.losses(items, now_ms)
+        for item in items:
+            expires_now = after.keep_d <= (now_ms - item.at_ms) / DAY_MS < before.keep_d
+            task = find_task(context, item.key) if expires_now and item.kind in (TASKS, RESULTS) else None
+            if task and task.result and task.result.artifacts and not Results(context).must_stay(task):
+                losses.add(item)
+        return losses
 
     def _totals(self, items: Sequence[Item], running_bytes: int = 0) -> Totals:
         context, used_bytes = self._context, total_bytes(items)
         disk_bytes, free_bytes = shutil.disk_usage(context.folder).total, context.free_bytes(context.folder)
         budget_bytes = budget_for(context.settings.budget_bytes, disk_bytes)
         # Some file systems report no size.
-        room_bytes = room_for(used_bytes, free_bytes + running_bytes, disk_bytes) if disk_bytes else budget_bytes
+        room_bytes = room_for(used_bytes, free_bytes + running_bytes, disk_bytes) if disk_bytes else NEVER
         sizes = Counter[str]()
         for item in items:
             sizes[item.kind] += item.size_bytes if item.kind != OTHER else 0
@@ -260,10 +314,12 @@ class SpaceKeeper:
             elif deletion.item.kind not in CACHES:
                 stored.append(deletion)
         async with context.discarding:  # That may be linking the files of a copy.
+            losses = await find_losses(context, stored)
             await run_sync(delete_stored, stored, context.now_ms())
         await save_discarded(context)
         await remove_aside(context.mirrors.folder)
-        if outputs := [item for item, reason in stored if item.kind == OUTPUT and reason == OVER_BUDGET]:
+        await announce(context, losses)
+        if outputs := [item for item, reason in stored if item.kind == OUTPUT and reason in (OVER_BOUND, OVER_BUDGET)]:
             context.space.news = (
                 f"for lack of space, {context.directory.me.name} deleted {_size(total_bytes(outputs))} of old output "
                 "that was saved for undo; the list: hivemesh self disk --deleted. "
@@ -278,7 +334,8 @@ class SpaceKeeper:
         await delete_early(context, task, is_replaced=item.kind == RESULTS, is_chosen=reason == CHOSEN)
         if context.store.get(task.key) is not None:
             return
-        what = "the result of a task" if item.kind == RESULTS else "the printed output of a task"
+        artifacts = task.result.artifacts if task.result else 0
+        what = "the result of a task" if item.kind == RESULTS or artifacts else "the printed output of a task"
         entry = Deleted(
             task.text_id[:12],
             context.now_ms(),
@@ -287,8 +344,8 @@ class SpaceKeeper:
             item.kind,
             item.project,
             what,
-            (),
-            0,
+            task.spec.artifacts if artifacts else (),
+            artifacts,
             item.size_bytes,
         )
         with suppress(OSError), naming(str(context.undo_dir), [entry]):
@@ -315,15 +372,17 @@ class SpaceKeeper:
     async def read_deleted(self) -> None:
         """Prepare the line of ``status`` about the copies that were deleted early."""
         store, now_ms = str(self._context.undo_dir), self._context.now_ms()
-        entries = await run_sync(lambda: list_deleted(store, max(seen_ms(store), now_ms - WARNED_D * DAY_MS)))
+        since_ms = max(seen_ms(store), now_ms - WARNED_D * DAY_MS)
+        entries = await run_sync(list_deleted, store, since_ms)
         # Snapshots of calls that destroyed nothing reach their own limit on every busy day.
         early = [entry for entry in entries if entry.reason == OVER_BUDGET or (entry.reason == OVER_BOUND and entry.id)]
-        self._unseen = _deleted_sentence(early) if early else ""
+        self._unseen = [_deleted_sentence(early)] if early else []
+        self._unseen += received_lines(self._context, since_ms)
 
     def warnings(self) -> list[str]:
-        """Return the lines for ``status``: at most one about deleted copies, and one about the budget."""
+        """Return the lines for ``status``: one for each machine that deleted copies, and one about the budget."""
         excess = self.excess()
-        return [line for line in (self._unseen, excess and "; to free some: ".join(excess)) if line]
+        return [line for line in (*self._unseen, excess and "; to free some: ".join(excess)) if line]
 
     def excess(self) -> tuple[str, str] | None:
         """Say why the budget does not hold, with the command that helps; None if it holds."""
@@ -338,6 +397,17 @@ class SpaceKeeper:
             return None
         found = f"HiveMesh stores {_size(totals.used_bytes)} that it may not delete yet, more than {limit}"
         return found, f"hivemesh self disk --free {totals.largest}" if totals.largest else "hivemesh self disk"
+
+
+def _output_of_workspaces(items: Sequence[Item], now_ms: int) -> list[Item]:
+    """Describe the copies that the workspaces among some items would leave."""
+    outputs = []
+    for item in items:
+        with suppress(OSError):  # A task has taken it.
+            if item.kind == WORKSPACES and (files := output_in(Path(item.key))):
+                size_bytes = sum(path.lstat().st_size for path in files.values())
+                outputs.append(Item(item.key, OUTPUT, item.project, size_bytes, now_ms, ONLY_COPY))
+    return outputs
 
 
 def _is_unused_since(item: Item) -> bool:

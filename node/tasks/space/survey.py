@@ -22,8 +22,10 @@ from node.base.storage.disk_budget import (
     DEPENDENCIES,
     DISPOSABLE,
     FIXED,
+    LARGE_BYTES,
     LOG,
     NEVER,
+    ONLY_COPY,
     OTHER,
     OUTPUT,
     REPLACEABLE,
@@ -52,8 +54,6 @@ WORKSPACE_UNUSED_D = 7
 """Days after which an unused workspace is deleted."""
 SESSION_UNUSED_D = 1
 """The same for the workspace of an agent's session, in case its end is never reported."""
-LARGE_BYTES = 1 << 20
-"""Size of an ended task below which it is not deleted early."""
 _LABEL = "project"
 """File in a mirror with its project, which its own name does not show."""
 _LABEL_BYTES_MAX = 1_024
@@ -231,6 +231,8 @@ class Survey:
             return item._replace(worth=FIXED)
         if is_kept(Path(folder)) or _is_unapplied(context, task):
             return item._replace(kind=RESULTS, worth=UNAPPLIED)
+        if (task.result and task.result.artifacts) or (task.left and task.left.tree.largest):
+            item = item._replace(worth=ONLY_COPY)  # `apply --artifact` needs the task on both machines.
         # The record of another person's task counts against their limits.
         return item if context.is_mine(task.key.requester) else item._replace(worth=FIXED)
 

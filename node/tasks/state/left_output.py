@@ -7,7 +7,10 @@ import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
 
-from node.base.messages.output import NAME_BYTES_MAX, NAMED_MAX, LeftOutput, LeftPath, LeftPaths
+from mesh.base.clock import rfc3339
+from mesh.base.printable import escaped_exactly
+from node.base.messages.output import NAME_BYTES_MAX, NAMED_MAX, DeletedOutput, LeftOutput, LeftPath, LeftPaths
+from node.base.storage.disk_budget import REASON_WORDS
 from node.tasks.state.artifact_patterns import literal
 from node.tasks.state.result import COUNT_MAX
 
@@ -47,10 +50,32 @@ def pattern_of(left: LeftPath, start: bytes) -> str:
     return f"./{pattern}" if pattern.startswith("-") else pattern
 
 
+def name_largest(paths: LeftPaths) -> str:
+    """Name the largest of some paths, and count the others."""
+    if not paths.largest:
+        return "files with long names"
+    name = escaped_exactly(os.fsdecode(paths.largest[0].path))[-60:]
+    more = len(paths.largest) - 1 + paths.more
+    return f"{name} and {more} more" if more else name
+
+
+def deleted_words(deleted: DeletedOutput) -> str:
+    """Say what was deleted, when and why."""
+    why = REASON_WORDS.get(deleted.reason, "early")
+    return f"saved output was deleted {why} on {str(rfc3339(deleted.at_ms))[:10]}: {name_largest(deleted.paths)}"
+
+
 def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
     """Return the fields of a task's JSON (docs/reference/json.md); ``folder`` is where its command started."""
     left = left or LeftOutput(LeftPaths(), LeftPaths(), ())
+    deleted = None
+    if left.deleted:
+        paths = _paths_json(left.deleted.paths) or {"paths": [], "more": 0}
+        deleted = {"at": rfc3339(left.deleted.at_ms), "reason": left.deleted.reason, **paths}
     return {
+        "output_deleted": deleted,
+        "output_goes_at": rfc3339(left.early_ms) if left.early_ms else None,
+        "older_output_goes": left.drops_older,
         "left": _paths_json(left.tree, folder),
         "lost_in_home": _paths_json(left.home),
         "output_set_aside": [
@@ -59,6 +84,7 @@ def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
                 "reason": one.reason,
                 "task": one.task or None,
                 "replaced_files": one.replaced_files,
+                "older_id": one.older_id or None,
                 **(_paths_json(one.paths, one.folder) or {}),
             }
             for one in left.set_aside

@@ -8,8 +8,10 @@ from dataclasses import dataclass, field
 import trio
 
 from mesh.base.names import NodeId
+from node.base.messages.output import LeftOutput
 from node.base.operations.caller import CallingAgent
 from node.base.wakeup import Wakeup
+from node.tasks.state.task import Task
 
 
 @dataclass(slots=True)
@@ -20,6 +22,8 @@ class SpaceSignals:
         changed: Set when something may have been stored.
         is_urgent: The next check must not wait for its usual pause.
         make_room: Checks the budget now, and returns when all that can go is deleted.
+        forecast: Adds to the report of a task what the budget will do to its output.
+        untold: Set when a notice of deleted output waits to be sent.
         news: A sentence about deleted output, for the user of the next task.
         sessions: The agents here that have a workspace, by its worker and its ``caller``.
         new_session: Set when that table gets an entry.
@@ -29,6 +33,8 @@ class SpaceSignals:
     changed: Wakeup = field(default_factory=Wakeup)
     is_urgent: bool = False
     make_room: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint
+    forecast: Callable[[Task, LeftOutput], Awaitable[LeftOutput]] | None = None
+    untold: Wakeup = field(default_factory=Wakeup)
     news: str = ""
     sessions: dict[tuple[NodeId, bytes], CallingAgent] = field(default_factory=dict)
     new_session: Wakeup = field(default_factory=Wakeup)

@@ -37,11 +37,10 @@ from node.base.messages.extra_files import (
     stored_path,
 )
 from node.base.messages.private_paths import unpack_masks
-from node.base.storage.disk_budget import SUPERSEDED
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_parts
 from node.hooks.undo.loss import Loss
-from node.hooks.undo.output_copies import drop_files, read_manifest
+from node.hooks.undo.output_copies import mark_older, read_manifest
 from node.hooks.undo.store import Copy, read_copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
@@ -236,20 +235,20 @@ async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) 
         loss = Loss([f"{folder}/{path}" for path in paths], ignored=())
         if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
             note += f" (saved there: hivemesh undo {copy.id})"
-            await run_sync(_replace_last_copy, folder, copy, context.now_ms())
+            await run_sync(_replace_last_copy, folder, copy)
     await run_sync(delete_paths, folder, paths)
     _add_note(folder, note)
 
 
-def _replace_last_copy(folder: Path, copy: Copy, now_ms: int) -> None:
-    """Take the files of a new copy out of the workspace's last one, so that a file which each run changes has one."""
+def _replace_last_copy(folder: Path, copy: Copy) -> None:
+    """Make the workspace's last copy an older version if a new one has all its files, so that a limit bounds them."""
     note, inside = folder / WORKSPACE / _LAST_COPY, os.path.relpath(copy.path, os.path.realpath(folder))
     with suppress(OSError, ValueError, KeyError):  # Then the last copy stays for its term.
         last_folder, last_inside = json.loads(note.read_bytes())
         if last_inside == inside and last_folder != copy.folder:
             last = read_copy(last_folder)
-            if names := read_manifest(last)["files"].keys() & read_manifest(copy)["files"].keys():
-                drop_files(last, names, SUPERSEDED, now_ms)
+            if read_manifest(last)["files"].keys() <= read_manifest(copy)["files"].keys():
+                mark_older(last)
     with suppress(OSError):  # The task has no workspace.
         note.write_text(json.dumps([copy.folder, inside]))
 

@@ -216,7 +216,9 @@ class TaskRunner:
                 unpack(context, task)
             lessons = await self.lessons(task, folder / "tree") if self.lessons and task.spec.step is None else ""
             below = "\n\n".join(filter(None, (lessons, await context.notes.give(task))))
-            executor = await self._launch(task, build_job_spec(context, task, setup, below, granted=granted))
+            job = build_job_spec(context, task, setup, below, granted=granted)
+            job = dataclasses.replace(job, notice=self.workspaces.start_notice(task) + job.notice)
+            executor = await self._launch(task, job)
         except (Refused, OurFault) as fault:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:
@@ -550,6 +552,8 @@ class TaskRunner:
         move_back(self._context, key)
         if task is not None:
             event = await keep_agent_files(self._context, task, event)
+            if isinstance(event, Exited) and event.left and (forecast := self._context.space.forecast):
+                event = dataclasses.replace(event, left=await forecast(task, event.left))
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self.clean_up, key)
             await self._advance(key, event)

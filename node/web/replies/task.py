@@ -86,9 +86,19 @@ class SavedOutput(TypedDict):
         "and each path begins with `home`, `tmp` or `tree`.",
     ]
     task: Annotated[str | None, "The last task that had the files."]
-    replaced_files: Annotated[int, "The number of files whose earlier saved version was deleted for them."]
+    replaced_files: Annotated[int, "The number of files whose earlier saved version a worker of 0.5.0 deleted."]
+    older_id: Annotated[str | None, "The id of the copy with the earlier versions that these files replace."]
     paths: NotRequired[Annotated[list[OutputPath], "The largest paths."]]
     more: NotRequired[Annotated[int, "The number of other paths."]]
+
+
+class OutputDeleted(TypedDict):
+    """Saved files of a task that its worker has deleted."""
+
+    at: Annotated[str, "When the last of them was deleted."]
+    reason: Annotated[str, "Why: `budget`, `limit`, `chosen` or `expired`."]
+    paths: Annotated[list[OutputPath], "The largest files."]
+    more: Annotated[int, "The number of other files."]
 
 
 class Install(TypedDict):
@@ -192,6 +202,9 @@ class Task(_With):
     left: Annotated[OutputPaths | None, "Files that the task wrote but did not return."]
     lost_in_home: Annotated[OutputPaths | None, "Files that were deleted with the task's temporary home folder."]
     output_set_aside: Annotated[list[SavedOutput], "Files that were saved for undo on the worker."]
+    output_goes_at: Annotated[str | None, "From when the worker will delete output of this task for lack of space."]
+    older_output_goes: Annotated[bool, "At the task's end, the worker had no room for all older versions of output."]
+    output_deleted: Annotated[OutputDeleted | None, "Output of this task that the worker has deleted since."]
     applied: NotRequired[
         Annotated[
             dict[str, Any] | None,

@@ -9,6 +9,7 @@ from typing import Any
 
 import pytest
 
+from node.cli.console import Console
 from node.hooks.undo.store import list_copies
 from tests.fakes.destroyed import shell
 from tests.fakes.watched import Watched
@@ -72,22 +73,64 @@ def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: 
     assert last.split()[2:] == ["by", "you", "built", "2.7MB", "dist/app"]
 
 
-def test_a_task_whose_saved_output_was_replaced_does_not_get_that_of_a_later_one(fleet: Fleet) -> None:
-    laptop, _ = fleet.nodes
+def test_each_task_gets_its_own_version_until_a_limit_takes_it_and_its_owner_is_told(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
     top, tasks, said = project(laptop, "trained"), [], []
     for text in "1223":
-        script = f"mkdir dist; printf {text} > dist/model; echo same > dist/words"
-        said.append(laptop.run("run", "mini", "--warm", "--fresh", "--", "sh", "-c", script, cwd=top).err)
+        script = f"echo begun >&2; mkdir dist; printf {text} > dist/model; echo same > dist/words; kill -9 $$"
+        said.append(laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137).err)
         tasks.append(laptop.ask("task", "list")[0]["task"][:12])
-    assert ["this replaced 1 file of an earlier run" in text for text in said] == [False, False, True, False]
-    refusal = laptop.fault("apply", tasks[0], "--artifact", "dist", cwd=top, code=5)
-    assert f"dist/model was replaced by that of the later task {tasks[1]}" in refusal["message"]
-    assert not (top / "dist").exists()
-    said = laptop.run("apply", tasks[0], "--artifact", "dist/words", cwd=top).err
-    assert "warning: written there after this task, so it may be another run's version: dist/words" in said
-    for task, text in zip(tasks[1:], "223", strict=True):
+    assert ["an earlier run's version stays" in text for text in said] == [False, True, False, True]
+    assert ["starts without dist/" in text.partition("begun")[0] for text in said] == [False, True, True, True]
+    mini.run("self", "disk", "--free", "caches", "--yes", code=None)
+    for task, text in zip(tasks, "1223", strict=True):
         laptop.run("apply", task, "--artifact", "dist", cwd=top)
         assert (top / "dist/model").read_text() == text
+
+    mini.ask("config", "set", "tasks.kept_bytes_max", "0")
+    until("the tasks know", lambda: all(laptop.ask("task", "show", task)["output_deleted"] for task in tasks[:3]))
+    mini.ask("config", "unset", "tasks.kept_bytes_max")
+    assert laptop.ask("task", "show", tasks[3])["output_deleted"] is None
+    until("status says so", lambda: "mini deleted saved output" in str(laptop.ask("status")["warnings"]))
+    for task in tasks[:3]:
+        assert "deleted for a limit" in laptop.fault("apply", task, "--artifact", "dist", cwd=top, code=5)["message"]
+    laptop.run("apply", tasks[0], "--artifact", "dist/words", cwd=top)
+
+    mini.run("undo", laptop.ask("task", "show", tasks[3])["output_set_aside"][0]["id"])
+    resumed = laptop.run("run", "mini", "--warm", "--", "cat", "dist/model", cwd=top)
+    assert (resumed.out, "starts without" in resumed.err) == ("3", False)
+    laptop.run("self", "disk", "--deleted")
+    assert "deleted" not in str(laptop.ask("status")["warnings"])
+
+
+def test_artifacts_are_only_copies_after_the_changes_were_applied(fleet: Fleet, monkeypatch) -> None:
+    laptop, _ = fleet.nodes
+    top = project(laptop, "fetched")
+    monkeypatch.setattr(Console, "is_typed", lambda _: True)
+    laptop.run("run", "mini", "--yes", "--artifact", "dist", *BUILD[:-1], f"{BUILD[-1]}; date > metrics", cwd=top)
+    task = laptop.ask("task", "list")[0]["task"]
+    laptop.run("apply", task, cwd=top)
+    assert stored(laptop, "laptop", "fetched")["tasks"]["only_copies"] == 1
+    laptop.run("self", "disk", "--free", task, "--yes")
+    assert "it was deleted by you" in laptop.fault("apply", task, "--artifact", "dist", cwd=top, code=2)["message"]
+
+
+def test_a_typed_limit_asks_before_it_deletes_only_copies(fleet: Fleet, monkeypatch) -> None:
+    laptop, mini = fleet.nodes
+    mini.run("self", "disk", "--free", "workspaces", "--yes", code=None)
+    mini.run("self", "disk", "--free", "output,tasks", "--yes", code=None)
+    laptop.run("run", "mini", "--warm", *BUILD, cwd=project(laptop, "asked"))
+    until("it is put back", lambda: workspaces(mini, "asked"))
+    asked: list[str] = []
+    monkeypatch.setattr(Console, "is_typed", lambda _: True)
+    monkeypatch.setattr(Console, "may_ask", lambda _: True)
+    monkeypatch.setattr(Console, "ask", lambda _, question: asked.append(question))
+    mini.run("config", "set", "disk.bytes_max", "50GB")
+    mini.run("config", "set", "disk.bytes_max", "50", code=5)
+    assert mini.ask("config", "get", "disk.bytes_max")["value"] == 50 * 10**9
+    mini.run("config", "unset", "disk.bytes_max")
+    [question] = asked
+    assert question.startswith("A limit of 50B deletes 1 copy (2.7MB)")
 
 
 def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works(fleet: Fleet) -> None:
@@ -149,7 +192,8 @@ def test_changing_files_of_with_do_not_pile_up(fleet: Fleet) -> None:
             "old ones are dropped",
             lambda home=node.home, packs=packs: int(shell(home, f"cat {packs} | wc -c")) < 4_500_000,
         )
-    assert sum("dev.db" in copy.files for copy in list_copies(str(mini.home / "undo"))) == 1
+    versions = [copy.is_older for copy in list_copies(str(mini.home / "undo")) if "dev.db" in copy.files]
+    assert versions == [False] + 6 * [True]
 
 
 def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) -> None:

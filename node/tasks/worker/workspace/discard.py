@@ -2,7 +2,8 @@
 
 One rename makes a workspace ``NAME.REASON.RANDOM.out``. Its output then moves to the store, and only after that is the
 rest deleted; the disk budget's keeper finishes what a crash or an error has left. A file ``NAME.COPY.REASON.note``
-waits for the workspace's next task, which names the copy to its user.
+waits for the workspace's next task, which names the copy to its user. ``NAME-start.REASON.note`` waits for the start of
+that task, which lacks the files.
 """
 
 from __future__ import annotations
@@ -13,7 +14,7 @@ import os
 import secrets
 import shutil
 import stat
-from collections.abc import Container
+from collections.abc import Container, Iterable
 from contextlib import suppress
 from pathlib import Path
 
@@ -23,11 +24,12 @@ from mesh.base.codec import Malformed, decode_untrusted, encode
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from node.base.messages.output import NAMED_MAX, OUTPUT_REVISION, LeftOutput, OutputCopy
+from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.cache import set_aside
 from node.hooks.undo.output_copies import adopt
-from node.hooks.undo.store import KEPT_MS, copy_ids
+from node.hooks.undo.store import KEPT_MS, RESTORED, copy_ids
 from node.tasks.state.context import TaskContext
-from node.tasks.state.left_output import bounded, folders_of, group_files
+from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
 from node.tasks.state.task import Task
 from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.workspace.output import find_output, list_files, sizes_since
@@ -116,7 +118,7 @@ def sentence_of(copy: OutputCopy) -> str:
     """Describe a copy, with the command that puts it back."""
     first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
     what = "an agent's work" if copy.reason == "agent" else "output in a workspace"
-    instead = " in place of an earlier version" if copy.replaced_files else ""
+    instead = f", and its earlier version stays as {copy.older_id}" if copy.older_id else ""
     return f"{what}{first} was saved{instead}; to bring it back on the worker, there: hivemesh undo {copy.id}"
 
 
@@ -160,19 +162,38 @@ def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
     # The requester has the returned files, so a loop of builds need not fill the disk with them.
     is_repeat = reason == "returned"
     task, start = (state.last_task, state.start) if state else ("", "")
-    id_, replaced_files = adopt(
-        store, str(files.parent), found, path=path, what=what, project=project, is_repeat=is_repeat, task=task
-    )
-    copy = OutputCopy(
-        id_, reason, task, os.fsencode(start), bounded(group_files(sizes, folders_of(sent))), replaced_files
-    )
+    id_, older_id = adopt(store, str(files.parent), found, path=path, what=what, project=project, is_repeat=is_repeat)
+    paths = bounded(group_files(sizes, folders_of(sent)))
+    copy = OutputCopy(id_, reason, task, os.fsencode(start), paths, older_id=older_id)
     if reason != "ended":  # No task will get that workspace again.
         folder.with_name(f"{name}.{id_}.{reason}.note").write_bytes(encode(copy))
+    if reason not in ("ended", "returned"):
+        folder.with_name(f"{name}-start.{reason}.note").write_bytes(encode(copy))
     return copy
 
 
 def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy, ...]:
     """Return the copies from some workspaces that no task has named yet; those beyond NAMED_MAX wait for the next."""
+    copies = _take(context, names)
+    ids = copy_ids(str(context.undo_dir)) if copies else set()  # A person or the budget may have deleted one.
+    return tuple(copy for copy in copies if copy.id in ids)
+
+
+def take_start_notice(context: TaskContext, names: Iterable[str]) -> str:
+    """Return a line for the output that some workspaces have lost since a task last started in one."""
+    notice = ""
+    for copy in _take(context, {f"{name}-start" for name in names}):
+        if (context.undo_dir / RESTORED / copy.id).exists():
+            continue
+        if copy.id in copy_ids(str(context.undo_dir)):
+            way = f"to put it back before a run, on {context.directory.me.name}: hivemesh undo {copy.id}"
+        else:
+            way = "it was deleted since: hivemesh self disk --deleted"
+        notice += f"{STARTS_WITHOUT}{name_largest(copy.paths)}, which an earlier run left; {way}\n"
+    return notice
+
+
+def _take(context: TaskContext, names: Container[str]) -> list[OutputCopy]:
     copies = []
     notes = [one for one in context.mirrors.folder.glob("*/*.note") if one.name.partition(".")[0] in names]
     for note in notes[:NAMED_MAX]:
@@ -180,8 +201,7 @@ def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy,
             data = note.read_bytes()
             note.unlink()
             copies.append(decode_untrusted(OutputCopy, data, bytes_max=_NOTE_BYTES_MAX))
-    ids = copy_ids(str(context.undo_dir)) if copies else set()  # A person or the budget may have deleted one.
-    return tuple(copy for copy in copies if copy.id in ids)
+    return copies
 
 
 def delete_old_notes(context: TaskContext) -> None:

@@ -72,6 +72,7 @@ from node.tasks.worker.workspace.discard import (
     place_of,
     save_discarded,
     take_notes,
+    take_start_notice,
 )
 from node.tasks.worker.workspace.ignored import record_ignored
 from node.tasks.worker.workspace.output import find_output, list_files, lost_in_home, sizes_since
@@ -175,6 +176,10 @@ class Workspaces:
             _save_state(tree.folder, state)
         return setup
 
+    def start_notice(self, task: Task) -> bytes:
+        """Return the lines with which a task says that it lacks the output of an earlier one."""
+        return take_start_notice(self._context, self._names(task)).encode() if self.is_wanted(task) else b""
+
     def resume(self, key: Key) -> None:
         """Note the workspace of a task that an earlier run of the node started."""
         if (state := load_state(self._context.folder_of(key))) is not None:
@@ -199,8 +204,7 @@ class Workspaces:
         if not _has_ended_cleanly(exit_):
             self._discard(tree.folder, "killed")
             await save_discarded(self._context)
-        names = {state.name, *(self._name(task, number) for number in range(self._context.settings.slots))}
-        copies = take_notes(self._context, names)
+        copies = take_notes(self._context, {state.name, *self._names(task)})
         return LeftOutput(bounded(left), bounded(lost), copies) if left or lost or copies else None
 
     async def _find_written(self, task: Task, tree: KeptTree, state: WorkspaceState) -> list[LeftPath]:
@@ -286,6 +290,9 @@ class Workspaces:
     def _place(self, name: str) -> Path:
         return place_of(self._context, name)
 
+    def _names(self, task: Task) -> list[str]:
+        return [self._name(task, number) for number in range(self._context.settings.slots)]
+
     def _name(self, task: Task, number: int) -> str:
         """Name one of the workspaces that a task may use; tasks at the same time have different numbers."""
         spec = task.spec
@@ -308,7 +315,7 @@ class Workspaces:
         """
         tasks = self._context.folder
         while True:
-            names = [self._name(task, number) for number in range(self._context.settings.slots)]
+            names = self._names(task)
             while not (free := [name for name in names if not (tasks / name).exists()]):
                 names.append(self._name(task, len(names)))
             if set(free).isdisjoint(self._taken.values()):

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Container
+from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
 from pathlib import Path
@@ -22,6 +22,7 @@ from node.base.messages.output import (
     FILES_MAX,
     OUTPUT_MESSAGES,
     PATH_BYTES_MAX,
+    DeletedOutput,
     FileChunk,
     FilesEnd,
     FileStart,
@@ -30,9 +31,10 @@ from node.base.messages.output import (
 from node.base.peers.channels import Conversation, expected
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
-from node.hooks.undo.output_copies import read_manifest, replaced_since
+from node.hooks.undo.output_copies import read_manifest
 from node.hooks.undo.store import list_copies, read_copy
 from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import deleted_words
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.uncollected import is_kept, tracked_files
@@ -58,7 +60,7 @@ class FileSender:
         message = OUTPUT_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         request, conversation = expected(WantFiles, message), Conversation(incoming.channel, OUTPUT_MESSAGES)
         try:
-            end = FilesEnd(await self._send_all(conversation, request))
+            end = await self._send_all(conversation, request)
         except Refused as refused:
             end = FilesEnd(0, truncate(refused.message, 400))
         except OSError as error:
@@ -67,8 +69,8 @@ class FileSender:
             end = FilesEnd(0, "a pattern is invalid")
         await conversation.send(end)
 
-    async def _send_all(self, conversation: Conversation, request: WantFiles) -> int:
-        """Send the files, and return the number of matches that were left out."""
+    async def _send_all(self, conversation: Conversation, request: WantFiles) -> FilesEnd:
+        """Send the files, and return the last reply."""
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
         name = workspace_name(context.folder_of(task.key)) if task else ""
@@ -79,7 +81,9 @@ class FileSender:
             found = await run_sync(self._find, stack, task, name, list(map(os.fsdecode, request.patterns)))
             if len(found) > FILES_MAX:
                 raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
-            await run_sync(self._refuse_replaced, task, name, found)
+            deleted = task.left.deleted if task.left else None
+            if deleted:
+                _refuse_later_versions(task, deleted, found)
             # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
             trusts_links = task.spec.access.as_me or not context.probe.found.is_seatbelt
             left_out = 0
@@ -93,21 +97,7 @@ class FileSender:
                     await _send_file(conversation, top, path, listed, task)
                 else:
                     left_out += 1
-            return left_out
-
-    def _refuse_replaced(self, task: Task, name: str, paths: Container[bytes]) -> None:
-        """Refuse if the task's own version of a file was saved, and a later saving has replaced it."""
-        for tree, _ in self._trees(task, name):
-            if not tree.is_relative_to(self.context.undo_dir):
-                continue
-            for path, later in sorted(replaced_since(read_copy(str(tree.parent)), task.ended_ms or 0).items()):
-                if os.fsencode(path) in paths and later != task.text_id:
-                    whose = f"the later task {later[:12]}" if later else "a later task"
-                    raise Refused(
-                        f"this task's {truncate(escaped_exactly(path), 200)} was replaced by that of {whose}, since "
-                        "only the newest saved version is kept; apply that task, or name other files",
-                        reason="no_result",
-                    )
+            return FilesEnd(left_out, deleted=deleted)
 
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
         """Return the inodes in the copies of a task's files whose other links, if any, were made by the store."""
@@ -150,6 +140,19 @@ class FileSender:
                 trees.append((Path(copy.folder, "files"), {name for name in carried if carried[name] < started_ms}))
         trees += [(place / CHANGED, set()), (in_use / WORKSPACE / CHANGED, set())]
         return [*trees, (place / "tree", sent_paths(place)), (in_use / "tree", sent_paths(in_use / WORKSPACE))]
+
+
+def _refuse_later_versions(
+    task: Task, deleted: DeletedOutput, files: Mapping[bytes, tuple[int, os.stat_result]]
+) -> None:
+    """Refuse to send a later task's file in place of one that was deleted."""
+    named = {file.path for file in deleted.paths.largest}
+    for path, (_, status) in files.items():
+        is_newer = status.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
+        if path in named or (is_newer and deleted.paths.more):
+            name = escaped_exactly(os.fsdecode(path))[-60:]
+            advice = f"the {name} that is there is a later task's; apply that task, or name other files"
+            raise Refused(f"this task's {deleted_words(deleted)}; {advice}", reason="no_result")
 
 
 async def _send_file(conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task) -> None:

@@ -1,4 +1,4 @@
-"""The store under the disk budget: one copy of a workspace's output, hooks without a node, and a deleted secret."""
+"""The store under the disk budget: versions of a workspace's output, hooks without a node, and a deleted secret."""
 
 from __future__ import annotations
 
@@ -8,13 +8,13 @@ from pathlib import Path
 
 import pytest
 
-from node.base.storage.disk_budget import DAY_MS, plan_deletions
+from node.base.storage.disk_budget import DAY_MS, Deletion, plan_deletions
 from node.hooks.undo.delete_file import WantedFile, delete_file
 from node.hooks.undo.deleted import list_deleted
 from node.hooks.undo.history import list_entries
 from node.hooks.undo.output_copies import adopt
 from node.hooks.undo.snapshots.prune import fit_space
-from node.hooks.undo.store import list_copies
+from node.hooks.undo.store import list_copies, make_room
 from node.hooks.undo.stored_items import copy_items, delete_stored
 from tests.fakes.destroyed import shell
 from tests.fakes.watched import Watched
@@ -49,18 +49,29 @@ def agent(tmp_path: Path) -> Watched:
     return Watched(tmp_path.resolve() / "home", tmp_path.resolve() / "shop")
 
 
-def test_a_newer_file_replaces_the_older_one_and_the_others_keep_their_own_term(tmp_path, monkeypatch):
+def test_a_replaced_file_stays_as_an_older_copy_and_each_file_keeps_its_own_term(tmp_path, monkeypatch):
     (outside := tmp_path / "outside").mkdir()
     first = give_up(tmp_path, "a", "mkdir out link; echo 1 | tee model app out/x link/x flat")
     pass_days(monkeypatch, 10)
     assert give_up(tmp_path, "a", f"mkdir flat; echo 2 | tee app out flat/y; ln -s {outside} link") == first
-    assert (contents(tmp_path), list(outside.iterdir())) == ([["app:2", "flat/y:2", "model:1", "out:2"]], [])
-    now_ms, [copy] = pass_days(monkeypatch, 5), list_copies(f"{tmp_path}/undo")
+    assert contents(tmp_path) == [["app:2", "flat/y:2", "model:1", "out:2"], ["app:1", "flat:1", "link/x:1", "out/x:1"]]
+    assert list(outside.iterdir()) == []
+    now_ms = pass_days(monkeypatch, 5)
+    make_room(f"{tmp_path}/undo", now_ms)
+    [copy] = list_copies(f"{tmp_path}/undo")
     delete_stored(plan_deletions(copy_items(copy, 100), now_ms), now_ms)
     assert contents(tmp_path) == [["app:2", "flat/y:2", "out:2"]]
     named = [(entry.reason, entry.files_count, entry.files[0]) for entry in list_deleted(f"{tmp_path}/undo")]
-    assert (named[0][:2], named[1:]) == (("replaced", 4), [("expired", 1, "model")])
+    assert (named[0][:2], named[1:]) == (("expired", 4), [("expired", 1, "model")])
     assert (now_ms - list_deleted(f"{tmp_path}/undo")[-1].saved_ms) // DAY_MS == 15
+
+
+def test_the_files_of_the_last_saving_go_without_those_of_earlier_ones(tmp_path):
+    give_up(tmp_path, "a", "echo 1 > notes")
+    give_up(tmp_path, "a", "echo 2 > model")
+    [copy] = list_copies(f"{tmp_path}/undo")
+    delete_stored([Deletion(copy_items(copy, 100)[0], "budget")], copy.at_ms)
+    assert contents(tmp_path) == [["notes:1"]]
 
 
 def test_equal_output_is_stored_once_but_never_as_a_link_to_a_file_that_can_change(tmp_path):

@@ -28,7 +28,7 @@ OF_MEMBERS = OF_VIEWERS | {110, 140, 160, 170, 180, 190, 200, 232, 251, 253, 254
 OF_MEMBERS |= {507, 530}
 OF_ROLE = {
     "relay": OF_ANY_ROLE | {482},
-    "worker": OF_ANY_ROLE,
+    "worker": OF_ANY_ROLE | {424},
     "viewer": OF_VIEWERS,
     "member": OF_MEMBERS,
     "admin": OF_ANY_ROLE | {34},

@@ -36,13 +36,35 @@ def test_what_can_be_made_again_goes_first_and_some_things_never():
     ]
     assert deleted(items, budget_bytes=1000 * MB) == ""
     assert deleted(items, budget_bytes=999 * MB) == "agents"
-    assert deleted(items, budget_bytes=600 * MB) == "agents cache log older"
+    assert deleted(items, budget_bytes=600 * MB) == "agents cache log", "the new log goes tomorrow"
+    assert deleted(items, budget_bytes=500 * MB) == "agents cache log older"
     assert deleted(items, budget_bytes=1) == "agents cache log older old"
+    assert deleted(items, budget_bytes=1, is_budget_set=False) == "agents cache"
+    assert deleted(items, budget_bytes=1, is_budget_set=False, room_bytes=600 * MB) == "agents cache log older"
+
+
+@pytest.mark.parametrize("limit", ["budget_bytes", "room_bytes"])
+@pytest.mark.parametrize(("days", "gone"), [(0.5, ""), (1.5, "checkpoint")])
+def test_a_large_output_does_not_push_out_small_copies(limit: str, days: float, gone: str):
+    items = [item(f"source{number}", budget.ONLY_COPY, 3, size=4_000) for number in range(500)]
+    items += [item("logo", budget.ONLY_COPY, 5, "output", 2 * MB)]
+    items += [item("checkpoint", budget.ONLY_COPY, days, "output", 150 * MB)]
+    assert deleted(items, **{limit: 100 * MB}) == gone
+
+
+def test_older_versions_go_after_caches_and_even_in_their_first_day():
+    items = [item(f"version{days}", budget.OLDER, days, "output") for days in (0.1, 0.2)]
+    items += [item("cache", budget.REPLACEABLE, 0), item("newest", budget.ONLY_COPY, 0, "output")]
+    assert deleted(items, kept_bytes=200 * MB) == "cache"
+    assert deleted(items, kept_bytes=100 * MB) == "cache version0.2"
+    assert deleted(items, room_bytes=0) == "cache version0.2 version0.1"
+    assert deleted(items, budget_bytes=1) == "cache"
 
 
 def test_a_full_disk_leaves_a_few_copies_alone():
-    items = [item(str(days), budget.ONLY_COPY, days, size=60 * MB) for days in (2, 3, 4)]
-    assert deleted(items, room_bytes=0) == "4 3"
+    items = [item(str(days), budget.ONLY_COPY, days, size=40 * MB) for days in (2, 3, 4)]
+    assert deleted(items, room_bytes=50 * MB) == "4 3"
+    assert deleted(items[:2], room_bytes=0) == ""
 
 
 def test_the_workspace_at_work_neither_goes_for_the_budget_nor_pushes_out_a_copy():
@@ -74,18 +96,20 @@ def test_the_default_and_the_room_follow_the_disk(disk: int, free: int, default:
     assert budget.room_for(GB, free - GB, disk) == room, "deleting does not move the goal"
 
 
-def test_any_plan_keeps_the_budget_if_it_can_and_deletes_no_more():
-    for seed in range(300):
+def test_any_plan_keeps_a_set_budget_if_it_can_and_deletes_no_copy_in_vain():
+    for seed in range(1000):
         chance = random.Random(seed)
         items = [
-            item(str(number), chance.randrange(7), chance.uniform(0, 3), size=chance.randrange(1, 100))
+            item(str(number), chance.randrange(8), chance.uniform(1, 3), size=chance.randrange(100, 999) * MB)
             for number in range(chance.randrange(20))
         ]
-        limit = chance.randrange(1000)
-        gone = [deletion.item for deletion in plan_deletions(items, NOW_MS, budget_bytes=limit)]
-        allowed = [one for one in items if one.worth < 2 or (one.worth < 4 and one.at_ms <= NOW_MS - DAY_MS)]
-        allowed.sort(key=lambda one: (one.worth, one.at_ms))
+        limit = chance.randrange(10 * GB)
+        gone = {deletion.item for deletion in plan_deletions(items, NOW_MS, budget_bytes=limit)}
+        allowed = {stored for stored in items if stored.worth <= budget.ONLY_COPY}
+        caches = {stored for stored in items if stored.worth <= budget.REPLACEABLE}
         left = total_bytes(items) - total_bytes(gone)
-        assert gone == allowed[: len(gone)], seed
+        assert gone <= caches or caches <= gone <= allowed, seed
         assert left <= limit or gone == allowed, seed
-        assert not gone or left + gone[-1].size_bytes > limit, seed
+        assert all(left + copy.size_bytes > limit for copy in gone - caches), seed
+        by_default = plan_deletions(items, NOW_MS, budget_bytes=limit, is_budget_set=False)
+        assert {deletion.item for deletion in by_default} == gone & caches, seed

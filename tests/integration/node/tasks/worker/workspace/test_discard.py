@@ -25,11 +25,12 @@ def leave(text: str, folder: str = "out") -> str:
     return f"mkdir -p node_modules {folder}/cache; touch {junk}; printf {text} >{folder}/model"
 
 
-def copies(two: Pair) -> dict[str, dict[str, str]]:
+def copies(two: Pair, *, is_older: bool = False) -> dict[str, dict[str, str]]:
     """Return the content of the worker's copies, by id and path."""
     return {
         copy.id: {name: Path(copy.folder, "files", name).read_text() for name in copy.files}
         for copy in list_copies(str(two.mini.folder / "undo"))
+        if copy.is_older == is_older
     }
 
 
@@ -66,6 +67,8 @@ async def test_a_task_names_each_copy(tmp_path: Path, monkeypatch: pytest.Monkey
             await until(lambda: all((one / "fetched").exists() for one in two.mini.folder.glob("tasks/*")))
             assert list(await saved(leave(text, "new"), artifacts=("new",))) == ["returned"]
         assert the_copy() == earlier | {"new/model": "9"}
+        older = [text for files in copies(two, is_older=True).values() for text in files.values()]
+        assert sorted(older) == ["1", "2", "3", "7"], "the requester has 8"
 
 
 async def test_eviction_age_a_crash_and_a_purge_lose_none(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):

@@ -12,6 +12,7 @@ import pytest
 from mesh.base.errors import Usage
 from mesh.records.presence import REVISION
 from node.base.operations.caller import CallingAgent
+from node.base.operations.protocol import STARTS_WITHOUT
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.state.task import Task, task_json
 from node.tasks.worker.workspace import lifecycle
@@ -26,7 +27,9 @@ either_way = pytest.mark.parametrize("sandbox", ["auto", "off"])
 
 
 async def warm(two: Pair, folder: Path, script: str = COUNT, **options: object) -> tuple[Task, str]:
-    return await two.run(folder, "sh", "-c", script, **{"workspace": "warm", **options})
+    """Run a script in a kept workspace; the output is without HiveMesh's lines about missing files."""
+    task, output = await two.run(folder, "sh", "-c", script, **{"workspace": "warm", **options})
+    return task, "".join(line for line in output.splitlines(keepends=True) if not line.startswith(STARTS_WITHOUT))
 
 
 def kept(two: Pair) -> list[Path]:

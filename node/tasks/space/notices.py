@@ -1,0 +1,196 @@
+"""Tells the owner of saved output that it was deleted: in the records of its tasks, and in ``status`` at home.
+
+Beside the list of deleted copies, a file ``to-MACHINE-TASK`` waits until that machine has confirmed its notice. There,
+``from-MACHINE`` has the last notice of each worker.
+"""
+
+from __future__ import annotations
+
+import math
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from pathlib import Path
+
+import trio
+from trio.to_thread import run_sync
+
+from mesh.base.clock import rfc3339
+from mesh.base.codec import Malformed, decode_untrusted, encode
+from mesh.base.errors import MeshError
+from mesh.base.names import NodeId, TaskId
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
+from node.base.messages.output import OUTPUT_MESSAGES, DeletedOutput, DeletionNotice, LeftOutput, LeftPaths
+from node.base.peers.asking import ask, why_missing
+from node.base.peers.channels import expected
+from node.base.peers.on_demand import is_reachable
+from node.base.peers.purposes import PURPOSE_DELETED
+from node.base.storage.disk_budget import (
+    DAY_MS,
+    OUTPUT,
+    OVER_BOUND,
+    OVER_BUDGET,
+    REASON_WORDS,
+    RESULTS,
+    TASKS,
+    Deletion,
+)
+from node.base.system.disk import make_folders, replace_file
+from node.hooks.undo.deleted import DELETED, LISTED_D, list_deleted
+from node.hooks.undo.output_copies import file_sizes, read_manifest
+from node.hooks.undo.store import read_copy
+from node.hooks.undo.stored_items import files_of_part
+from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
+from node.tasks.state.task import REQUESTED, WORKED, Key, Task
+from node.tasks.worker.workspace.discard import place_of
+from node.tasks.worker.workspace.stable_folder import workspace_name
+from node.tasks.worker.workspace_parts import IGNORED_FILES
+
+RETRY_S = 10.0
+ANSWER_S = 60.0
+
+Losses = list[tuple[Key | None, DeletedOutput]]
+"""Files with the task that had them; None if no such task is recorded any more."""
+
+
+async def find_losses(context: TaskContext, plan: Sequence[Deletion]) -> Losses:
+    """Find out whose output a plan deletes, before it is carried out."""
+    outputs = [deletion for deletion in plan if deletion.item.kind == OUTPUT]
+    if not outputs:
+        return []
+    tasks = [task for task in context.store.recent(0) if task.key.side == WORKED and task.final]
+
+    def find() -> Losses:
+        by_path: dict[str, list[Task]] = {}
+        for task in tasks:
+            folder = context.folder_of(task.key)
+            name = workspace_name(folder)
+            path = place_of(context, name) / "tree" if name else folder.resolve() / IGNORED_FILES
+            by_path.setdefault(str(path), []).append(task)
+        losses: Losses = []
+        for deletion in outputs:
+            with suppress(OSError):  # It is gone already.
+                losses += _losses_by(deletion, by_path, context.now_ms())
+        return losses
+
+    return await run_sync(find)
+
+
+def _losses_by(deletion: Deletion, tasks: dict[str, list[Task]], now_ms: int) -> Losses:
+    item, reason = deletion
+    copy = read_copy(item.key)
+    manifest = read_manifest(copy)
+    sizes = file_sizes(copy, files_of_part(manifest, item.part))
+    files = group_files(sizes, folders_of(sizes))
+    written = {os.fsencode(name): at_ms for name, at_ms in manifest.get("written", {}).items()}
+    losses: Losses = []
+    for task in tasks.get(copy.path, ()):
+        if not task.started_ms or task.started_ms > item.at_ms:
+            continue
+        if own := [file for file in files if written.get(file.path, 0) <= (task.ended_ms or 0)]:
+            losses.append((task.key, DeletedOutput(now_ms, reason, bounded(own))))
+    if files and not losses and reason in (OVER_BOUND, OVER_BUDGET):
+        return [(None, DeletedOutput(now_ms, reason, bounded(files)))]
+    return losses
+
+
+async def announce(context: TaskContext, losses: Losses) -> None:
+    """Record losses for their tasks and requesters. Without a task, all of the owner's machines are told."""
+    for key, deleted in losses:
+        if key and (task := context.store.get(key)):
+            notice = DeletionNotice(key.task, key.attempt, _with_earlier(task, deleted))
+            await _record(context, task, notice.deleted)
+            await _save(context, f"to-{key.requester.hex()}-{task.text_id}", notice)
+            continue
+        for member in context.directory.members():
+            if member.mine and member.is_in and "member" in member.roles:
+                await _save(context, f"to-{member.node.hex()}", DeletionNotice(b"", 1, deleted))
+    context.space.untold.set()
+
+
+def _with_earlier(task: Task, deleted: DeletedOutput) -> DeletedOutput:
+    earlier = task.left.deleted.paths if task.left and task.left.deleted else LeftPaths()
+    paths = bounded(sorted({*earlier.largest, *deleted.paths.largest}, key=lambda file: -file.size_bytes))
+    return replace(deleted, paths=replace(paths, more=paths.more + earlier.more + deleted.paths.more))
+
+
+async def _record(context: TaskContext, task: Task, deleted: DeletedOutput) -> None:
+    left = task.left or LeftOutput(LeftPaths(), LeftPaths(), ())
+    await context.store.put(replace(task, left=replace(left, deleted=deleted)))
+
+
+async def _save(context: TaskContext, name: str, notice: DeletionNotice) -> None:
+    make_folders(str(context.undo_dir / DELETED), durable=False)
+    await run_sync(lambda: replace_file(context.undo_dir / DELETED / name, encode(notice), durable=True))
+
+
+def _saved(context: TaskContext, direction: str) -> Iterator[tuple[Path, Member, DeletionNotice]]:
+    """Yield the notices to or from other machines, and delete those that are too old."""
+    for path in sorted((context.undo_dir / DELETED).glob(f"{direction}-*")):
+        with suppress(OSError, ValueError, Malformed):
+            notice = decode_untrusted(DeletionNotice, path.read_bytes(), bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+            member = context.directory.member(NodeId(bytes.fromhex(path.name.split("-")[1])))
+            if member and context.now_ms() - notice.deleted.at_ms < LISTED_D * DAY_MS:
+                yield path, member, notice
+            else:
+                path.unlink()
+
+
+async def run_sender(context: TaskContext) -> None:
+    """Send the waiting notices, until cancelled."""
+    while True:
+        waiting = list(_saved(context, "to"))
+        for path, member, notice in waiting:
+            if is_reachable(member) and await _send(context, member, notice):
+                with suppress(OSError):
+                    if path.read_bytes() == encode(notice):  # Else more was deleted meanwhile.
+                        path.unlink()
+        await context.space.untold.wait(RETRY_S if waiting else math.inf)
+
+
+async def _send(context: TaskContext, member: Member, notice: DeletionNotice) -> bool:
+    """Send a notice; False if it must be sent again."""
+    with trio.move_on_after(ANSWER_S):
+        try:
+            await ask(context.channels, member.node, PURPOSE_DELETED, OUTPUT_MESSAGES, notice, DeletionNotice)
+        except MeshError as error:
+            return why_missing(error) in ("too_old", "refused")
+        return True
+    return False
+
+
+async def receive_notice(context: TaskContext, incoming: Incoming) -> None:
+    """Store a worker's notice, and confirm it."""
+    message = OUTPUT_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+    notice = expected(DeletionNotice, message)
+    worker = incoming.channel.peer
+    task = context.store.get(Key(REQUESTED, context.directory.me.node, TaskId(notice.task), notice.attempt))
+    if task and task.final and task.worker == worker:
+        await _record(context, task, notice.deleted)
+    if notice.deleted.reason in (OVER_BOUND, OVER_BUDGET) and worker != context.directory.me.node:
+        # Whether the person has seen it is told by this machine's clock.
+        await _save(
+            context, f"from-{worker.hex()}", replace(notice, deleted=replace(notice.deleted, at_ms=context.now_ms()))
+        )
+    await incoming.channel.send(OUTPUT_MESSAGES.encode(notice))
+
+
+def received_lines(context: TaskContext, since_ms: int) -> list[str]:
+    """Return a line for ``status`` about each worker that has deleted output since some time."""
+    return [
+        f"{member.name} deleted saved output before its term, such as {name_largest(notice.deleted.paths)}; "
+        "all of it: hivemesh self disk --deleted"
+        for _, member, notice in _saved(context, "from")
+        if notice.deleted.at_ms > since_ms
+    ]
+
+
+def why_task_is_gone(context: TaskContext, id_start: str) -> str:
+    """Return the end of the message about an unknown task, if it was deleted before its term."""
+    for entry in list_deleted(str(context.undo_dir), context.now_ms() - context.settings.keep_d * DAY_MS):
+        if id_start and entry.kind in (TASKS, RESULTS) and entry.id.startswith(id_start[:12]):
+            day = str(rfc3339(entry.at_ms))[:10]
+            return f": it was deleted {REASON_WORDS[entry.reason]} on {day}, with its files here"
+    return ""
