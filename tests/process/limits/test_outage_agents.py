@@ -151,6 +151,10 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
 
     mini.run("say", item["session"], f"Wait.\nHOLD {agent}-again")
     until("it works again", lambda: f"{agent}-again" in models.holding)
+    answers = mini.home / "outages.json"
+    before = answers.read_text()
     ask(mini, "terminal.close_all")
     until("it has ended", lambda: scene.row(agent)["status"] == "ended")
+    if "died" in scene.row(agent)["health"]:
+        until("the node has noted that the end was wanted", lambda: answers.read_text() != before)
     assert not scene.items(agent)
