@@ -11,7 +11,7 @@ import re
 import subprocess
 import sys
 from binascii import hexlify, unhexlify
-from collections.abc import AsyncIterator, Collection, Iterable, Mapping
+from collections.abc import AsyncGenerator, AsyncIterator, Collection, Iterable, Mapping
 from contextlib import suppress
 from functools import partial
 from itertools import islice
@@ -84,6 +84,7 @@ TAKE_CONFIG = {
 }
 _TREE_LINE = re.compile(rb"([0-9a-f]{40,64}) tree ([0-9]{1,12})\n")
 _OBJECT_LINE = re.compile(rb"([0-9a-f]{40,64}) [a-z]+ ([0-9]{1,12})\n")
+_CHUNK_BYTES = 1 << 20
 _IDS_PER_WRITE = 60
 """So many ids fit into the smallest pipe, so writing them cannot block while git waits for its answers to be read."""
 
@@ -157,6 +158,13 @@ async def take_tree_untrusted(
 def _complaint(text: str) -> str:
     """Return git's error about a particular object if there is one, else its last error."""
     return next((line[:200] for line in text.splitlines() if line.startswith("error: object ")), last_line(text))
+
+
+async def read_chunks(fd: int, at: int) -> AsyncGenerator[bytes, None]:
+    """Read a file in chunks from a position on."""
+    while chunk := await trio.to_thread.run_sync(os.pread, fd, _CHUNK_BYTES, at):
+        yield chunk
+        at += len(chunk)
 
 
 async def index_pack(git: Git, repo: Path, chunks: AsyncIterator[bytes]) -> bool:

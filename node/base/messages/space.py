@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 
 CHOSEN_MAX = 64
 """Kinds and ids of one ``self disk --free``; more are refused."""
@@ -16,6 +16,8 @@ NAMES_MAX = 3
 TEXT_BYTES_MAX = 1_024
 """Bytes of a project, a name or a description in a row; a longer one is shown with its start."""
 PATH_BYTES_MAX = 4_096
+IDENTITY_REVISION = 7
+"""Revision in the presence of machines that know the identity of the repository in :class:`DeleteFile`."""
 
 _Number = Annotated[int, Range(0, (1 << 63) - 1)]
 _Word = Annotated[str, Size(0, 32)]
@@ -54,6 +56,7 @@ class DeleteFile:
     project: _Text
     name: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
     is_confirmed: bool
+    identity: _Text = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,7 +66,7 @@ class StoredRow:
     Attributes:
         only_copies: How many of them may exist nowhere else.
         names: The first of their ids, or of the refs.
-        place: The repository of refs, or the path of a file.
+        place: The repository of refs, the work tree of copies, or the path of a file.
         stays: The reason why they are not deleted; empty if they are, or if nothing is.
     """
 

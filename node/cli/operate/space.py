@@ -183,8 +183,12 @@ def _delete_file(console: Console, args: dict[str, Any], *, is_dry: bool) -> int
     for machine in [] if console.as_json else machines:
         console.line(f"{shown(machine['name'])}:")
         _print_rows(console, _going(machine))
+        for folder in sorted({row["place"] for row in _going(machine) if row["place"]}):
+            console.line(f"  saved from {shown(folder)}")
     console.flush()
     if machines and not is_dry:
+        if console.may_ask() and not console.yes:
+            _print_staying(console, answer)
         has_caches = any(not row["only_copies"] for machine in machines for row in _going(machine))
         caches = ", and these caches as a whole" if has_caches else ""
         if not console.ask(f"Delete {shown(answer['file'])} from these copies{caches}? Undo cannot bring it back."):
@@ -200,23 +204,31 @@ def _print_remains(console: Console, answer: Any) -> None:
         console.text(f"no copy of {file} was found that can be deleted from here")
     elif not answer["dry_run"]:
         console.text(f"deleted the copies of {file} on {', '.join(names)}")
-    remains = []
-    for machine in answer["machines"]:
-        name = shown(machine["name"])
-        if machine["refusal"] and any(not row["stays"] for row in machine["stored"]):
-            remains.append(f"on {name}: {shown(machine['refusal'])}")
-        remains += [f"on {name}: {_remainder(row, machine['name'])}" for row in machine["stored"] if row["stays"]]
-    if remains:
-        console.line("it remains, or may remain:")
-    for line in remains:
-        console.text(f"  {console.advice(line)}", indent=4)
-    _warn_missing(console, answer, ", and may have copies")
+    _print_staying(console, answer)
     console.note(
         "not searched: agents' transcripts, the trees of running tasks and terminals, and copies under other names"
     )
 
 
-def _remainder(row: Any, machine: str) -> str:
+def _print_staying(console: Console, answer: Any) -> None:
+    remains = []
+    for machine in answer["machines"]:
+        name = shown(machine["name"])
+        if machine["refusal"] and any(not row["stays"] for row in machine["stored"]):
+            remains.append(f"on {name}: {shown(machine['refusal'])}")
+        remains += [
+            f"on {name}: {_remainder(row, machine['name'], answer['file'])}"
+            for row in machine["stored"]
+            if row["stays"]
+        ]
+    if remains:
+        console.line("it remains, or may remain:")
+    for line in remains:
+        console.text(f"  {console.advice(line)}", indent=4)
+    _warn_missing(console, answer, ", and may have copies")
+
+
+def _remainder(row: Any, machine: str, file: str) -> str:
     """Say where a file remains, and how to delete it there."""
     place, names, count = shown(quote(row["place"] or "")), [shown(name) for name in row["names"]], row["count"]
     again = ", then repeat this command" if count > len(names) else ""
@@ -234,6 +246,14 @@ def _remainder(row: Any, machine: str) -> str:
         return f"in {tasks} of the project, if it was sent or printed; to delete: {fix}"
     if row["stays"] == "packed":
         return f"in saved git objects or tasks; to delete them: {_command(machine)} --free {','.join(names)}{again}"
+    if row["stays"] == "unidentified" and row["place"]:
+        path = shown(quote(f"{row['place']}/{file}"))
+        fix = f"if it is this one, type there: {_command(machine)} --delete-file {path}"
+        return f"in {shown(row['kind'])} from {place}, which may be another repository; {fix}"
+    if row["stays"] == "unidentified":
+        listed = ", ".join(names) + (f" and {count - len(names)} more" if again else "")
+        look = "hivemesh task show ID" if row["kind"] in ("tasks", "results") else "hivemesh undo -v"
+        return f"in {listed}, which may be another repository's only copy; before you use --free, look there: {look}"
     if row["stays"] == "same_content":
         return f"in the snapshots{_of(row)}, where a file of another name has the same content"
     why = "in use" if row["stays"] == "in_use" else "not readable or not writable now"

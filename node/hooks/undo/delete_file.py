@@ -4,16 +4,20 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from pathlib import Path
 from types import MappingProxyType
 from typing import Any, NamedTuple
 
 from node.base.storage.checksummed import write_object
 from node.base.storage.disk_budget import CHOSEN, SNAPSHOTS
+from node.hooks.gate.work_tree import is_within, resolved
 from node.hooks.undo.deleted import Deleted, naming
 from node.hooks.undo.history import list_entries
 from node.hooks.undo.loss import Deadline, NotSaved
 from node.hooks.undo.output_copies import drop_files, read_manifest
 from node.hooks.undo.renames import Renames, find_renames, followed
+from node.hooks.undo.same_repository import SameRepository
+from node.hooks.undo.save import TASK_MARK
 from node.hooks.undo.snapshots.changes import ID
 from node.hooks.undo.snapshots.prune import prune
 from node.hooks.undo.snapshots.tree_store import TreeStore
@@ -26,6 +30,10 @@ PACKED, SAME_CONTENT, FAILED = "packed", "same_content", "failed"
 """Reasons why a copy may remain: it lies in saved git objects or a task's saved work, a file of another name has the
 same content, or the deletion failed.
 """
+UNIDENTIFIED = "unidentified"
+"""A further reason: it is not known to be of this repository."""
+_IN_TASK = ("", "tree/", "artifacts/", "left.ignored/")
+"""Places of a project's files in the copy of a task's folder."""
 
 
 class WantedFile(NamedTuple):
@@ -38,19 +46,22 @@ class WantedFile(NamedTuple):
     """
 
     path: str
-    project: str
+    repository: SameRepository
     name: str
     renames: Renames = MappingProxyType({})
 
-    def is_near(self, top: str, project: str | None) -> bool:
-        """Return whether a work tree may have the file."""
-        return project == self.project or self.path.startswith(f"{followed(top, self.renames).rstrip('/')}/")
+    def locate(self, top: str, project: str, git_dir: str) -> tuple[str, bool | None]:
+        """Return the name that the file would have in a folder, and whether that folder is meant; None if unknown."""
+        top = followed(top, self.renames).rstrip("/")
+        if self.path and is_within(top, self.path):
+            return "", True
+        if self.path.startswith(f"{top}/"):
+            return self.path.removeprefix(f"{top}/"), True
+        return self.name, self.repository.by_folder(top, project, git_dir)
 
-    def matches(self, top: str, project: str | None, name: str) -> bool:
-        """Return whether a name in a work tree is this file, or lies in this folder."""
-        if self.path and f"{followed(top, self.renames).rstrip('/')}/{name}/".startswith(f"{self.path}/"):
-            return True
-        return bool(project) and project == self.project and f"{name}/".startswith(f"{self.name}/")
+
+def _matches(name: str, wanted: str) -> bool:
+    return not wanted or f"{name}/".startswith(f"{wanted}/")
 
 
 class Place(NamedTuple):
@@ -62,16 +73,17 @@ class Place(NamedTuple):
     versions: int
     size_bytes: int
     stays: str = ""
+    folder: str = ""
 
 
-def delete_file(store: str, wanted: WantedFile, tasks_dir: str, now_ms: int, *, is_confirmed: bool) -> list[Place]:
+def delete_file(store: str, wanted: WantedFile, now_ms: int, *, is_confirmed: bool) -> list[Place]:
     """List the places that have a file; with ``is_confirmed``, delete it there."""
     if wanted.path:
         tops = {entry.about.path for entry in list_entries(store)}
         wanted = wanted._replace(renames=find_renames(store, tops, os.path.dirname(wanted.path)))
     places = []
     for copy in list_copies(store, with_routine=True):
-        places += _from_copy(copy, wanted, tasks_dir, now_ms, is_confirmed=is_confirmed)
+        places += _from_copy(copy, wanted, now_ms, is_confirmed=is_confirmed)
     for tree in TreeStore.all_in(store):
         try:
             lock = tree.lock(Deadline(LOCK_S))
@@ -84,13 +96,31 @@ def delete_file(store: str, wanted: WantedFile, tasks_dir: str, now_ms: int, *, 
     return places
 
 
-def _from_copy(copy: Copy, wanted: WantedFile, tasks_dir: str, now_ms: int, *, is_confirmed: bool) -> list[Place]:
+def _from_copy(copy: Copy, wanted: WantedFile, now_ms: int, *, is_confirmed: bool) -> list[Place]:
     manifest = read_manifest(copy)
     place = Place(copy.kind, copy.project or "", copy.id, 1, 0)
     if not manifest:
         return [place._replace(stays=FAILED)] if os.path.isdir(copy.folder) else []
     files = manifest["files"]
-    names = [name for name in files if wanted.matches(copy.path, copy.project, name)]
+    has_history = any("/.git/" in f"/{name}" for name in files) or any(Path(copy.folder).glob("*.pack"))
+    home = os.path.dirname(os.path.dirname(copy.folder))
+    is_of_tasks = copy.by == "hivemesh" and TASK_MARK in files
+    if is_of_tasks or is_within(resolved(copy.path), resolved(f"{home}/tasks")):
+        # Earlier versions noted the task's id as the project.
+        has_project = place.project not in ("", os.path.basename(copy.path))
+        is_meant = wanted.repository.by_name(place.project) if has_project else None
+        names = [name for name in files if any(_matches(name, start + wanted.name) for start in _IN_TASK)]
+        has_history |= any(name.startswith(("repo/", "sent/", "changes.")) for name in files)
+        has_history |= any(f"/{wanted.name}/" in f"/{name}/" for name in files.keys() - names)
+    elif copy.path.endswith(".ws/tree"):
+        is_meant = wanted.repository.by_name(place.project) if place.project else None
+        names = [name for name in files if _matches(name, wanted.name)]
+    else:
+        inner, is_meant = wanted.locate(copy.path, place.project, copy.repository)
+        names = [name for name in files if _matches(name, inner)]
+        place = place._replace(folder=followed(copy.path, wanted.renames))
+    if not is_meant:
+        return [place._replace(stays=UNIDENTIFIED)] if is_meant is None and (names or has_history) else []
     places = []
     if names:
         paths = [f"{copy.folder}/files/{name}" for name in names]
@@ -101,14 +131,7 @@ def _from_copy(copy: Copy, wanted: WantedFile, tasks_dir: str, now_ms: int, *, i
             drop_files(copy, names, CHOSEN, now_ms)
         except OSError:
             return [place._replace(stays=FAILED)]
-    if copy.path.startswith(f"{tasks_dir}/"):  # Its project is not known.
-        has_history = any(name.startswith(("repo/", "sent/")) for name in files)
-        may_remain = has_history or any(f"/{wanted.name}/" in f"/{name}/" for name in files.keys() - names)
-    else:
-        is_near = wanted.is_near(copy.path, copy.project)
-        has_packs = os.path.isdir(copy.folder) and any(name.endswith(".pack") for name in os.listdir(copy.folder))
-        may_remain = is_near and (has_packs or any("/.git/" in f"/{name}" for name in files))
-    return [*places, place._replace(stays=PACKED)] if may_remain else places
+    return [*places, place._replace(stays=PACKED)] if has_history else places
 
 
 def _from_snapshots(tree: TreeStore, wanted: WantedFile, now_ms: int, *, is_confirmed: bool) -> list[Place]:
@@ -117,12 +140,13 @@ def _from_snapshots(tree: TreeStore, wanted: WantedFile, now_ms: int, *, is_conf
         return []
     newest = records[max(records)]
     top, project = newest["top"], project_of(newest)
-    if not wanted.is_near(top, project) and not wanted.matches(top, "", ""):
+    inner, is_meant = wanted.locate(top, project, newest["repository"])
+    if is_meant is False:
         return []
     object_ids: set[str] = set()
 
     def without(table: Mapping[str, Any], ids_of: Any) -> dict[str, Any]:
-        names = [name for name in table if wanted.matches(top, project, name)]
+        names = [name for name in table if _matches(name, inner)]
         object_ids.update(object_id for name in names for object_id in ids_of(table[name]))
         return {name: entry for name, entry in table.items() if name not in names}
 
@@ -144,7 +168,11 @@ def _from_snapshots(tree: TreeStore, wanted: WantedFile, now_ms: int, *, is_conf
     stored = [path for path in map(tree.path_of, object_ids) if os.path.isfile(path)]
     if not stored:
         return []
-    place = Place(SNAPSHOTS, project, "", len(stored), sum(map(os.path.getsize, stored)))
+    place = Place(
+        SNAPSHOTS, project, "", len(stored), sum(map(os.path.getsize, stored)), folder=followed(top, wanted.renames)
+    )
+    if not is_meant:
+        return [place._replace(stays=UNIDENTIFIED)]
     if not is_confirmed:
         return [place]
     entry = Deleted("", now_ms, now_ms, CHOSEN, SNAPSHOTS, project, "all versions", [wanted.name], 1, place.size_bytes)

@@ -29,7 +29,7 @@ from node.base.config.policy_rules import NO_CAPS
 from node.base.git.bare import make_bare
 from node.base.git.command import GitFailed
 from node.base.git.tree_check import is_commit_id
-from node.base.git.unpack import count_tree, index_pack
+from node.base.git.unpack import count_tree, index_pack, read_chunks
 from node.base.messages.access import ACCESS_REVISION
 from node.base.messages.agents import AgentSpec
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
@@ -53,7 +53,7 @@ from node.jobs.state.job import Job
 from node.jobs.state.update import Update
 from node.tasks import policy as policy
 from node.tasks.requester.agent_config import older_version_line
-from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
+from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS

@@ -6,12 +6,15 @@ import os
 from collections import Counter
 from dataclasses import replace
 
+from trio.to_thread import run_sync
+
 from mesh.base.clock import rfc3339
 from mesh.base.errors import PeerFault, Refused, Usage
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from node.base.features import Node
 from node.base.messages.space import (
     CHOSEN_MAX,
+    IDENTITY_REVISION,
     PATH_BYTES_MAX,
     ROWS_MAX,
     SPACE_MESSAGES,
@@ -32,6 +35,7 @@ from node.base.peers.purposes import PURPOSE_SPACE
 from node.base.peers.rights import SPEAK, RightSettings, may
 from node.base.storage.disk_budget import total_bytes
 from node.base.supervisor import Supervisor
+from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import resolved
 from node.hooks.undo.repository import tree_around
 from node.machines.space.local import FREED_KINDS, ID_CHARS_MIN, LocalSpace, Report, Request, deletes
@@ -99,7 +103,8 @@ class SpaceHandlers:
         tree = tree_around(os.path.dirname(path))
         project = tree.project() or os.path.basename(tree.top)
         name = os.fsencode(path.removeprefix(tree.top.rstrip("/") + "/"))
-        request = DeleteFile(project.encode(errors="replace").decode(), name, call.flag("confirmed"))
+        identity = await run_sync(identify, tree)
+        request = DeleteFile(project.encode(errors="replace").decode(), name, call.flag("confirmed"), identity)
         return _as_json(*await self._ask_machines(call, request)) | {"project": project, "file": os.fsdecode(name)}
 
     def _named(self, call: Call) -> Member | None:
@@ -124,6 +129,16 @@ class SpaceHandlers:
         if member.node == self._node.replica.me.node:
             path = _file_of(call) if isinstance(request, DeleteFile) else ""
             return await self._local.answer(request, path=path, cwd=call.optional_text("cwd", bytes_max=4_096) or "")
+        if isinstance(request, DeleteFile) and (member.revision or 0) < IDENTITY_REVISION:
+            report = await self._ask_other(member, replace(request, is_confirmed=False, identity=""))
+            refusal = (
+                "its older version would also delete from other repositories of this name; type the command there, "
+                f"or first: hivemesh machine update {member.name}"
+            )
+            return replace(report, end=replace(report.end, refusal=refusal))
+        return await self._ask_other(member, request)
+
+    async def _ask_other(self, member: Member, request: Request) -> Report:
         rows: list[StoredRow] = []
         deleted: list[DeletedRow] = []
         async with open_request(
@@ -150,7 +165,10 @@ class SpaceHandlers:
         request = SPACE_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if not isinstance(request, Request):
             raise PeerFault("the request is invalid")
-        refusal = self._why_not(self._node.replica.member(incoming.channel.peer))
+        sender = self._node.replica.member(incoming.channel.peer)
+        refusal = self._why_not(sender)
+        if isinstance(request, DeleteFile) and sender and (sender.revision or IDENTITY_REVISION) < IDENTITY_REVISION:
+            refusal = refusal or f"the version on {sender.name} does not say which repository is meant; update it"
         if refusal and isinstance(request, FreeSpace):
             request = replace(request, before_ms=0)
         elif refusal and isinstance(request, DeleteFile):

@@ -39,10 +39,15 @@ from node.base.storage.disk_budget import (
     Item,
     total_bytes,
 )
-from node.hooks.undo.delete_file import FAILED, WantedFile, delete_file
+from node.hooks.gate.projects.clones import read_clones
+from node.hooks.gate.projects.of_task import identity_of_task
+from node.hooks.gate.work_tree import WorkTree
+from node.hooks.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
 from node.hooks.undo.deleted import list_deleted, mark_seen
+from node.hooks.undo.same_repository import SameRepository
 from node.jobs.service.store import job_origins
 from node.machines.space.refs import PersonsRepository, find_repositories
+from node.machines.upkeep.rescue import work_trees
 from node.tasks.feature import TASKS as TASKS_FEATURE
 from node.tasks.state.store import task_origins
 
@@ -92,7 +97,7 @@ class LocalSpace:
             elif isinstance(request, FreeSpace):
                 rows = await self._free(request, items, cwd)
             else:
-                wanted = WantedFile(path, request.project, os.fsdecode(request.name))
+                wanted = WantedFile(path, self._repository_of(request), os.fsdecode(request.name))
                 rows = await self._delete_file(wanted, items, cwd, is_confirmed=request.is_confirmed)
             freed_bytes = (
                 _freeable_bytes(items) - _freeable_bytes(await self._keeper.list_all()) if deletes(request) else 0
@@ -157,33 +162,66 @@ class LocalSpace:
         rows = _grouped(item for item in chosen if item not in staying)
         return rows + [replace(row, stays=IN_USE) for row in _grouped(staying)]
 
+    def _repository_of(self, request: DeleteFile) -> SameRepository:
+        specs = [task.spec for task in self._context.store.recent(0) if task.spec.tree]
+        of_tasks = [(identity_of_task(spec), spec.project) for spec in specs]
+        known = [*read_clones(self._node.home.gate_dir).pairs, *of_tasks]
+        return SameRepository(request.project, request.identity, known)
+
     async def _delete_file(
         self, wanted: WantedFile, items: list[Item], cwd: str, *, is_confirmed: bool
     ) -> list[StoredRow]:
         context = self._context
+        same = wanted.repository
         own = f"{context.mirrors.folder / base32(context.directory.me.owner)}/"
         # Nothing can be cut out of a git pack, so the project's caches go as a whole. That saves their output first.
-        caches = [item for item in items if item.key.startswith(own) and item.project in ("", wanted.project)]
+        caches = [item for item in items if item.key.startswith(own)]
+        caches = [item for item in caches if not item.project or same.by_name(item.project) is not False]
         rows = await self._delete_items(caches, is_confirmed=is_confirmed)
-        store, tasks_dir = str(context.undo_dir), await run_sync(os.path.realpath, context.folder)
+        store = str(context.undo_dir)
         async with context.discarding:
-            places = await run_sync(
-                partial(delete_file, store, wanted, tasks_dir, context.now_ms(), is_confirmed=is_confirmed)
-            )
-        for kind, project, stays in dict.fromkeys((place.kind, place.project, place.stays) for place in places):
-            same = [place for place in places if (place.kind, place.project, place.stays) == (kind, project, stays)]
-            count, size_bytes = sum(place.versions for place in same), sum(place.size_bytes for place in same)
-            ids = _names([place.id for place in same if place.id])
-            rows.append(StoredRow(kind, _text(project), count, size_bytes, count, ids, stays=stays))
-        tasks = [item for item in items if item.kind in (TASKS, RESULTS) and item.project == wanted.project]
-        rows += [replace(row, stays=RECORDED) for row in _grouped(tasks)]
+            places = await run_sync(partial(delete_file, store, wanted, context.now_ms(), is_confirmed=is_confirmed))
+        rows += _rows_of(places) + self._task_rows(same, items)
         for repository in await self._repositories(os.path.dirname(wanted.path) or cwd):
-            if repository.project == wanted.project:
+            if await run_sync(same.by_folder, str(repository.top), repository.project):
                 rows += await _rows_in_git(repository, wanted.name)
-        is_present = await run_sync(os.path.lexists, wanted.path)
-        if is_present:
-            rows.append(StoredRow("file", _text(wanted.project), 1, 0, place=_text(wanted.path), stays=PRESENT))
+        for path in await run_sync(self._present_files, wanted, places):
+            rows.append(StoredRow("file", _text(same.project), 1, 0, place=_text(path), stays=PRESENT))
         return rows
+
+    def _task_rows(self, same: SameRepository, items: list[Item]) -> list[StoredRow]:
+        """Describe the repository's tasks; by their ids, if ``--free --project`` would also take another's."""
+        groups: dict[str, list[Item]] = {RECORDED: [], PACKED: [], UNIDENTIFIED: []}
+        for item in items:
+            if item.kind not in (TASKS, RESULTS) or not item.id or same.by_name(item.project) is False:
+                continue
+            if same.by_name(item.project):
+                groups[RECORDED].append(item)
+                continue
+            for task in self._context.store.find(item.id)[:1]:
+                is_same = same.by_identity(identity_of_task(task.spec), item.project)
+                if is_same is not False:
+                    groups[PACKED if is_same else UNIDENTIFIED].append(item)
+        return [replace(row, stays=stays) for stays, group in groups.items() for row in _grouped(group)]
+
+    def _present_files(self, wanted: WantedFile, places: list[Place]) -> list[str]:
+        """Find the file itself, also in the clones that had copies and in terminals' work trees."""
+        tops = {*map(str, work_trees(self._node.home)), *(place.folder for place in places if place.folder)}
+        own = [top for top in tops if wanted.repository.by_folder(top, WorkTree(top).project() or "")]
+        return sorted(filter(os.path.lexists, {wanted.path, *(f"{top}/{wanted.name}" for top in own)}))
+
+
+def _rows_of(places: list[Place]) -> list[StoredRow]:
+    groups: dict[tuple[str, str, str, str], list[Place]] = {}
+    for place in places:
+        groups.setdefault((place.kind, place.project, place.folder, place.stays), []).append(place)
+    rows = []
+    for (kind, project, folder, stays), group in groups.items():
+        count = sum(place.versions for place in group)
+        size_bytes = sum(place.size_bytes for place in group)
+        ids = _names([place.id for place in group if place.id])
+        rows.append(StoredRow(kind, _text(project), count, size_bytes, count, ids, _text(folder), stays))
+    return rows
 
 
 def deletes(request: Request) -> bool:

@@ -23,12 +23,12 @@ from node.base.git.bare import cut_history, make_bare
 from node.base.git.command import GitFailed, last_line
 from node.base.git.parallel import run_both
 from node.base.git.tree_check import refuse_clashes
-from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
+from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, read_chunks
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.requester.kept_result import folder_mark, pin_objects
-from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
+from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import (
     COLLECTOR_EMAIL,

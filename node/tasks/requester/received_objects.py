@@ -4,9 +4,8 @@ them to the user's.
 
 from __future__ import annotations
 
-import os
 import tempfile
-from collections.abc import AsyncGenerator, Sequence
+from collections.abc import Sequence
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
@@ -15,7 +14,7 @@ import trio
 
 from node.base.git.command import Git, feed_all
 from node.base.git.parallel import run_both
-from node.base.git.unpack import TAKE_CONFIG
+from node.base.git.unpack import TAKE_CONFIG, read_chunks
 from node.tasks.state.result import BadResult
 
 LOOSE_MAX = 100
@@ -26,14 +25,6 @@ LISTED_BYTES_MAX = 256 << 20
 """Size of the object list that is compared during an import. A result with a longer list is not imported and stays in
 the task's directory.
 """
-CHUNK_BYTES = 1 << 20
-
-
-async def read_chunks(fd: int, at: int) -> AsyncGenerator[bytes, None]:
-    """Read a file in chunks from a position on."""
-    while chunk := await trio.to_thread.run_sync(os.pread, fd, CHUNK_BYTES, at):
-        yield chunk
-        at += len(chunk)
 
 
 async def _list(git: Git, back: Path, *tops: str) -> bytes:

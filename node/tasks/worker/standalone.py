@@ -8,7 +8,6 @@ from __future__ import annotations
 import os
 import shutil
 import tempfile
-from collections.abc import AsyncGenerator
 from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
@@ -18,7 +17,7 @@ from trio.to_thread import run_sync
 from mesh.base.errors import MeshError
 from node.base.git.bare import make_bare, read_alternates
 from node.base.git.command import Git
-from node.base.git.unpack import TAKE_CONFIG, index_pack
+from node.base.git.unpack import TAKE_CONFIG, index_pack, read_chunks
 from node.base.system.cache import measure
 from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
 from node.base.system.open_at import open_file
@@ -110,7 +109,7 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
                 make_bare(repo, sha256=len(head.tip or head.unmerged) == 64, alternates=alternates)
                 (repo / "shallow").write_bytes(read_plain(lender / "shallow", _LIST_BYTES_MAX) or b"")
                 with suppress(MeshError):  # ``back`` may still have enough for a patch.
-                    async with aclosing(_read_pack(result.fileno(), head.size)) as chunks:
+                    async with aclosing(read_chunks(result.fileno(), head.size)) as chunks:
                         await index_pack(git, repo, chunks)
                 if not await _write_bundle(git, repo, refs, lender) and base and head.tip:
                     with suppress(MeshError):
@@ -125,12 +124,6 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
             bundle.write(bundle_start(refs))
             result.seek(head.size)
             await run_sync(shutil.copyfileobj, result, bundle)
-
-
-async def _read_pack(result: int, offset: int) -> AsyncGenerator[bytes, None]:
-    while chunk := await run_sync(os.pread, result, 1 << 20, offset):
-        offset += len(chunk)
-        yield chunk
 
 
 def _lenders(folder: Path, mirrors_dir: Path) -> list[Path]:

@@ -20,14 +20,14 @@ from node.base.git.bare import IDENTITY, make_bare
 from node.base.git.command import Git, GitFailed
 from node.base.git.repository import Repository, find_repository
 from node.base.git.tree_check import is_commit_id, refuse_clashes
-from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive
+from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, is_case_sensitive, read_chunks
 from node.base.messages.move import Expect, Offer, Tree
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_folder
 from node.tasks.apply.change import TreeChange, plan_change, write_change
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import MergePlan, check_plan
-from node.tasks.requester.received_objects import check_origin, copy_missing, read_chunks
+from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.worker.tree_refs import create_tree_refs
 from node.terminals.checkouts.copied_from import record_source
 from node.terminals.move.context import MoveContext, Tell

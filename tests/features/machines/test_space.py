@@ -196,6 +196,32 @@ def test_changing_files_of_with_do_not_pile_up(fleet: Fleet) -> None:
     assert versions == [False] + 6 * [True]
 
 
+def test_a_file_is_deleted_from_all_clones_and_from_no_other_repository(fleet: Fleet) -> None:
+    laptop, mini = fleet.nodes
+    mini.ask("config", "set", "terminals.allow", "mine")
+    origins = {"a/app": "a", "second": "a", "b/app": "b", "gone/app": "a"}
+    for node in fleet.nodes:
+        for name, origin in origins.items():
+            (top := node.user / name).mkdir(parents=True)
+            shell(top, f"git init -q; git remote add origin git@example.invalid:{origin}; echo .env >.gitignore")
+            shell(top, f"git add .; git commit -qm {origin}; echo TOKEN={name} >.env")
+            Watched(node.home, top).run("rm .env")
+        shell(node.user, "rm -rf gone; touch second/.env")
+    for name in ("a/app", "b/app"):
+        laptop.run("run", "mini", "--warm", "--", "sh", "-c", "echo output >.env", cwd=laptop.user / name)
+    until("they are put back", lambda: len(workspaces(mini, "app")) == 2)
+    said = laptop.run("self", "disk", "--delete-file", ".env", "--yes", cwd=laptop.user / "a/app").out
+    for node in fleet.nodes:
+        assert shell(node.home, "grep -rho 'TOKEN=.*' undo | sort -u").split() == ["TOKEN=b/app", "TOKEN=gone/app"]
+        assert f"saved from {node.user}/second" in said
+        assert f"the file {node.user}/second/.env itself" in said
+        assert f"--delete-file {node.user}/gone/app/.env" in said
+    assert ("b/app" in said, "--project app" in said, "another repository's only copy" in said) == (False, False, True)
+    mini.run("self", "disk", "mini", "--delete-file", f"{mini.user}/gone/app/.env", "--yes")
+    assert shell(mini.home, "grep -rho 'TOKEN=.*' undo | sort -u") == "TOKEN=b/app\n"
+    assert len(list(mini.home.glob("undo/*-moved/files/.env"))) == 2
+
+
 def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) -> None:
     laptop, mini = fleet.nodes
     top = project(laptop, "leaky")

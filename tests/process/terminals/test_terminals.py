@@ -224,11 +224,15 @@ def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
     copy = removed["set_aside"]["id"]
     assert removed["kept"] is None
     assert [row["project"] for row in mini.ask("undo") if row["id"] == copy] == ["looked"]
-    mini.run("self", "disk", "--free", "caches", "--project", "looked", "--yes")
+    deletion = ("self", "disk", "--delete-file", "key.txt", "--yes")
+    git(laptop, shop.parent, "init", "-q", "blog")
+    assert copy not in laptop.run(*deletion, cwd=shop.with_name("blog")).out
+    assert copy in laptop.run(*deletion, cwd=shop).out
     assert "looked" not in [label.read_text() for label in mini.home.glob("repos/*/*.git/project")]
     [saved] = mini.home.glob(f"undo/*{copy}*/files/tree")
     git(mini, saved, "fsck")
     mini.run("undo", copy)
+    assert not (tree / "key.txt").exists()
     for words in (["fsck"], ["checkout", "-q", "side"], ["stash", "pop"]):
         git(mini, tree, *words)
     assert (tree / "b.txt").read_text() == "stashed\n"
