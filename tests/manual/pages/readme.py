@@ -15,7 +15,7 @@ NOT_RUN = {
 }
 
 
-@scene("README.md", "", not_run=NOT_RUN)
+@scene("README.md", "", "Tests", not_run=NOT_RUN)
 def demo(read: Reader) -> None:
     (read.machines["laptop"].shop / ".venv").symlink_to(sys.prefix)
 
