@@ -1,8 +1,8 @@
 """The hook program: reads an agent's event, decides about a tool call by the gate, and reports to the node.
 
 It runs at every tool call, so it imports only the standard library, and of that nothing slow. Its verdicts do not
-depend on the node. Agents run a call whose hook fails or times out, so a call that cannot be checked asks, whatever the
-cause.
+depend on the node. A call that cannot be checked asks, whatever the cause: plugins before 0.5.0 run a call whose hook
+fails, and later ones block it.
 """
 
 from __future__ import annotations
