@@ -189,6 +189,8 @@ def _offer_end(console: Console, links: ProjectLinks, person: str | None) -> boo
     if not links.active:
         return False
     links.warn()
+    if console.yes:  # That flag has never ended a link here, and an ended one cannot come back.
+        return False
     return person is None and console.may_ask() and console.is_typed() and links.offer_end()
 
 

@@ -110,6 +110,7 @@ def test_links_end_by_project_only_after_a_yes_and_a_label_wins(mini: Node, wind
         assert "not shared" not in said
     assert "not shared" not in mini.run("share", "remove", "acme", code=2).err
     typed(windows, mini, *END, answer=("End 2 links", ""), code=5)
+    typed(windows, mini, "share", "remove", "kettle", "--yes", code=2)
     typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", ""), code=2)
     assert active(mini) == {"acme", "bolt", "kept"}
     typed(windows, mini, "share", "remove", "kettle", answer=("End 2 links", "y"))
