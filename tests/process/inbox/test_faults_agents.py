@@ -27,12 +27,23 @@ pytestmark = needs("claude", "codex", "tmux")
 
 AGENTS = ("claude", "codex")
 NODE_FAULTS = ("restart", "kill", "freeze")
+MODEL_FAULTS = {
+    "529": "service or the network failed",
+    "429": "service or the network failed",
+    "401": "needs a new login on laptop",
+}
+FAULTS = (*NODE_FAULTS, *MODEL_FAULTS)
 CELLS = [
-    *((agent, state, fault) for agent in AGENTS for state in ("work", "prompt") for fault in NODE_FAULTS),
+    *((agent, state, fault) for agent in AGENTS for state in ("work", "prompt") for fault in FAULTS),
     *((agent, "rule", "restart") for agent in AGENTS),
     ("claude", "question", "kill"),
 ]
-IN_FULL = [("claude", "work", "restart"), ("claude", "prompt", "kill"), ("codex", "work", "freeze")]
+IN_FULL = [
+    ("claude", "work", "restart"),
+    ("claude", "prompt", "kill"),
+    ("codex", "work", "freeze"),
+    ("codex", "prompt", "529"),
+]
 FIRST_STEPS = {
     "work": "DO mkdir made",
     "prompt": "ESCALATE touch made",
@@ -83,7 +94,7 @@ class Run:
         return self.items()[0]
 
     def say_yes(self, item: dict[str, Any]) -> None:
-        is_question = item["kind"] == "question"
+        is_question = bool(item["questions"])
         assert answer_refusal(RELAY_RIGHTS, item, "answer" if is_question else "allow") is None, item
         given = {"answer": "That" if is_question else "allow", "digest": item["digest"]}
         status, said = self.site.phone.ask(f"/api/inbox/{item['id']}", given)
@@ -98,6 +109,10 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         authority.issue("127.0.0.1")
         with open_agents(laptop) as agents:
             agents.skip_offer_of_auto_mode()
+            # The agents' own retries would take minutes.
+            agents.environ["CLAUDE_CODE_MAX_RETRIES"] = "0"
+            with (laptop.user / ".codex/config.toml").open("a") as config:
+                config.write("request_max_retries = 0\nstream_max_retries = 0\n")
             laptop.environ["SSL_CERT_FILE"] = str(authority.file)
             laptop.settings += (
                 f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
@@ -134,6 +149,19 @@ def pass_node_fault(run: Run, state: str, fault: str, steps: list[str]) -> None:
     run.say_yes(item)
 
 
+def pass_model_fault(run: Run, state: str, fault: str) -> None:
+    models = run.site.agents.models
+    models.error = int(fault)
+    if state == "work":
+        models.release(run.folder.name)
+    else:
+        run.say_yes(run.item())
+    item = run.item()
+    assert MODEL_FAULTS[fault] in item["what"]
+    models.error = 0
+    run.say_yes(item)
+
+
 @pytest.mark.parametrize(
     ("agent", "state", "fault"), [*IN_FULL, *soak_only(*(cell for cell in CELLS if cell not in IN_FULL))]
 )
@@ -151,7 +179,10 @@ def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: s
             run.window.prompt(*steps)
         if state == "prompt":
             run.window.wait_dialog()
-        pass_node_fault(run, state, fault, steps)
+        if fault in NODE_FAULTS:
+            pass_node_fault(run, state, fault, steps)
+        else:
+            pass_model_fault(run, state, fault)
         if state == "question":
             run.window.until("the model has the answer", lambda: models.heard('"Which?"="That"'))
         else:
@@ -159,4 +190,5 @@ def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: s
         run.window.wait_said("finished")
         run.window.until("nothing waits", lambda: not run.items())
     finally:
+        models.error = 0
         run.window.close()
