@@ -9,11 +9,11 @@ from pathlib import Path
 import pytest
 
 from node.base.storage.disk_budget import DAY_MS, Deletion, plan_deletions
-from node.hooks.undo.same_repository import SameRepository
 from node.hooks.undo.delete_file import WantedFile, delete_file
 from node.hooks.undo.deleted import list_deleted
 from node.hooks.undo.history import list_entries
 from node.hooks.undo.output_copies import adopt
+from node.hooks.undo.same_repository import SameRepository
 from node.hooks.undo.snapshots.prune import fit_space
 from node.hooks.undo.store import list_copies, make_room
 from node.hooks.undo.stored_items import copy_items, delete_stored
@@ -126,7 +126,9 @@ def test_every_version_of_a_secret_is_deleted_and_the_other_files_still_come_bac
     top, store = agent.folder.rename(agent.folder.with_name(name)), agent.home.undo_dir
     for is_confirmed in (False, True):
         assert shell(top, f"grep -rho 'hunter[0-9]' {store} | sort -u").split() == ["hunter1", "hunter2", "hunter3"]
-        places = delete_file(store, WantedFile(f"{top}/.env", SameRepository(name, "", ()), ".env"), 1, is_confirmed=is_confirmed)
+        places = delete_file(
+            store, WantedFile(f"{top}/.env", SameRepository(name, "", ()), ".env"), 1, is_confirmed=is_confirmed
+        )
         assert [(place.kind, place.stays) for place in places] == [("copies", ""), ("snapshots", "")]
     assert shell(top, f"grep -rl 'hunter[0-9]' {store} || true") == ""
     top.rename(agent.folder)
