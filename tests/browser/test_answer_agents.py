@@ -14,9 +14,12 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
+import pytest
+
 from node.cli.tui.answers import SETTLE_S
 from tests.browser.fleet import start_machines
 from tests.browser.page import Page
+from tests.browser.test_conversation import TEXTS
 from tests.fakes.agents import DIALOG, Agents, needs, open_agents
 from tests.fakes.browser import Browser, needs_browser
 from tests.process.nodes import Node, repository, until
@@ -129,3 +132,31 @@ def test_open_prompts_are_allowed_and_denied_on_every_screen(tmp_path: Path, bro
         for one in askers:
             until("the turn is over", lambda one=one: "all over" in one.screen())
             assert ["allow" if one.file(number).exists() else "deny" for number in range(len(words))] == words
+
+
+@pytest.mark.parametrize("agent", DIALOG)
+def test_each_call_reads_as_what_became_of_it(tmp_path: Path, browser: Browser, agent: str):
+    with open_desk(tmp_path, browser) as desk:
+        page = desk.page
+        folder = repository(desk.mini)
+        for rule in ('deny command="git push"', 'ask command="git commit"'):
+            desk.mini.run("rule", "add", rule)
+        steps = ("DO git push", "ESCALATE touch no", "DO git commit -m x", "ESCALATE touch begun; sleep 300")
+        desk.agents.models.scripts["Try it."] = "\n".join([*steps, "SAY all over"])
+        desk.agents.terminal(agent, folder).prompt("Try it.")
+        [item] = until("it asks", lambda: desk.items("touch no"))
+        browser.emulate(390, 844)
+        page.go(f"sessions/{desk.mini.id}/{item['session']}")
+        for command in ("touch no", "git commit"):
+            page.find(".docked .request:not(.over)", command)
+            page.find(".call:has(.badge.amber)", command)
+            page.click(".docked button", "Deny")
+        page.find(".docked .request:not(.over)", "sleep 300")
+        page.click(".docked button", "Allow")
+        until("the command runs", (folder / "begun").exists)
+        page.click(".detail button", "Stop")
+        page.find(".call .badge", "stopped")
+        words = browser.evaluate(TEXTS, ".call .badge")
+        assert words == ["denied", "denied", "asked" if agent == "codex" else "denied", "stopped"]
+        assert set(browser.evaluate(TEXTS, ".call b")) == {"Bash"}
+        assert page.text(".cause") == "Your rule: never run git push"

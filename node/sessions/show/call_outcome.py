@@ -10,8 +10,8 @@ from node.base.agents.transcript import ToolResult
 START_CHARS = 800
 """Characters of a result in which its cause is looked for."""
 _EXIT = re.compile(r"(?:Chunk ID: .*\n)?(?:Wall time: .*\n)?(?:Process exited with code|Exit code:?) (-?\d+)")
-_STOP_CODES = ("130", "143")
-"""Exit codes of a shell after SIGINT and SIGTERM."""
+_STOP_CODES = ("130", "143", "144")
+"""Exit codes of a shell after SIGINT and SIGTERM; Claude Code reports the latter as 144."""
 _INTERRUPTED = re.compile(r"(?:Exit code \d+\n)?\[Request interrupted|(?:Wall time.*\n)?aborted by user")
 _REFUSED = re.compile(
     r"Permission (?:to use|for this|denied by)|denied by the gate|(?:Command|Tool call) blocked by PreToolUse hook"
