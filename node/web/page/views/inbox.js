@@ -123,7 +123,9 @@ function controls(item, over, answering) {
   const yes = allow?.usual && !given.some(Boolean) ? allow : (answer ?? allow);
   const send = (body, done) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), { body, done });
   const perform = (one, more) => (!one.warning || confirm(one.warning)) && send({ ...one.send, ...more }, one.done);
-  const unread = unreadText(item);
+  // Who has answered each question need not read the other choices.
+  const isAnswered = given.length > 0 && given.every(Boolean) && !item.rest;
+  const unread = !isAnswered && unreadText(item);
   const guardedButton = (label, act, props) => {
     const name = `${item.id} ${item.digest} ${label}`;
     const inert = () => off || props.unready || Boolean(unread) || !isArmed(name);
