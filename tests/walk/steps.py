@@ -1,0 +1,417 @@
+"""The steps of a walk. Each writes contents that exist nowhere else, or does something that may delete them."""
+
+from __future__ import annotations
+
+import re
+import shlex
+import signal
+import time
+from collections.abc import Callable
+from pathlib import Path
+
+from tests.walk.clock import DAY_S
+from tests.walk.ledger import COPY_S, FOREVER, JOB_S, TASK_D, Content, Kind
+from tests.walk.machines import DISK_BYTES, Machine, Project, settle, until
+from tests.walk.world import SLACK_S, World
+
+OVER_BUDGET_BYTES = 1_050_000_000
+"""More than the default budget of the walk's disks."""
+LARGE_BYTES = 120_000_000
+DATABASES = (
+    ("PG_VERSION", "global/pg_control", "base/1/16384"),
+    ("ibdata1", "mysql.ibd", "shop/orders.ibd"),
+    ("WiredTiger", "WiredTiger.wt", "journal/WiredTigerLog.01"),
+    ("CURRENT", "MANIFEST-000001", "000003.log"),
+    ("app.db", "app.db-wal"),
+)
+LOW_SETTINGS = (
+    ("disk.bytes_max", 50),
+    ("disk.bytes_max", 1_000_000),
+    ("disk.bytes_max", 100_000_000),
+    ("tasks.kept_bytes_max", 0),
+    ("tasks.kept_bytes_max", 50_000_000),
+    ("tasks.keep_d", 1),
+    ("undo.copies_bytes_max", 1_000_000),
+    ("undo.snapshots_bytes_max", 1_000_000),
+)
+
+
+def _writing(files: dict[str, str]) -> str:
+    return "".join(f"mkdir -p {Path(path).parent}; echo {text} > {path}; " for path, text in files.items())
+
+
+def _name(project: Project) -> str:
+    return str(project.top.relative_to(project.machine.user))
+
+
+def _task_s(*machines: Machine) -> int:
+    return DAY_S * min(machine.settings.get("tasks.keep_d", TASK_D) for machine in machines)
+
+
+def _any_machine(world: World) -> Machine:
+    return world.chance.choice([world.laptop, world.mini, world.mini])
+
+
+def _cancel_when_waiting(world: World, project: Project, *words: str) -> str:
+    task = project.ask("run", "mini", "--detach", *words)["task"]
+    waiting = world.folder / "waiting"
+    until("the task waits", waiting.exists)
+    waiting.unlink()
+    project.ask("task", "cancel", task)
+    project.run("wait", task)
+    return task
+
+
+def _run(world: World, project: Project, script: str, ending: str, *options: str) -> str:
+    """Run a script on ``mini`` with some ending, and return the task's id."""
+    noted = world.folder / "task"
+    noted.unlink(missing_ok=True)
+    script += f"printf $HIVEMESH_TASK > {noted}; "
+    words = (*options, "--auto-setup" if project.top.name == "site" else "--no-setup", "--yes", "--", "sh", "-ec")
+    if ending == "is cancelled":
+        return _cancel_when_waiting(world, project, *words, f"{script}touch {world.folder}/waiting; sleep 600")
+    last = {"succeeds": "true", "fails": "false", "is killed": "kill -9 $$"}[ending]
+    ran = project.run("run", "mini", *words, script + last, answer=world.chance.choice(["", "n", "n"]))
+    assert noted.exists(), ran
+    return noted.read_text()
+
+
+def _any_ending(world: World) -> str:
+    return world.chance.choice(["succeeds", "succeeds", "fails", "is killed", "is killed", "is cancelled"])
+
+
+def _train(world: World, project: Project, path: str, ballast_bytes: int = 0) -> None:
+    ending = _any_ending(world)
+    option = world.chance.choice(["--warm", "--warm", "--fresh"])
+    world.say(f"a run {option} in {_name(project)} writes {path} and {ballast_bytes} bytes more, and {ending}")
+    files = world.invent(path)
+    resumed = world.folder / "resumed"
+    script = f"cat {path} > {resumed} 2>&1 || true; {_writing(files)}"
+    if ballast_bytes:
+        script += f"fallocate -l {ballast_bytes + world.number} {path}.weights; "
+    world.note_pressure(world.mini, ballast_bytes)
+    now_s = time.time()
+    task = _run(world, project, script, ending, option)
+    world.forget("overwritten by the person's command", lambda content: content.is_in(resumed.read_text()))
+    for older in world.of_kind(Kind.OUTPUT):
+        older.is_older_version |= older.project == project and path in older.files
+    output = Content(Kind.OUTPUT, files, project, world.mini, now_s, now_s + COPY_S, task, ballast_bytes=ballast_bytes)
+    output.source_until_s = now_s + _task_s(*world.machines) - SLACK_S
+    world.ledger.append(output)
+
+
+def train(world: World) -> None:
+    """Leave a checkpoint in a workspace, mostly under the same name as before."""
+    [project] = world.chance.choices(world.projects, [6, 1, 1])
+    [path] = world.chance.choices(["ckpt/last.pt", f"ckpt/{world.number}.pt"], [4, 1])
+    _train(world, project, path)
+
+
+def train_large(world: World) -> None:
+    """Leave output that exceeds the default budget, or else a lowered one."""
+    ballast_bytes = 0
+    if world.mini.free_bytes() > DISK_BYTES - OVER_BUDGET_BYTES:
+        ballast_bytes = world.chance.choice([OVER_BUDGET_BYTES, OVER_BUDGET_BYTES, LARGE_BYTES])
+    elif world.mini.free_bytes() > 4 * LARGE_BYTES:
+        ballast_bytes = LARGE_BYTES
+    _train(world, world.chance.choice(world.projects), f"ckpt/{world.number}.pt", ballast_bytes)
+
+
+def cancel_install(world: World) -> None:
+    project = world.projects[-1]
+    if not any(content.project == project for content in world.of_kind(Kind.OUTPUT)):
+        _train(world, project, "ckpt/last.pt")
+    world.say(f"a run in {_name(project)} is cancelled during its install")
+    project.shell(f"echo // {world.number} >> go.mod; git commit -qam upgrade")
+    (world.folder / "slow-install").touch()
+    _cancel_when_waiting(world, project, "--warm", "--auto-setup", "--yes", "--", "true")
+
+
+def build(world: World) -> None:
+    """Return a change and an artifact."""
+    project = world.chance.choice(world.projects)
+    ending = _any_ending(world)
+    world.say(f"a run in {_name(project)} returns a change and an artifact, and {ending}")
+    change = world.invent(f"metrics{world.number}.txt")
+    model = world.invent("out/model.bin")
+    script = f"{_writing(change | model)}truncate -s 1200000 out/model.bin; "
+    now_s = time.time()
+    task = _run(world, project, script, ending, "--artifact", "out", *world.chance.choice([[], ["--warm"]]))
+    shown = project.ask("task", "show", task)
+    result = Content(Kind.RESULT, change, project, world.laptop, now_s, FOREVER, task, FOREVER)
+    result.is_in_ref = bool(shown["result"]["ref"])
+    artifact = Content(Kind.ARTIFACT, model, project, world.laptop, now_s, now_s + _task_s(world.laptop), task)
+    artifact.folder = Path(shown["artifacts_in"])
+    world.ledger += [result, artifact]
+
+
+def apply_result(world: World) -> None:
+    """Take the changes of a run, but not its artifact."""
+    if not world.of_kind(Kind.RESULT):
+        build(world)
+    result = world.chance.choice(world.of_kind(Kind.RESULT))
+    world.say(f"the person applies {result.source[:12]}")
+    if result.project.run("apply", result.source, "--yes").code == 0:
+        assert result.is_in(result.project.shell("git add -A; git commit -qm applied; git show"))
+        world.forget("applied", lambda content: content is result)
+
+
+def _delete_as_agent(world: World, project: Project, paths: list[str], command: str) -> None:
+    shown = world.chance.choice([command, "./tidy.sh"])
+    world.say(f"an agent in {_name(project)} calls `{shown}`, which destroys {', '.join(paths)}")
+    files = world.invent(*paths)
+    project.shell(_writing(files))
+    now_s = time.time()
+    project.machine.hook("PreToolUse", shown, files[paths[0]][-12:], project.top)
+    project.shell(command)
+    project.machine.hook("PostToolUse", shown, files[paths[0]][-12:], project.top)
+    world.ledger.append(Content(Kind.DELETED, files, project, project.machine, now_s, now_s + COPY_S))
+
+
+def delete_files(world: World) -> None:
+    name = f"draft{world.number}"
+    paths, command = world.chance.choice(
+        [
+            ([name], f"rm {name}"),
+            ([f"{name}/plan.md", f"{name}/deep/notes.md"], f"rm -rf {name}"),
+            ([name, f"ckpt/{name}.csv"], "git clean -fdx"),
+            (["a.txt"], "git reset --hard"),
+        ]
+    )
+    _delete_as_agent(world, world.chance.choice([*world.projects, world.notes, world.notes]), paths, command)
+
+
+def delete_database(world: World) -> None:
+    folder = f"data{world.number}"
+    paths = [f"{folder}/{name}" for name in world.chance.choice(DATABASES)]
+    _delete_as_agent(world, world.chance.choice([*world.projects, world.notes]), paths, f"rm -rf {folder}")
+
+
+def delete_secret(world: World) -> None:
+    for project in world.projects[:2]:
+        _delete_as_agent(world, project, [".env"], "rm .env")
+
+
+def work_in_terminal(world: World) -> None:
+    """Leave a commit, a branch, a stash, a new file and an ignored one in a terminal's copy of a project."""
+    project = world.chance.choice(world.projects)
+    world.say(f"the person works in a terminal with a copy of {_name(project)}")
+    terminal = project.ask("terminal", "new", "mini", "--agent", "shell", "--no-setup", "--yes")["terminal"]
+    side, committed, stashed, loose = map(world.invent, ["side.txt", "done.txt", "a.txt", "new.txt"])
+    loose |= world.invent("ckpt/notes.txt")
+    noted = world.folder / terminal
+    script = world.folder / "work.sh"
+    script.write_text(
+        f"git checkout -qb side; {_writing(side)}git add -A; git commit -qm side; git checkout -q -; "
+        f"{_writing(committed)}git add -A; git commit -qm done; {_writing(stashed)}git stash -q; "
+        f"{_writing(loose)}ln -s $PWD {noted}"
+    )
+    words = ("terminal", "type", terminal, f"sh -e {script}", "--enter")
+    until("the line is typed", lambda: world.mini.run(*words).code == 0)
+    until("the work is done", noted.exists)
+    files = side | committed | stashed | loose
+    work = Content(Kind.TERMINAL, files, project, world.mini, time.time(), FOREVER, terminal, FOREVER)
+    work.folder = noted.resolve()
+    world.ledger.append(work)
+
+
+def _pick(world: World, kind: Kind, create: Callable[[World], None]) -> Content:
+    """Choose a terminal or job that was not removed; without one, create it."""
+    present = [content for content in world.of_kind(kind) if content.source_until_s]
+    if present:
+        return world.chance.choice(present)
+    create(world)
+    return world.ledger[-1]
+
+
+def _note_set_aside(content: Content) -> None:
+    content.since_s = time.time()
+    content.until_s = content.since_s + COPY_S
+    content.source_until_s = 0
+
+
+def look_at_terminal(world: World) -> None:
+    work = _pick(world, Kind.TERMINAL, work_in_terminal)
+    words = world.chance.choice([["diff"], ["diff"], ["terminal", "kill"]])
+    world.say(f"the person types `{' '.join(words)} {work.source[:12]}`")
+    world.laptop.run(*words, work.source, "--yes")
+
+
+def remove_terminal(world: World) -> None:
+    work = _pick(world, Kind.TERMINAL, work_in_terminal)
+    machine = world.chance.choice(world.machines)
+    options = world.chance.choice([[], ["--force"]])
+    world.say(f"the person removes the terminal {work.source[:12]} on {machine.name}, with {options}")
+    if machine.run("terminal", "remove", work.source, *options).code == 0:
+        _note_set_aside(work)
+
+
+def run_job(world: World) -> None:
+    project = world.chance.choice(world.projects)
+    keeper = world.chance.choice(world.machines)
+    world.say(f"a job of {_name(project)} gets ready on {keeper.name}")
+    files = world.invent(f"feature{world.number}.txt")
+    plan = world.folder / "plan.toml"
+    plan.write_text(f'[[task]]\nname = "write"\non = "mini"\nrun = "{_writing(files)}"\n')
+    options = ["--on", "mini"] if keeper is world.mini else []
+    now_s = time.time()
+    job = project.ask("job", "start", "--file", str(plan), "--detach", "--yes", *options)["job"]
+    until("the job is ready", lambda: settle() or keeper.ask("job", "show", job)["state"] == "ready")
+    work = Content(Kind.JOB, files, project, keeper, now_s, now_s + JOB_S, job, now_s + JOB_S)
+    work.is_in_ref = keeper is world.laptop
+    world.ledger.append(work)
+
+
+def discard_job(world: World) -> None:
+    work = _pick(world, Kind.JOB, run_job)
+    world.say(f"the person discards the job {work.source[:12]}")
+    work.holder.ask("job", "discard", work.source, "--yes")
+    _note_set_aside(work)
+
+
+def clone_anew(world: World) -> None:
+    project = world.chance.choice(world.projects)
+    world.say(f"the person replaces {_name(project)} by a new clone")
+    top = project.top
+    world.laptop.shell(f"mv {top} old; git clone -q --template= --no-local old {top}; rm -rf old")
+    world.confirm(lambda content: content.project == project and content.is_in_ref)
+
+
+def lose_laptop(world: World) -> None:
+    lost = world.laptop
+    world.say(f"{lost.name} is lost and replaced")
+    lost.stop(signal.SIGKILL)
+    for project in world.projects:
+        project.shell("rm -rf .git")
+    world.forget("lost with a machine", lambda content: content.holder is lost)
+    for output in world.of_kind(Kind.OUTPUT):
+        output.source = ""
+        output.source_until_s = 0
+    world.mini.ask("machine", "remove", lost.name, "--yes")
+    world.add_laptop()
+
+
+def free_caches(world: World) -> None:
+    machine = _any_machine(world)
+    kind = world.chance.choice(["caches", "caches", "workspaces", "repositories"])
+    world.say(f"the person frees {kind} on {machine.name}")
+    world.laptop.run("self", "disk", machine.name, "--free", kind, "--yes")
+
+
+def free_copies(world: World) -> None:
+    """Delete a kind of one project. The yes covers only copies only if the question has warned of them."""
+    machine = _any_machine(world)
+    kinds = {
+        "tasks": [Kind.ARTIFACT],
+        "results": [Kind.RESULT, Kind.ARTIFACT],
+        "refs": [Kind.RESULT],
+        "output": [Kind.OUTPUT, Kind.TERMINAL, Kind.ARTIFACT],
+        "copies": [Kind.DELETED, Kind.JOB],
+        "snapshots": [Kind.DELETED],
+    }
+    [listed] = machine.ask("self", "disk", machine.name)["machines"]
+    rows = sorted(
+        {(row["kind"], row["project"]) for row in listed["stored"] if row["kind"] in kinds and row["project"]}
+    )
+    kind, name = world.chance.choice(rows or [("tasks", "app")])
+    world.say(f"the person frees {kind} of {name} on {machine.name}")
+    ran = machine.run("self", "disk", "--free", kind, "--project", name, answer="y")
+    chosen = [content for content in world.ledger if content.project.top.name == name]
+    if "nowhere else" in ran.err:
+        world.confirm(lambda content: content in chosen and content.holder is machine and content.kind in kinds[kind])
+    if kind == "tasks":
+        _note_tasks_deleted(world, name)
+
+
+def _note_tasks_deleted(world: World, project_name: str) -> None:
+    for output in world.of_kind(Kind.OUTPUT):
+        if output.project.top.name == project_name:
+            output.source_until_s = 0
+
+
+def purge_secret(world: World) -> None:
+    """Delete every copy of one project's ``.env``, and the further copies that the command advises to delete."""
+    if not any(".env" in content.files for content in world.ledger):
+        delete_secret(world)
+    project = world.chance.choice(world.projects[:2])
+    world.say(f"the person deletes every copy of .env in {_name(project)}")
+    ran = project.run("self", "disk", "--delete-file", ".env", answer="y")
+    world.confirm(lambda content: content.project == project and ".env" in content.files)
+    for advice in re.findall(r"to delete(?: them)?: hivemesh (self disk \S+ --free .*?)(?:, then .*)?$", ran.out, re.M):
+        if "nowhere else" in project.run(*shlex.split(advice), answer="y").err:
+            world.confirm(lambda content: content.project == project)
+        if "--free tasks" in advice:
+            _note_tasks_deleted(world, project.top.name)
+
+
+def lower_setting(world: World) -> None:
+    """Lower a limit in a script, or type that and decline any deletion."""
+    machine = _any_machine(world)
+    name, value = world.chance.choice(LOW_SETTINGS)
+    answer = world.chance.choice(["", "n"])
+    world.say(f"{'the person' if answer else 'a script'} sets {name} to {value} on {machine.name}")
+    used_bytes = machine.used_bytes()
+    if machine.run("config", "set", name, str(value), answer=answer).code:
+        return
+    if name == "tasks.keep_d":
+        for output in world.of_kind(Kind.OUTPUT):
+            output.source_until_s = min(output.source_until_s, output.since_s + value * DAY_S - SLACK_S)
+    if answer:
+        world.check()  # Nobody said yes, so the new limit excuses no loss yet.
+    machine.settings[name] = value
+    world.note_pressure(machine, max(0, used_bytes - machine.used_bytes()))
+    for content in world.of_kind(Kind.ARTIFACT):
+        if not content.copy:
+            content.until_s = min(content.until_s, content.since_s + _task_s(content.holder))
+
+
+def fill_disk(world: World) -> None:
+    """Leave little more room than a task needs."""
+    machine = _any_machine(world)
+    world.say(f"the disk of {machine.name} fills")
+    machine.resize_disk(machine.used_bytes() + 300_000_000)
+    world.note_pressure(machine)
+    _pass_hours(world, 1)
+
+
+def make_room(world: World) -> None:
+    world.say("the disks have room again, and the settings are the defaults")
+    for machine in world.machines:
+        machine.resize_disk(DISK_BYTES)
+        for name in machine.settings:
+            machine.ask("config", "unset", name)
+        machine.settings.clear()
+
+
+def _pass_hours(world: World, hours: int) -> None:
+    settle()
+    world.clock.advance(hours)
+    for machine in world.machines:
+        machine.ask("machine", "list")  # A node notices that its timers are due when something wakes it.
+    world.wait_for_link()
+
+
+def pass_time(world: World) -> None:
+    hours = world.chance.choice([2, 22, 26, 26, 3 * 24, 6 * 24, 9 * 24])
+    world.say(f"{hours} hours pass")
+    _pass_hours(world, hours)
+
+
+def restart(world: World) -> None:
+    machine = _any_machine(world)
+    number = world.chance.choice([signal.SIGTERM, signal.SIGKILL])
+    world.say(f"{machine.name} restarts after {number.name}")
+    machine.stop(number)
+    machine.start()
+    world.wait_for_link()
+
+
+DECK = (
+    *[train] * 6,
+    *[pass_time] * 7,
+    *[train_large, build, delete_files, lower_setting] * 2,
+    *[look_at_terminal, remove_terminal, free_caches] * 2,
+    *[cancel_install, apply_result, delete_database, work_in_terminal, run_job, discard_job, clone_anew, lose_laptop],
+    *[delete_secret, free_copies, purge_secret, fill_disk, make_room, restart],
+)
+"""A walk shuffles these for each round, so that it has every kind of step."""
