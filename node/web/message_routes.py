@@ -12,7 +12,9 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.agents.prompt_text import COMPACT
+from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
 from node.web.route import Request, Route
+from node.web.tokens import ORDINARY_ONLY, START
 
 FILE_BYTES_MAX = 20_000_000
 """Bytes of an attached file; a larger one is refused before any of it is sent."""
@@ -42,12 +44,14 @@ async def _say(request: Request) -> object:
     # Typed words can change the agent's settings or start a shell, so they need the right to type in a terminal.
     may_type = "terminal" in request.rights or text.strip() == COMPACT
     args["typed"] = may_type and not request.args.get("as_text")
+    if START in request.rights and not may_type and not request.args.get("as_text"):
+        args["phone"] = RELAYED_PHONE if ORDINARY_ONLY in request.rights else DIRECT_PHONE
     return await request.call("session.say", args)
 
 
 async def _message(request: Request) -> object:
     found = (await request.call("session.say.list", request.args))["messages"]
-    return {name: found[0][name] if found else None for name in ("state", "reason")}
+    return {name: found[0][name] if found else None for name in ("state", "reason", "approval_note")}
 
 
 @dataclass(slots=True)
@@ -149,10 +153,25 @@ def message_routes() -> list[Route]:
         ),
         Route(
             "GET",
+            "/api/messages",
+            "read",
+            lambda request: request.call("session.say.list", request.args),
+            "The `messages` that wait for sessions, and the machines that did not answer (`unheard`).",
+            {"node": str, "session": str},
+        ),
+        post(
+            "/api/messages/{message}/withdraw",
+            "say",
+            lambda request: request.call("session.say.drop", request.args),
+            "Withdraw a message that still waits.",
+            {"node": str},
+        ),
+        Route(
+            "GET",
             "/api/messages/{message}",
             "read",
             _message,
-            "`state` and `reason` of a message to a session; null once its machine has forgotten it.",
+            "`state`, `reason` and `approval_note` of a message to a session; null once its machine has forgotten it.",
             {"node": str},
             ("node",),
         ),

@@ -63,6 +63,9 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         page.find(".say", "Queued")
         assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["and the README"]
 
+        page.click(".pending button", "Withdraw")
+        page.lacks(".pending")
+
         verb(laptop, "phone.set", device="pixel", say=False)
         page.lacks(".say")
         hook = agent.prompt("AskUserQuestion", questions=[question])

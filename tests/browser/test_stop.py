@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import subprocess
+from contextlib import suppress
 from functools import partial
 
 import psutil
@@ -59,10 +60,46 @@ def test_the_page_stops_and_resumes_one_session_and_all(page: Page, machines: li
     page.lacks(".banners", "no task starts")
 
 
+def test_waiting_messages_and_a_draft_outlast_a_reload_and_resume_offers_to_withdraw(page: Page, machines: list[Node]):
+    laptop, mini = machines
+    page.browser.emulate(390, 844)
+    agent = Agent(mini, "/srv/shop", "Sort the imports").write("busy")
+    agent.event("UserPromptSubmit", prompt="Sort the imports").wait()
+    page.click("a.session", "Sort the imports")
+    for text in ("first <b>thought</b>", "second thought", "third thought"):
+        page.type(".say textarea", text)
+        page.click(".say button", "Send")
+        page.find(".pending", text)
+    page.type(".say textarea", "half a")
+    page.find(".say button[aria-disabled=false]", "Send")
+    page.browser.call("/refresh")
+    page.find(".pending", "will not take this as your approval")
+    assert page.browser.evaluate("document.querySelector('.say textarea').value") == "half a"
+    page.browser.evaluate("document.querySelector('.pending').scrollIntoView({block: 'center'})")
+    page.click(".pending button", "Withdraw")
+    page.lacks(".pending", "first")
+
+    def question() -> str:
+        with suppress(Exception):  # The driver fails while no dialog is open.
+            return str(page.browser.call("/alert/text", "GET"))
+        return ""
+
+    page.click(".detail button", "Stop")
+    page.click(".detail button", "Resume")
+    for asked, answer in (("second thought", "accept"), ("third thought", "dismiss"), ("deliver", "accept")):
+        until(asked, lambda asked=asked: asked in question())
+        page.browser.call(f"/alert/{answer}")
+    expect(agent, paused=False)
+    assert [message["text"] for message in laptop.ask("say", "list", agent.id)] == ["third thought"]
+    assert b"third thought" in agent.event("Stop").communicate()[0]
+    page.lacks(".pending")
+
+
 @on_asyncio
 async def test_the_tui_stops_and_resumes_a_session_and_cancels_a_task(machines: list[Node]):
     laptop, mini = machines
     agent, home = Agent(mini, "/srv/shop", "Tidy up").write("busy"), find_home(str(laptop.home), {})
+    agent.event("UserPromptSubmit", prompt="Tidy up").wait()
     task = run_task(laptop, mini, "sleep", "600")
     wait_task(laptop, task, "running")
     app = FleetApp(NodeClient(home), read_state(home), lambda: OPTIONS, str(laptop.user))
@@ -72,8 +109,12 @@ async def test_the_tui_stops_and_resumes_a_session_and_cancels_a_task(machines: 
         await keys("/", *"Tidy", "enter", "Z")
         await shows(app, "paused, ")
         expect(agent, paused=True)
+        laptop.ask("say", agent.id, "drop the table")
         await keys("C")
+        await shows(app, "- drop the table")
+        await keys("y")
         await shows(app, "is resumed")
+        assert laptop.ask("say", "list", agent.id) == []
         expect(agent, paused=False)
         await keys("escape", "/", *"sleep", "enter", "end", "Z", "y")
         await shows(app, "you sent it from laptop")

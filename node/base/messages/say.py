@@ -17,6 +17,8 @@ PREVIEW_BYTES_MAX = 400
 """Bytes of a message that are listed; the rest is cut off."""
 REASON_BYTES_MAX = 400
 """Bytes of an explanation; the rest is cut off."""
+DIRECT_PHONE = "direct"
+RELAYED_PHONE = "relayed"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,12 +27,15 @@ class Say:
 
     Attributes:
         typed: A person wrote it, so it is typed into the session's terminal if the sender may type there.
+        phone: DIRECT_PHONE or RELAYED_PHONE, if a phone that may start agents wrote it. ``typed`` is then False, since
+            versions up to 0.5.0 ignore this field, and would type the text unchecked.
     """
 
     agent: Annotated[str, Size(1, 16)]
     session: Annotated[str, Size(1, 64)]
     text: Annotated[str, Size(1, TEXT_BYTES_MAX)]
     typed: bool = field(default=False, metadata=LATER)
+    phone: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,9 +7,10 @@ from contextlib import suppress
 from functools import partial
 
 from mesh.base.errors import MeshError
+from node.cli.console import shown
 from node.cli.tui.calls import Calls
 from node.cli.tui.dialogs import Alert, Confirmation
-from node.cli.tui.state import HOLD_ARGS
+from node.cli.tui.state import HOLD_ARGS, Row
 from node.cli.tui.tree import Entry, is_task
 from node.limits.hold.stop import (
     Ask,
@@ -38,7 +39,33 @@ class StopActions(Calls):
         await self._app.ask(question, lambda _: self._carry_out("stopping a task", partial(stop_task, row=entry.row)))
 
     async def _do_resume(self, entry: Entry) -> None:
-        self._carry_out("resuming a session", partial(resume_session, row=entry.row))
+        self._resume("resuming a session", partial(resume_session, row=entry.row), {entry.row["session"]})
+
+    def _resume(self, doing: str, resume: Callable[[Ask], Awaitable[Outcome]], paused: set[str | None]) -> None:
+        """Resume sessions, after an offer to withdraw the messages that they would get."""
+
+        async def withdraw_first(messages: list[Row], ask: Ask) -> Outcome:
+            for message in messages:
+                await ask("session.say.drop", {"message": message["message"], "node": message["node"]})
+            return await resume(ask)
+
+        async def offer_withdrawal(messages: list[Row]) -> None:
+            text = "\n".join(f"- {shown(message['text'])}" for message in messages)
+            await self._app.ask(
+                Confirmation("Withdraw these waiting messages before resuming?", text, takes_no=True),
+                lambda yes: self._carry_out(doing, partial(withdraw_first, messages if yes else [])),
+            )
+
+        def listed(reply: Row, inputs: int) -> None:
+            messages = [message for message in reply["messages"] if message["session"] in paused]
+            if not messages:
+                self._carry_out(doing, resume)
+            elif self._app.inputs == inputs:
+                self._app.start(partial(offer_withdrawal, messages))
+            else:
+                self._app.tell("nothing was resumed, because messages wait; resume again to see them", error=True)
+
+        self._call("session.say.list", {}, listed)
 
     async def _do_end_command(self, entry: Entry) -> None:
         def listed(reply: BackgroundCommands, inputs: int) -> None:
@@ -73,7 +100,11 @@ class StopActions(Calls):
     async def resume_all(self) -> None:
         """Ask, then end the holds of the fleet and of its sessions."""
         question = Confirmation("Resume all", "Resume all sessions, and let tasks start?")
-        await self._app.ask(question, lambda _: self._carry_out("resuming all sessions", resume_all))
+        paused = {hold.get("session") for hold in self._state.holds}
+        for row in self._state.rows:
+            if any(offer["do"] == "resume" for offer in row.get("actions", ())):
+                paused.add(row["session"])
+        await self._app.ask(question, lambda _: self._resume("resuming all sessions", resume_all, paused))
 
     def _carry_out(self, doing: str, work: Callable[[Ask], Awaitable[Outcome]]) -> None:
         app, inputs = self._app, self._app.inputs

@@ -9,7 +9,7 @@ from __future__ import annotations
 
 import logging
 import secrets
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, field
 from functools import partial
@@ -21,6 +21,7 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import NodeId, base32
 from node.base.agents.formats import sessions_of
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import find_hook, title_of
 from node.base.agents.say_label import LABEL, with_label
 from node.base.agents.transcript import encodable
@@ -87,6 +88,10 @@ def labelled(entries: list[Entry]) -> str:
     return "\n\n".join(with_label(one.text, one.sender_name if one.sender else None) for one in messages)
 
 
+def _words_to_type(message: Message) -> str:
+    return prompt_for(message.agent, message.text, Author.PHONE if message.phone else Author.PERSON)
+
+
 @dataclass(slots=True)
 class _Handover:
     """The last messages that a session got."""
@@ -102,6 +107,7 @@ class SayDelivery:
     Attributes:
         refusal: Returns the error for a machine that may not speak to sessions here, else None.
         marks: A session is marked while a message waits, since its Stop hook otherwise does not wait for a busy node.
+        mute_lessons: Keeps the prompt that a session is about to get from teaching a lesson.
     """
 
     messages: MessageQueue
@@ -110,6 +116,7 @@ class SayDelivery:
     refusal: Callable[[NodeId], Refused | None]
     delivery: Delivery
     marks: Marks
+    mute_lessons: Callable[[Key], Awaitable[None]]
     _marked: set[Key] = field(default_factory=set)
     _waking: set[Key] = field(default_factory=set)
     _last: dict[Key, _Handover] = field(default_factory=dict)
@@ -126,9 +133,9 @@ class SayDelivery:
         message = entry.message
         if entry.way:
             return entry.way
-        if not message.typed or message.sender is None:
+        if not (message.typed or message.phone) or message.sender is None:
             return AS_TEXT
-        return TYPED if self._typist is None else self._typist.way(message.key, message.sender)
+        return TYPED if self._typist is None else self._typist.way(message.key, message.sender, message.phone)
 
     def _take_texts(self, key: Key) -> list[Entry]:
         entries = self.messages.take(key, lambda entry: self.way(entry) != TYPED)
@@ -160,6 +167,7 @@ class SayDelivery:
         by: str = "rule",
         sender: NodeId | None = None,
         typed: bool = False,
+        phone: str = "",
     ) -> Entry:
         """Queue a message of a machine's user or, without a sender, of a rule; returns once it is on disk.
 
@@ -184,7 +192,7 @@ class SayDelivery:
             )
         name = base32(secrets.token_bytes(5))
         return await self.messages.add(
-            Message(name, agent, session, state.body.project, text, sender, by, self.clock().wall_ms, typed)
+            Message(name, agent, session, state.body.project, text, sender, by, self.clock().wall_ms, typed, phone)
         )
 
     async def wait_outcome(self, entry: Entry) -> None:
@@ -261,8 +269,8 @@ class SayDelivery:
         if key in self._turn_began and not event.subagent:
             self._turn_began[key].set()
         for entry in self._last[key].entries if key in self._last else ():
-            is_in_prompt = entry.message.text.strip() in event.text if entry.way == TYPED else LABEL in event.text
-            if entry.state == "handed" and is_in_prompt:
+            sign = _words_to_type(entry.message).strip() if entry.way == TYPED else LABEL
+            if entry.state == "handed" and sign in event.text:
                 self.messages.settle(entry, "delivered")
 
     def offer(self, event: HookEvent, continued: int) -> HookReply | None:
@@ -296,10 +304,12 @@ class SayDelivery:
         self.messages.notify()
 
     async def _type_and_settle(self, typist: Typist, key: Key, entry: Entry) -> None:
-        text = entry.message.text
+        text = _words_to_type(entry.message)
         entry.way = TYPED
         await trio.sleep_until(self.delivery.goes_on_until_s(key))
-        typing = await typist.type(key, text, partial(self._may_wake, key))
+        if entry.message.phone:
+            await self.mute_lessons(key)
+        typing = await typist.type(key, text, partial(self._may_wake, key), may_attach=not entry.message.phone)
         if typing.state == "untouched" and not self._may_wake(key):
             entry.way = ""
             self._finish([entry], "queued")

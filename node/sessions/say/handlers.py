@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager, closing, suppress
 from dataclasses import asdict, dataclass
+from functools import partial
 from typing import Any
 
 import trio
@@ -31,10 +32,11 @@ from node.base.peers.serving import serve
 from node.base.storage.databases import open_database
 from node.base.supervisor import open_supervisor
 from node.hooks.server import Hooks
-from node.sessions.delivery.service import HOOK_START_S, Delivery
+from node.sessions.delivery.service import HOOK_START_S, Delivery, Key
 from node.sessions.say.delivery import OUTCOME_S, SayDelivery, check_text, open_say_delivery
 from node.sessions.say.queue import Entry, MessageQueue
-from node.sessions.say.typed import TYPED, text_note
+from node.sessions.say.typed import AS_TEXT, TYPED, approval_note, text_note
+from node.sessions.transcripts.failures_and_corrections import mute_corrections
 from node.sessions.watcher import Watcher
 
 REPLY_S = OUTCOME_S + 10.0
@@ -63,7 +65,8 @@ class SayHandlers:
         text = call.text("text", bytes_max=3 * PROMPT_BYTES_MAX)
         check_text(text)
         member = find_machine(call.text("node", bytes_max=256), self._machines())
-        request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text, call.flag("typed"))
+        phone = call.optional_text("phone", bytes_max=16) or ""
+        request = wire.Say(_name(call, "agent", 16), _name(call, "session", 64), text, call.flag("typed"), phone)
         # The message comes first: a sender who may not write to the session is refused before anything goes on.
         message = (await self._ask(member, request))[0]
         if not call.flag("resume"):
@@ -96,12 +99,12 @@ class SayHandlers:
             rows = await self._ask(member, wire.ListQueued("", message))
             # A released version lists all that wait.
             return {"messages": [row for row in rows if row["message"] == message], "unheard": []}
-        messages, unheard = await self._gather(encodable(call.optional_text("session", bytes_max=64) or ""))
+        messages, unheard = await self._gather(call, encodable(call.optional_text("session", bytes_max=64) or ""))
         return {"messages": messages, "unheard": unheard}
 
     async def _drop(self, call: Call) -> object:
         prefix = _name(call, "message", 64).lower()
-        messages, unheard = await self._gather("")
+        messages, unheard = await self._gather(call, "")
         found = find_by_id("messages", prefix, messages, lambda row: row["message"])
         if not found and unheard:
             raise Unreachable(f"no message {prefix!r} was found, but {', '.join(unheard)} did not answer")
@@ -118,10 +121,12 @@ class SayHandlers:
     def _machines(self) -> list[Member]:
         return [self.directory.me, *(member for member in self.directory.members() if member.mine and member.is_in)]
 
-    async def _gather(self, session: str) -> tuple[list[dict[str, Any]], list[str]]:
-        """Collect the waiting messages of all own machines, and the names of those that did not answer."""
+    async def _gather(self, call: Call, session: str) -> tuple[list[dict[str, Any]], list[str]]:
+        """Collect the waiting messages of the call's ``node`` or of all own machines, and the names of silent ones."""
         me, *others = self._machines()
         request = wire.ListQueued(session)
+        if named := call.optional_text("node", bytes_max=256):
+            return await self._ask(find_machine(named, self._machines()), request), []
         own = await self._ask(me, request)
         answers = await ask_all((one for one in others if one.state != "stale"), lambda one: self._ask(one, request))
         unheard = [*answers.unheard, *(one for one in others if one.state == "stale")]
@@ -170,6 +175,7 @@ class SayHandlers:
                     by=sender.name,
                     sender=sender.node,
                     typed=request.typed,
+                    phone=request.phone,
                 )
             ]
             await delivery.wait_outcome(entries[0])
@@ -187,10 +193,10 @@ class SayHandlers:
 
     def _state(self, entry: Entry) -> wire.MessageState:
         one = entry.message
-        text, reason = (
-            fit(redact(one.text), wire.PREVIEW_BYTES_MAX),
-            fit(self.delivery.explain(entry), wire.REASON_BYTES_MAX),
-        )
+        way = self.delivery.way(entry)
+        text = fit(redact(one.text), wire.PREVIEW_BYTES_MAX)
+        note = text_note(one.text, AS_TEXT) if one.phone and way == TYPED and entry.state != "dropped" else ""
+        reason = fit("; ".join(filter(None, (note, self.delivery.explain(entry)))), wire.REASON_BYTES_MAX)
         return wire.MessageState(
             one.id,
             one.agent,
@@ -201,7 +207,7 @@ class SayHandlers:
             one.at_ms,
             entry.state,
             reason,
-            self.delivery.way(entry),
+            way,
         )
 
     async def serve(self, one: Incoming) -> None:
@@ -228,6 +234,7 @@ def _row(message: wire.MessageState, member: Member) -> dict[str, Any]:
     way = fields.pop("way")
     note = "" if message.state == "dropped" else text_note(message.text, way)
     reason = "; ".join(filter(None, (note, message.reason)))
+    fields["approval_note"] = None if message.state == "dropped" else approval_note(message.agent, way)
     place = {"node": base32(member.node), "name": member.name}
     return {"at": rfc3339(at_ms), **fields, "reason": reason or None, "typed": way == TYPED, **place}
 
@@ -262,8 +269,12 @@ async def open_say(
             else may(SPEAK, directory.me, directory.member(sender), live.rights()).refusal
         )
 
+    async def mute_lessons(key: Key) -> None:
+        await watcher.database.write(partial(mute_corrections, *key, read_clock().wall_ms))
+
     with closing(open_database(home, "say.db")) as database:
-        delivery = SayDelivery(MessageQueue(database, journal), watcher, read_clock, refusal, to_sessions, hooks.marks)
+        queue = MessageQueue(database, journal)
+        delivery = SayDelivery(queue, watcher, read_clock, refusal, to_sessions, hooks.marks, mute_lessons)
         async with open_say_delivery(delivery, hooks), open_supervisor("messages to sessions") as nursery:
             handlers = SayHandlers(delivery, directory, channels)
             nursery.keep_running("messages to sessions", serve, channels, directory, PURPOSE_SAY, handlers.serve)

@@ -15,8 +15,9 @@ SCHEMA = (
     ) STRICT;
     """,  # noqa: E501
     "ALTER TABLE queued ADD COLUMN typed INTEGER NOT NULL DEFAULT 0;",
+    "ALTER TABLE queued ADD COLUMN phone TEXT NOT NULL DEFAULT '';",
 )
-_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed"
+_COLUMNS = "id, agent, session, project, text, sender, sender_name, at_ms, typed, phone"
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +27,7 @@ class Message:
     Attributes:
         sender: Machine on which the user typed it; None for a rule of this machine.
         typed: It is typed into the session's terminal where that is possible.
+        phone: As in :class:`node.base.messages.say.Say`.
     """
 
     id: str
@@ -37,6 +39,7 @@ class Message:
     sender_name: str
     at_ms: int
     typed: bool = False
+    phone: str = ""
 
     @property
     def key(self) -> tuple[str, str]:
@@ -46,7 +49,7 @@ class Message:
 
 def insert(message: Message, connection: Connection) -> None:
     """Add a message at the end."""
-    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
+    connection.execute(f"INSERT INTO queued({_COLUMNS}) VALUES(?, ?, ?, ?, ?, ?, ?, ?, ?, ?)", astuple(message))
 
 
 def delete(message: Message, connection: Connection) -> None:
@@ -57,4 +60,4 @@ def delete(message: Message, connection: Connection) -> None:
 def read_all(connection: Connection) -> list[Message]:
     """Read all messages, oldest first."""
     rows = connection.execute(f"SELECT {_COLUMNS} FROM queued ORDER BY place")
-    return [replace(Message(*row), typed=bool(row[-1])) for row in rows]
+    return [replace(Message(*row), typed=bool(row[-2])) for row in rows]

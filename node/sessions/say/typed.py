@@ -10,12 +10,15 @@ from collections.abc import Callable
 from typing import Literal, NamedTuple, Protocol
 
 from mesh.base.names import NodeId
+from node.base.agents.formats import sessions_of
 from node.base.agents.prompt_text import COMPACT
+from node.base.agents.registry import title_of
 from node.sessions.delivery.service import Key
 
 TYPED = "typed"
 """The way of a message that is typed. Each other way is the reason why a message goes as text."""
 AS_TEXT, NO_TERMINAL, NO_BOX, NO_RIGHT, NOT_READY = "as_text", "no_terminal", "no_box", "no_right", "not_ready"
+NOT_STARTABLE = "not_startable"
 _COMMAND = re.compile(r"\s*(/[A-Za-z][\w:.-]*(?=\s|\Z)|!)")
 """Start of a slash command, which a path is not, or of a line that the agent gives to a shell."""
 _WHY_TEXT = {
@@ -23,6 +26,8 @@ _WHY_TEXT = {
     NO_TERMINAL: "the session is not in a HiveMesh terminal",
     NO_BOX: "HiveMesh cannot read this agent's input box",
     NO_RIGHT: "this machine may not type in the terminals there",
+    NOT_STARTABLE: "the phone could not have started this session",
+    NOT_READY: "a draft or a menu was in the way",
     "": "the session's machine runs an older version",
 }
 
@@ -43,10 +48,10 @@ class Typing(NamedTuple):
 class Typist(Protocol):
     """The terminals of this machine."""
 
-    def way(self, key: Key, sender: NodeId) -> str:
+    def way(self, key: Key, sender: NodeId, phone: str) -> str:
         """Return TYPED if a machine's message can be typed to a session, else the reason against it."""
 
-    async def type(self, key: Key, text: str, is_idle: Callable[[], bool]) -> Typing:
+    async def type(self, key: Key, text: str, is_idle: Callable[[], bool], *, may_attach: bool) -> Typing:
         """Type a message into an empty input box, while ``is_idle`` holds, and send it."""
 
 
@@ -54,6 +59,16 @@ def command_in(text: str) -> str:
     """Return the slash command or the ``!`` with which a message begins; empty for a prompt."""
     matched = _COMMAND.match(text)
     return matched[1] if matched else ""
+
+
+def approval_note(agent: str, way: str) -> str | None:
+    """Return the warning for a message that its agent does not present to the model as the user's word."""
+    if way == TYPED or sessions_of(agent).takes_text_as_user:
+        return None
+    note = f"{title_of(agent)} will not take this as your approval"
+    if way == AS_TEXT or way not in _WHY_TEXT:
+        return note
+    return f"{note}: {_WHY_TEXT[way]}"
 
 
 def text_note(text: str, way: str) -> str:

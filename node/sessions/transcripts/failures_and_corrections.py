@@ -30,6 +30,8 @@ CLEAN_RUNS = 5
 """Sessions with a clean run that are credited to a failure after its last observation."""
 OBSERVATIONS_MAX = 200_000
 """Observations that are kept; beyond it those stored first are dropped."""
+MUTED_MS = 30_000
+"""Time in which a phone's message is typed and begins its turn. A transcript does not say who typed a prompt."""
 OUTCOMES_MAX = 50_000
 """Outcomes that wait for the hive; beyond it those stored first are dropped."""
 
@@ -116,9 +118,31 @@ _COLUMNS = ", ".join(Stored._fields)
 _ERASE = "pattern='', text='', files='', fix=''"
 
 
+def _mute_key(agent: str, session: str) -> bytes:
+    return digest(agent.encode(), session.encode(), size=16, person=b"hivemesh-mute")
+
+
+def mute_corrections(agent: str, session: str, at_ms: int, connection: Connection) -> None:
+    """Record that a session's prompts of the next MUTED_MS are no corrections, whenever its transcript is read."""
+    source = Origin(agent, session, "").source(f"mute {session} {at_ms}")
+    put_observations(connection, [Stored(source, _mute_key(agent, session), "", "", at_ms, agent, session)])
+    connection.execute("UPDATE sightings SET state=2 WHERE source=?", (source,))
+
+
+def _unless_muted(connection: Connection, row: Stored) -> Stored:
+    """Empty a muted correction. Its id stays, so that a fork of the session does not bring it back."""
+    if row.tool != NOTE_TOOL:
+        return row
+    period = (_mute_key(row.agent, row.session), row.at_ms - MUTED_MS, row.at_ms)
+    if connection.execute("SELECT 1 FROM sightings WHERE topic=? AND at_ms BETWEEN ? AND ?", period).get:
+        return Stored(row.source, None, "", row.project, row.at_ms, row.agent, row.session)
+    return row
+
+
 def put_observations(connection: Connection, rows: Sequence[Stored]) -> None:
     """Store new observations."""
     if rows:
+        rows = [_unless_muted(connection, row) for row in rows]
         connection.executemany(
             f"INSERT OR IGNORE INTO sightings({_COLUMNS}) VALUES({','.join('?' * len(Stored._fields))})", rows
         )

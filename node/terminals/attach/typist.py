@@ -5,6 +5,7 @@ A message is pasted, since a paste answers no dialog. Enter follows only while t
 
 from __future__ import annotations
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -13,8 +14,9 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
+from node.base.messages.say import DIRECT_PHONE
 from node.sessions.delivery.service import Key
-from node.sessions.say.typed import NO_BOX, NO_RIGHT, NO_TERMINAL, TYPED, Typing, command_in
+from node.sessions.say.typed import NO_BOX, NO_RIGHT, NO_TERMINAL, NOT_STARTABLE, TYPED, Typing, command_in
 from node.terminals.attach.send_prompt import as_pasted, press_enter
 from node.terminals.attach.text import type_keys
 from node.terminals.host.drafts_and_background import DRAFT, read_input_box
@@ -33,6 +35,8 @@ PASTE_CHARS_MAX = 600
 PASTE_LINE_ENDS_MAX = 2
 """Claude Code tells its model that a longer paste is quoted material, and not the user's own words."""
 _LOOK_S = 0.2
+_BEFORE_EXTENSION = re.compile(r"""(?<=\.)(?=[A-Za-z\\'"%])|(?<=%)(?=2[Ee])""")
+"""Agents attach a picture whose path or URL is pasted, and no rule sees that. A path in two pastes stays text."""
 _ERASE_LINE = b"\x05\x15"
 """Ctrl-E and Ctrl-U: to the end of the line, and delete up to its start."""
 
@@ -61,16 +65,27 @@ class TerminalTypist:
         running = (terminal for terminal in self.terminals.local() if terminal.alive and terminal.has_session)
         return next((terminal for terminal in running if terminal.session == key[1]), None)
 
-    def way(self, key: Key, sender: NodeId) -> str:
+    def way(self, key: Key, sender: NodeId, phone: str) -> str:
         """Return TYPED if a machine's message can be typed to a session, else the reason against it."""
         terminal = self._terminal(key)
         if terminal is None:
             return NO_TERMINAL
         if key[0] not in TERMINAL_AGENTS or not terminal_part(key[0]).has_known_input_box:
             return NO_BOX
-        return NO_RIGHT if self.terminals.refusal(TYPE, terminal, sender) else TYPED
+        if self.terminals.refusal(TYPE, terminal, sender):
+            return NO_RIGHT
+        if phone and not self._could_start(phone, terminal, key[0]):
+            return NOT_STARTABLE
+        return TYPED
 
-    async def type(self, key: Key, text: str, is_idle: Callable[[], bool]) -> Typing:
+    def _could_start(self, phone: str, terminal: Terminal, agent: str) -> bool:
+        """Tell whether a phone could have started a session. An agent in a shell may have any options."""
+        spec = self.terminals.task(terminal.id).spec.terminal
+        if spec is None or spec.agent != agent or spec.options or spec.login:
+            return False
+        return phone == DIRECT_PHONE or self.terminals.is_isolated(terminal)
+
+    async def type(self, key: Key, text: str, is_idle: Callable[[], bool], *, may_attach: bool) -> Typing:
         """Type a message into an empty input box, while ``is_idle`` holds, and send it."""
         terminal = self._terminal(key)
         if terminal is None:
@@ -82,7 +97,8 @@ class TerminalTypist:
                     return Typing("untouched", obstacle)
                 if not is_idle():
                     return Typing("untouched", "a turn has just begun")
-                return await _send(pane, keyboard, as_pasted(text.strip()))
+                text = as_pasted(text.strip())
+                return await _send(pane, keyboard, [text] if may_attach else _BEFORE_EXTENSION.split(text))
         except MeshError as error:
             return Typing("untouched", error.message)
 
@@ -99,11 +115,13 @@ async def _wait_ready(pane: Pane) -> str:
         await trio.sleep(_LOOK_S)
 
 
-async def _send(pane: Pane, keyboard: Keyboard, text: str) -> Typing:
+async def _send(pane: Pane, keyboard: Keyboard, parts: list[str]) -> Typing:
     """Paste and send a text. It raises no error, since after one a part of the text may stand in the box."""
+    text = "".join(parts)
     try:
-        for paste in small_pastes(text):
-            await type_keys(pane, keyboard, paste.encode(), as_paste=True)
+        for part in parts:
+            for paste in small_pastes(part):
+                await type_keys(pane, keyboard, paste.encode(), as_paste=True)
         await press_enter(pane, keyboard, lambda box: box.shows_only(text))
         until_s = trio.current_time() + TAKEN_S
         while trio.current_time() < until_s:

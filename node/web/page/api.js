@@ -6,6 +6,7 @@ import { redraw, state } from "./state.js";
 
 const TOKEN = "hivemesh.token";
 export const PICTURES = "hivemesh.pictures";
+export const DRAFTS = "hivemesh.drafts";
 /** A browser sends a cookie to every port of a host, so its name has the port. */
 const HANDOVER = `hivemesh.handover.${location.port}`;
 const ANSWER_MS = 120_000;
@@ -116,7 +117,7 @@ function forget(ended) {
   if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
   if (use(keptToken())) return;
   leaveHandover("", 0);
-  stored(() => [localStorage, sessionStorage].forEach((storage) => storage.removeItem(PICTURES)));
+  stored(() => [localStorage, sessionStorage].forEach((storage) => [PICTURES, DRAFTS].forEach((key) => storage.removeItem(key))));
   Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, ready: [], tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

@@ -105,6 +105,7 @@ def test_every_route_with_every_kind_of_token(world: World, kinds: str) -> None:
     writer = world.phone(name="writer", say=True)
     answers = {("POST", "/api/inbox/{id}"), ("POST", "/api/sessions/{session}/stop"), ("POST", "/api/stop")}
     writes = {*answers, ("POST", "/api/sessions/{session}/say"), ("POST", "/api/sessions/{session}/files")}
+    writes.add(("POST", "/api/messages/{message}/withdraw"))
     assert passed(outer(), writer.token, routes) == looks | logout | writes
     assert passed(outer(), phone.token, routes) == looks | logout | answers
     verb(world.laptop, "hold.off", sessions=True)

@@ -292,6 +292,8 @@ class SessionsPart:
 
     wakes = False
     """:meth:`wake` starts a turn in an idle session."""
+    takes_text_as_user = True
+    """A message that is not typed still counts as the user's word."""
     holds_back = ""
     """Says why a message that the agent has taken may not begin a turn."""
     inbox_dialog_modes: tuple[str, ...] = ()

@@ -9,6 +9,7 @@ import { state } from "../state.js";
 import { action, badge, button, diffLines, dot, empty, loading, meta, problem } from "../widgets.js";
 import { unwrapped } from "./code.js";
 import { markdown } from "./markdown.js";
+import { pendingMessages } from "./pending.js";
 import { pictureAt } from "./pictures.js";
 
 const LAST_PARTS = 100;
@@ -106,5 +107,6 @@ export function conversation(row, hitMs) {
     h("div.turns",
       !row.stale && problem(error ?? fetching.error),
       hasEarlier && button(fetching.busy ? "Loading…" : "Earlier", earlier, { class: "more quiet" }),
-      value ? list() : row.stale ? h("p.words.dim", row.waiting_for ?? row.last_words) : !error && loading()));
+      value ? list() : row.stale ? h("p.words.dim", row.waiting_for ?? row.last_words) : !error && loading(),
+      pendingMessages(row, ownMessage)));
 }

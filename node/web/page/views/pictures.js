@@ -7,7 +7,7 @@ const SIDE_PX = 640;
 const KEPT_CHARS = 1_500_000;
 
 // Another program may get the port of a desktop's page, and with it all that outlives the tab.
-const storage = () => (state.me?.kind === "device" ? localStorage : sessionStorage);
+export const storage = () => (state.me?.kind === "device" ? localStorage : sessionStorage);
 const kept = () => stored(() => JSON.parse(storage().getItem(PICTURES))) ?? [];
 
 export const pictureAt = (path) => kept().find((picture) => picture.path === path)?.url;

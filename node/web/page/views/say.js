@@ -1,16 +1,20 @@
 // Messages to an agent: to a session, or to a finished task, which a new task then continues.
 
-import { get, path, post } from "../api.js";
+import { DRAFTS, get, path, post, stored } from "../api.js";
 import { h } from "../dom.js";
 import { isPaused, link } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, may, redraw } from "../state.js";
 import { action, button, draft, field, form, openAfter, problem, refusal } from "../widgets.js";
+import { storage } from "./pictures.js";
 
 const AGAIN_MS = 2000;
+const DRAFTS_MAX = 20;
 const STATES = { handed: "The agent has it.", delivered: "Delivered." };
 /** The files of each message box. Each has a `name`, and the `part` that is sent, then a `path` or an `error`. */
 const attached = new Map();
+/** The text of each message box as this tab has last stored it. */
+const saved = new Map();
 let uploading = Promise.resolve();
 
 /** Say what has become of a message that `send` has returned. Its machine is asked again while it waits. */
@@ -21,6 +25,7 @@ export function outcome(sent) {
     return error ? `It is not known whether the message still waits: ${error.message}` : `Queued: ${sent.reason?.replace("`hivemesh inbox`", "the inbox") ?? "it waits for the agent"}.`;
   }
   if (sent.state === "dropped") return `The message was dropped: ${sent.reason}.`;
+  if (sent.approval_note) return `Sent, but ${sent.approval_note}${sent.reason ? `; ${sent.reason}` : ""}.`;
   if (sent.state in STATES && sent.reason) return `${STATES[sent.state].slice(0, -1)}: ${sent.reason}.`;
   return STATES[sent.state] ?? "The message no longer waits. The conversation shows whether it has arrived.";
 }
@@ -51,7 +56,7 @@ function attach(to, chosen) {
     attached.set(to.name, [...filesOf(to), entry]);
     const progress = (part) => ((entry.part = part), redraw(), filesOf(to).includes(entry));
     uploading = uploading.then(() => import("./attach.js")).then(({ upload }) => upload(to.filesTo, file, progress))
-      .then((stored) => (entry.path = stored), (error) => (entry.error = error)).then(redraw);
+      .then((where) => (entry.path = where), (error) => (entry.error = error)).then(redraw);
   }
   redraw();
 }
@@ -82,8 +87,20 @@ function fileHandlers(to) {
   };
 }
 
+/** Restore a draft when its box is first drawn, and store it after each change. */
+function keepDraft(name) {
+  if (saved.get(name) === draft(name)) return;
+  const kept = stored(() => new Map(JSON.parse(storage().getItem(DRAFTS)))) ?? new Map();
+  if (!saved.has(name) && kept.has(name)) drafts.set(name, kept.get(name));
+  saved.set(name, draft(name));
+  kept.delete(name);
+  if (draft(name)) kept.set(name, draft(name));
+  stored(() => (kept.size ? storage().setItem(DRAFTS, JSON.stringify([...kept].slice(-DRAFTS_MAX))) : storage().removeItem(DRAFTS)));
+}
+
 export function sayBox(to) {
   const name = `say ${to.name}`;
+  keepDraft(name);
   const saying = action(name);
   const said = saying.result && outcome(saying.result);
   if (to.refused !== "") return [said, to.refused].map((hint) => hint && h("p.hint", hint));
@@ -95,6 +112,7 @@ export function sayBox(to) {
     const message = [text, ...files.map((file) => `Attached file: \`${file.path}\``)].filter(Boolean).join("\n");
     const sent = await to.send(message, { ownWords: true });
     if (draft(name) === text) drafts.delete(name);
+    keepDraft(name);
     detach(to, files);
     return sent;
   }

@@ -14,12 +14,15 @@ let wasHeld = false;
 addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
 // A device without the right gets the button too, since the node's refusal says how to give it.
-function control(label, url, question, props, body) {
+function control(label, url, question, props, body, row) {
   const acting = action(url);
   function press() {
     if (question && !confirm(question)) return;
     shown = url;
-    acting.run(() => post(url, body));
+    acting.run(async () => {
+      const pending = url.endsWith("/resume") && may("manage") && (await import("./pending.js"));
+      return !pending || (await pending.reviewBeforeResume(row)) ? post(url, body) : null;
+    });
   }
   return may("answer") && button(label, press, { key: url, disabled: acting.blocked, ...props });
 }
@@ -64,7 +67,7 @@ export function stopButtons(row) {
   const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
   const buttons = actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
     control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] },
-      one.do === "stop" && !row.task ? NOW : {}));
+      one.do === "stop" && !row.task ? NOW : {}, row));
   return [...buttons, row.session && backgroundButton(row)].filter(Boolean);
 }
 

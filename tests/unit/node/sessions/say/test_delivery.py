@@ -44,7 +44,9 @@ class Machine:
     def restart(self) -> None:
         self.delivery = Delivery(lambda _: self.paused, lambda _: True, self.wake, AsyncMock(return_value=False))
         queue = MessageQueue(self.database, self)
-        self.say = SayDelivery(queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir))
+        self.say = SayDelivery(
+            queue, self, read_clock, lambda _: None, self.delivery, Marks(self.gate_dir), AsyncMock()
+        )
         self.delivery.senders.add(self.say, SenderRank.SAY)
 
     async def wake(self, key: tuple[str, str], text: str) -> bool:
@@ -212,7 +214,7 @@ async def test_a_persons_message_is_typed_once_after_the_turn_also_after_a_resta
 ):
     typed = []
 
-    async def type_(key: object, words: str, is_idle: object) -> Typing:
+    async def type_(key: object, words: str, is_idle: object, *, may_attach: bool) -> Typing:
         typed.append(words)
         if begins:
             machine.say.observe(replace(EVENT, name="UserPromptSubmit"))
@@ -222,7 +224,7 @@ async def test_a_persons_message_is_typed_once_after_the_turn_also_after_a_resta
     machine.restart()
     [entry] = machine.say.messages.waiting()
     nursery.start_soon(machine.say.run)
-    machine.say.use_typist(SimpleNamespace(way=lambda key, sender: TYPED, type=type_))
+    machine.say.use_typist(SimpleNamespace(way=lambda key, sender, phone: TYPED, type=type_))
     await wait_all_tasks_blocked()
     assert (await machine.delivery.at_stop(EVENT), typed) == (HookReply(), [])
     machine.status = "your_turn"
@@ -233,6 +235,13 @@ async def test_a_persons_message_is_typed_once_after_the_turn_also_after_a_resta
             await machine.say.messages.changed.wait()
     assert (typed, entry.state) == ([text], state)
     assert bool((await machine.delivery.at_stop(EVENT)).text) == (state == "queued"), "then it goes as text"
+
+
+async def test_a_phones_message_is_still_a_phones_after_a_restart(machine: Machine):
+    await machine.say.queue("claude", "s", "!ls", sender=bytes(16), phone=wire.RELAYED_PHONE)
+    machine.restart()
+    [entry] = machine.say.messages.waiting()
+    assert (entry.message.typed, entry.message.phone) == (False, wire.RELAYED_PHONE)
 
 
 def test_the_messages_of_a_released_version_stay_text(tmp_path: Path):
