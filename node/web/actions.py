@@ -5,7 +5,8 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
-from node.base.messages.inbox import DECISION, EITHER, INSIDE
+from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
+from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words
 from node.tasks.state.task import FINAL
@@ -55,6 +56,8 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
                 "this phone may not allow what your rules ask about; "
                 "to let it, see on the machine: hivemesh dashboard phone set --help"
             )
+    if "always" not in rights and item.get("mode") == SCREEN and _skips_hooks(item, do, words):
+        return "this answer could let the agent run without your rules, so a phone cannot give it"
     if item.get("starts") and do != "deny" and "always" not in rights:
         return _start_refusal(rights, item)
     if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
@@ -69,6 +72,21 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     if has_words and "say" not in rights:
         return _NO_SAY
     return None
+
+
+def _skips_hooks(item: Row, do: str, words: str) -> bool:
+    """Check an answer to a terminal's dialog here, since the terminal's machine does not know that a phone gave it."""
+    from node.terminals.picture.dialog import Dialog
+
+    agent = item.get("agent") or ""
+    text = item.get("command") or ""
+    if do == "deny":  # An older machine would press Escape.
+        return escape_skips_hooks(agent, text)
+    if not words:
+        return False
+    labels = tuple(choice["label"] for question in item.get("asked", ()) for choice in question["choices"])
+    picked = Dialog(text, labels).choice(words)
+    return choice_skips_hooks(agent, text, "" if picked is None else labels[picked])
 
 
 def _start_refusal(rights: Collection[str], item: Row) -> str | None:

@@ -16,7 +16,7 @@ from node.jobs.delivery.forge import Check, Comment
 from node.jobs.delivery.poll_context import Look
 from node.jobs.delivery.questions import Question
 from node.jobs.service.start import StartRequest
-from node.jobs.service.store import Origin
+from node.jobs.service.store import FIX_TAG, Origin
 from node.jobs.state.events import Order
 from node.jobs.state.job import ENDED, Settings
 from node.jobs.state.stack import Cause, Fix, Layer
@@ -26,7 +26,6 @@ AUTHORS_MAX = 20
 """Accounts whose rights are asked for in one look; the comments of others wait for the next."""
 MARKS_MAX = 4_000
 """Marks of one layer, which is more than a forge's lists can give; the oldest go first."""
-TAG = "pull request"
 _UNREAD = "its comments cannot be read"
 _ABOUT = {"ci": "its CI is red", "review": "it has new comments"}
 
@@ -171,4 +170,4 @@ async def _start(
         raise Refused("a fix job cannot start from a tree with submodules", reason="submodules")
     layer.fix, layer.note = Fix(id_, cause, layer.pushed, tuple(marks)), ""
     await look.save()
-    await jobs.create(id_, request.brief(), Origin(base, tag=TAG))
+    await jobs.create(id_, request.brief(), Origin(base, tag=FIX_TAG))

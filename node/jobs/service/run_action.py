@@ -26,7 +26,7 @@ from node.jobs.service.check_claims import check_step
 from node.jobs.service.gate_facts import facts_of
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import within_agent_limits
-from node.jobs.service.store import Origin
+from node.jobs.service.store import FIX_TAG, Origin
 from node.jobs.state.actions import (
     Action,
     Ask,
@@ -68,7 +68,21 @@ def site_of(job: Job, origin: Origin) -> JobSite:
         first_commit=job.base,
         identity=identity_of_base(origin.base) if origin.given_by else "",
         is_auto=job.settings.is_auto,
+        persons_words=_persons_words(job, origin),
     )
+
+
+def _persons_words(job: Job, origin: Origin) -> str:
+    """Return a person's goal, or the texts of their task file; briefs of a lead or a fix are not theirs."""
+    if origin.caller or origin.tag == FIX_TAG:
+        return ""
+    if job.is_planned:
+        return job.text
+    texts: list[str] = []
+    for step in job.steps.values():
+        if not step.is_fix:
+            texts += [step.plan.prompt, *step.plan.done_when, *(check.text for check in step.plan.verify)]
+    return "\n".join(texts)
 
 
 def remaining(job: Job, now: float) -> tuple[list[Remaining], int]:

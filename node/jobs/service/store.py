@@ -37,6 +37,8 @@ _IS_DELTA = "id GLOB 'delta *'"
 """Deltas share the outbox's table. A new table would keep older versions from opening the database; this way they only
 leave a job with deltas alone, as one that they cannot read.
 """
+FIX_TAG = "pull request"
+"""Tag of a job that fixes a pull request."""
 
 
 class UnreadableJob(ValueError):

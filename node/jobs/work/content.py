@@ -14,10 +14,12 @@ from hive.redaction.redact import TEXT_CHARS_MAX, redact_secrets
 from mesh.base.codec import encode
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import truncate
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.steps import FILES_BYTES_MAX, FILES_MAX, LETTERS_MAX, HomeFile, StepFiles
 from node.jobs.state.actions import Quote, RunAgent, RunCommand
 from node.jobs.work.output import read_last_words, read_output
+from node.jobs.work.ports import JobSite
 from node.tasks.executor.output_log import STDOUT
 from node.tasks.requester.validate import checked_command
 from node.tasks.state.agent_spec import check_prompt
@@ -33,6 +35,7 @@ DIFF_BYTES_MAX = 64 << 20
 """Size of a diff that is read; of a larger one only the files are named."""
 PROMPT_FILE, INPUT_FILE = "prompt.md", "stdin"
 _CUT = f"\n\nThis prompt is cut here. Read all of it in $HOME/{PROMPT_FILE} before you do anything else."
+_ESCAPED = "\n\nHiveMesh has put a backslash before some @ signs in this prompt. It is not part of the text or code."
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 _PIECE = re.compile(rf"(?s:.{{1,{TEXT_CHARS_MAX - 1}}}(?:\n|\Z)|.{{1,{TEXT_CHARS_MAX - 1}}},)|.+")
 """A part of a text that can be redacted at once, up to the end of a line or else a comma; or a longer line."""
@@ -48,7 +51,7 @@ class Content:
     files: bytes
 
 
-async def content_of(context: TaskContext, top: Path, action: RunAgent | RunCommand) -> Content:
+async def content_of(context: TaskContext, site: JobSite, action: RunAgent | RunCommand, agent: str) -> Content:
     """Build the content of an action's task.
 
     Raises:
@@ -71,7 +74,7 @@ async def content_of(context: TaskContext, top: Path, action: RunAgent | RunComm
         raise Usage(f"the {gone.kind} of the step {gone.step} is no longer stored (tasks.keep_d)")
     # A command reaches no model and may need the exact bytes; its own output is redacted where it is quoted.
     read = _quoted_text if isinstance(action, RunCommand) else _text_for_model
-    texts = {quote: await read(context, top, quote) for quote in dict.fromkeys(quotes)}
+    texts = {quote: await read(context, site.top, quote) for quote in dict.fromkeys(quotes)}
     files = {quote_path(quote): text for quote, text in texts.items()}
     if isinstance(action, RunCommand):
         return Content(
@@ -84,6 +87,8 @@ async def content_of(context: TaskContext, top: Path, action: RunAgent | RunComm
     prompt = "".join(inline(part, texts[part]) if isinstance(part, Quote) else part for part in action.prompt).replace(
         "\0", "?"
     )
+    plain = prompt_for(agent, prompt, Author.OTHER, persons_words=site.persons_words)
+    prompt = plain + _ESCAPED if plain.count("\\@") > prompt.count("\\@") else plain
     if len(prompt.encode("utf-8", "replace")) > PROMPT_BYTES_MAX:
         files[PROMPT_FILE] = prompt
         prompt = truncate(prompt, PROMPT_BYTES_MAX - len(_CUT)) + _CUT

@@ -26,6 +26,7 @@ class JobSite:
         first_commit: The job's base, whoever made it; its agents get their instructions from it.
         identity: Marks of the repository if another machine has it, and ``top`` is only a copy of its commits.
         is_auto: ``--auto`` is given.
+        persons_words: What a person wrote of its prompts.
     """
 
     job: str
@@ -39,6 +40,7 @@ class JobSite:
     first_commit: str = ""
     is_auto: bool = False
     identity: str = ""
+    persons_words: str = ""
 
 
 @dataclass(frozen=True, slots=True)

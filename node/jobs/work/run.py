@@ -201,7 +201,7 @@ class ActionRun:
         if isinstance(slot, NoSlot):
             return self._without_task("; ".join(filter(None, (slot.why, spec.step.note if spec.step else ""))))
         try:
-            content = await content_of(self._context, self._site.top, action)
+            content = await content_of(self._context, self._site, action, slot.option.choice.agent)
             task = await shared.submitter.record(
                 self._site,
                 self._key(number),

@@ -12,6 +12,7 @@ from pathlib import Path
 
 from mesh.base.errors import Refused
 from node.base.agents.catalog import GATE, QUESTIONS
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import get_agent
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
@@ -163,6 +164,9 @@ def build_job_spec(
         lessons,
         _SETUP_MAY_HAVE_FAILED * (before is not None and _setup_may_fail(task)),
     )
+    appended = "".join(f"\n\n{text}" for text in below if text)
+    if task.spec.agent is not None:
+        appended = prompt_for(task.spec.agent.agent, appended, Author.OTHER)
     job = JobSpec(
         argv=_with_home(agent_setup.argv, context.shell.home) if task.spec.access.as_me else agent_setup.argv,
         env=own,
@@ -173,7 +177,7 @@ def build_job_spec(
         output_bytes_max=settings.output_bytes_max,
         sandbox=sandbox,
         masked=(*variables.values(), *agent_setup.secrets),
-        stdin=agent_setup.stdin + "".join(f"\n\n{text}" for text in below if text).encode(),
+        stdin=agent_setup.stdin + appended.encode(),
         takes_input=task.spec.kind == KIND_INPUT,
         tty_size=(tty.cols, tty.rows) if tty else None,
         before=before,

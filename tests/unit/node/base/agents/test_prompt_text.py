@@ -1,4 +1,4 @@
-"""Texts for agents' prompts. ``tests/process/rights`` tries them on the real agents."""
+"""Texts for agents' prompts. ``tests/process/web/rights`` tries them on the real agents."""
 
 from __future__ import annotations
 
