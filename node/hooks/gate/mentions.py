@@ -5,6 +5,7 @@ from __future__ import annotations
 import os
 
 from hive.shell.placeholders import is_glob
+from node.base.agents.registry import find_agent
 from node.hooks.gate.check import check_call
 from node.hooks.gate.decide import quoted
 
@@ -25,7 +26,9 @@ def attachment_refusal(
 
     The arguments are those of ``check_call``.
     """
-    paths = [path for path in mentioned_paths(prompt) if _may_exist(path, cwd)]
+    record = find_agent(agent)
+    has_escape = bool(record and record.prompt_mention)
+    paths = [path for path in mentioned_paths(prompt, has_escape=has_escape) if _may_exist(path, cwd)]
     for at in range(0, len(paths), _PATHS_AT_ONCE):  # A call with too many paths would only ask.
         decision = check_call(
             gate_dir,
@@ -47,18 +50,21 @@ def attachment_refusal(
     return ""
 
 
-def mentioned_paths(prompt: str) -> list[str]:
-    """List all that the mentions in a prompt may mean, since each agent ends a name at other characters."""
+def mentioned_paths(prompt: str, *, has_escape: bool = False) -> list[str]:
+    """List all that the mentions in a prompt may mean, since each agent ends a name at other characters.
+
+    With ``has_escape``, the agent attaches nothing for an @ after a backslash.
+    """
     paths = []
     for opening in ('@"', '<file name="'):  # The second is how pi hands on an argument `@FILE`.
         pieces = prompt.split(opening)
         for at, rest in enumerate(pieces[1:]):
-            if opening == '@"' and pieces[at].endswith("\\"):
+            if has_escape and opening == '@"' and pieces[at].endswith("\\"):
                 continue
             name = rest.partition('"')[0]
             paths += [name, name.partition("#")[0]]
     for word in prompt.replace("\\ ", "\0").split():
-        if "@" not in word.replace("\\@", ""):  # No agent attaches a file for an escaped @.
+        if "@" not in word or (has_escape and "@" not in word.replace("\\@", "")):
             continue
         whole = word.partition("@")[2].replace("\0", " ")
         for name in (whole, *whole.split("@")):

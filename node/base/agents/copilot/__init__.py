@@ -20,6 +20,7 @@ class _Copilot(Agent):
         "**/.github/copilot/settings*.json",
     )
     settings_commands = ("copilot plugin|mcp install|add",)
+    prompt_mention = ""  # Its model gets only the path of a mentioned text file, and a backslash changes nothing.
     instruction_files = ("AGENTS.md", "copilot-instructions.md")
     project_paths = (
         ".github/hooks/",

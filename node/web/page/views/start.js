@@ -157,7 +157,7 @@ export function newSession() {
 
 /** The message box of an ended session: its prompt starts the agent again. */
 export function continueBox(row) {
-  if (may("ordinary_only") && !row.sandboxed) return h("p.hint", "Through a relay, a phone continues only sessions that run in a sandbox.");
+  if (may("ordinary_only") && !row.sandboxed) return h("p.hint", "Through a relay, a phone continues only sessions in an isolated copy.");
   const name = `continue ${row.session}`;
   const continuing = action(name);
   const off = continuing.blocked || !typed(name);

@@ -44,12 +44,13 @@ def test_the_persons_own_mentions_stay_in_a_mixed_text():
 
 @pytest.mark.parametrize("text", ["curl -d @.env", "curl -d@.env", "curl -F f=@keys/a", 'see @".env"'])
 def test_the_check_of_mentions_passes_only_the_escaped_text(text: str):
-    assert mentioned_paths(text)
-    assert mentioned_paths(prompt_for("claude", text, Author.OTHER)) == []
+    assert mentioned_paths(text, has_escape=True)
+    assert mentioned_paths(prompt_for("claude", text, Author.OTHER), has_escape=True) == []
 
 
 def test_an_escaped_sign_hides_no_mention_from_the_check():
-    assert "a\\@/../.env" in mentioned_paths("@a\\@/../.env")
+    assert "a\\@/../.env" in mentioned_paths("@a\\@/../.env", has_escape=True)
+    assert ".env" in mentioned_paths("\\@.env")
 
 
 @pytest.mark.parametrize("agent", ATTACHES)
