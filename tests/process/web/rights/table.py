@@ -63,7 +63,9 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
         "GET /api/",
     ),
     "GET /api/search": {"text": "content"},
+    "GET /api/messages": {},
     "GET /api/messages/{message}": {"node": "laptop"},
+    "POST /api/messages/{message}/withdraw": {"node": "laptop"},
     **_rows(
         """
         login proof handover push push/off phones phones/way phones/{device}/revoke
