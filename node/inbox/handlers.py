@@ -23,6 +23,7 @@ from node.base.operations.call import Call
 from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.on_demand import whom_to_ask
 from node.inbox.check_answer import read_answer
+from node.inbox.daily_raise import DailyRaise
 from node.inbox.history import is_standing
 from node.inbox.inbox import Inbox, InboxItem
 from node.inbox.items.call_text import PLAN_ACTION
@@ -70,6 +71,7 @@ class InboxHandlers:
     core: Inbox
     open_items: OpenItems
     has_hooks: Callable[[], bool]
+    daily_raise: DailyRaise
     _causes: SharedCauses = field(default_factory=SharedCauses)
     _wholes: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
     """Whole form of the long items that were fetched, by machine and digest of the cut form."""
@@ -202,6 +204,8 @@ class InboxHandlers:
         row["dangerous"] = bool(more.why) or item.body.dangerous or GATE_ASKS in item.body.what
         is_mine = item.node == me.node or (machine is not None and machine.mine)
         row["by_own_rules"] = item.body.by_own_rules and is_mine
+        row["raises_limit"] = more.raises_limit and is_of_limit(item) and is_mine
+        row["raised_today"] = row["raises_limit"] and self.daily_raise.is_used
         row |= {"modes": list(more.modes) or None, "reachable": reachable, "how": None}
         deniable = bool(row["can_answer"])
         if item.body.of_session is not None and machine is not None:
@@ -324,7 +328,16 @@ class InboxHandlers:
         return True, text, ()
 
     async def answer(self, call: Call) -> object:
-        """Answer an inbox item; ``secret`` confirms words that look like a secret."""
+        """Answer an inbox item; ``secret`` confirms words that look like a secret.
+
+        With ``once_a_day`` it is a raise of a limit by a phone behind a relay.
+        """
+        if not call.flag("once_a_day"):
+            return await self._answer(call)
+        async with self.daily_raise.use():
+            return await self._answer(call)
+
+    async def _answer(self, call: Call) -> object:
         word, text = call.text("answer", bytes_max=REASON_BYTES_MAX), call.text("id", bytes_max=128)
         seen, reason = (
             call.optional_text("digest", bytes_max=256),

@@ -19,6 +19,7 @@ from node.base.supervisor import open_supervisor
 from node.hooks.plugins.receipts import installed_agents
 from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
 from node.hooks.server import Hooks, ObserverRank
+from node.inbox.daily_raise import DailyRaise
 from node.inbox.handlers import InboxHandlers
 from node.inbox.inbox import Inbox
 from node.inbox.items.open_items import OpenItems
@@ -86,7 +87,8 @@ async def open_inbox(
     questions = NodeQuestions(items, replica, live)
     core.add_source(sessions)
     core.add_source(questions)
-    handlers = InboxHandlers(replica, channels, sealer, core, items, lambda: bool(installed_agents(home)))
+    daily_raise = DailyRaise(home.gate_dir, read_clock)
+    handlers = InboxHandlers(replica, channels, sealer, core, items, lambda: bool(installed_agents(home)), daily_raise)
     unsaved = UnsavedWork(home.gate_dir, questions)
     upkeep = Upkeep(
         items,

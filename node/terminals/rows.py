@@ -170,7 +170,8 @@ def _stop_or_resume(row: Row) -> dict[str, str | None]:
     if row["task"]:
         return _action("stop", "Stop", "confirm", None)
     if "paused" in row["health"] or "stopped" in row["health"]:
-        return _action("resume", "Resume", None, None)
+        at_limit = "a spending limit holds it; allow more in the inbox" if "at_limit" in row["health"] else None
+        return _action("resume", "Resume", None, at_limit)
     refused = None if row["agent"] in names_with("hook") else f"{row['agent']} has no hooks that could pause it"
     return _action("stop", "Stop", None, refused)
 

@@ -7,10 +7,11 @@ from typing import Any
 
 from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
 from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
+from node.inbox.daily_raise import USED_UP
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words
 from node.tasks.state.task import FINAL
-from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, START
+from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, SPEND, START
 
 Row = Mapping[str, Any]
 
@@ -62,6 +63,8 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
         return _start_refusal(rights, item)
     if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
         return None if "say" in rights else _NO_SAY
+    if item.get("raises_limit") and do == "allow" and not words and "always" not in rights:
+        return _spend_refusal(rights, item)
     yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
     needed = {"always": "always", "allow": yes}.get(do, "answer")
     has_words = do == "answer" or bool(words)
@@ -97,6 +100,12 @@ def _start_refusal(rights: Collection[str], item: Row) -> str | None:
     return None
 
 
+def _spend_refusal(rights: Collection[str], item: Row) -> str | None:
+    if SPEND not in rights:
+        return "this phone may not raise a limit; to let it, see on the machine: hivemesh dashboard phone set --help"
+    return USED_UP if ORDINARY_ONLY in rights and item["raised_today"] else None
+
+
 def _is_order(item: Row, words: str) -> bool:
     """Return whether words for an item do more than reach an agent.
 
@@ -117,7 +126,7 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
         do = offered["do"]
         if refusal := answer_refusal(rights, row, do):
             narrowed["refused"] = offered["refused"] or refusal
-            for right in ("say", ALLOW_ASKED, START):
+            for right in ("say", ALLOW_ASKED, START, SPEND):
                 if not offered["refused"] and not answer_refusal({*rights, right}, row, do):
                     narrowed["lacks"] = right
         if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, do, "a reason"):

@@ -99,6 +99,8 @@ async def _answer(request: Request) -> object:
         )
     if ORDINARY_ONLY in request.rights and row.get("starts") == EITHER and do != "deny":
         args = sandboxed_answer(row, args["digest"], words)
+    if ORDINARY_ONLY in request.rights and row.get("raises_limit") and do != "deny":
+        args = {**args, "once_a_day": True}
     return await request.call("answer", {**args, "id": row["id"]})
 
 

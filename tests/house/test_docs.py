@@ -144,7 +144,7 @@ FIELDS = [
     ("session show", "node.sessions.show.detail", "describe"),
     ("session show", "node.sessions.show.detail", "_model"),
     ("session show", "node.sessions.show.detail", "_file"),
-    ("inbox, allow, deny", "node.inbox.handlers", "answer"),
+    ("inbox, allow, deny", "node.inbox.handlers", "_answer"),
     ("run, delegate, logs", "node.cli.tasks.follow", "output_lines"),
     ("lesson status", "hive.knowledge.curator", "status"),
     ("A lesson", "hive.knowledge.lessons", "shown"),

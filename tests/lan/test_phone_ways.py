@@ -76,6 +76,8 @@ def pair(laptop: Host, page: Page, authority_log: Path) -> str:
         terminal.say("w\n")
         terminal.until("only your own rules ask about?")
         terminal.say("y\n")
+        terminal.until("raise a spending limit")
+        terminal.say("\n")
         terminal.until("waiting for the phone", 90)
         page.open(url := re.search(r"https://\S+#code=\S+", terminal.text)[0])
         assert terminal.end() == 0

@@ -410,6 +410,7 @@ PARTS = (
                 "gate/mail.json", "checksum", RENEW, "which sessions were shown mail that they have not acknowledged"
             ),
             DataFile("gate/budgets.json", "checksum", RENEW, "what you allowed beyond limits"),
+            DataFile("gate/raised.json", "checksum", RENEW, "whether a limit was raised through a relay today"),
             DataFile("gate/goals.json", "checksum", RENEW, "which goals of Codex a pause has paused; they stay paused"),
             DataFile("gate/model.json", "checksum", RENEW, "the model's pass of `rule drill`"),
             DataFile(

@@ -134,6 +134,7 @@ class SessionRequest:
         agent_reason: The agent's reason for asking, or empty.
         starts: If a yes starts an agent or lets it begin: where that runs; OUTSIDE, INSIDE or EITHER.
         says: A yes only tells a running session to go on, as a message could.
+        raises_limit: A yes only allows a stated further amount under a limit of the machine's user.
     """
 
     mode: _Word
@@ -161,6 +162,7 @@ class SessionRequest:
     agent_reason: _Field = field(default="", metadata=LATER)
     starts: _Word = field(default="", metadata=LATER)
     says: bool = field(default=False, metadata=LATER)
+    raises_limit: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -25,12 +25,14 @@ _HEADS = (
     Column("LAST SEEN"),
     Column("FROM", 1),
     Column("UNTIL", 2),
+    Column("SPEND"),  # Last, because scripts count the columns.
 )
 _CONSENTS = {
     "say": "answer questions and write to agents",
     "manage": "end commands, cancel tasks and resume paused work",
     "allow_asked": "allow what only your own ask rules ask about, also through a relay",
     "start": "start agents and continue sessions",
+    "spend": "raise a reached limit by its amount; through a relay, once a day",
 }
 
 
@@ -157,6 +159,9 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, given: Co
     if may_ask and offer["way"] == "relay" and "allow_asked" not in given:
         console.warn('A rule of yours, such as `ask command="git commit"`, makes an agent wait.')
         agreed["allow_asked"] = console.ask("May this phone allow what only your own rules ask about?")
+    if may_ask and "spend" not in given:
+        how_often = ", once a day" if offer["way"] == "relay" else ""
+        agreed["spend"] = console.ask(f"May this phone raise a spending limit that is reached{how_often}?")
     return agreed
 
 
@@ -258,11 +263,12 @@ def _print_devices(console: Console, found: Any) -> None:
         (
             one["id"],
             one["name"],
-            *("yes" if one.get(right) else "no" for right in _CONSENTS),
+            *("yes" if one.get(right) else "no" for right in _CONSENTS if right != "spend"),
             one.get("way"),
             local_time(one["last_seen"]),
             one["address"],
             local_time(one["expires_at"])[:10],
+            "yes" if one.get("spend") else "no",
         )
         for one in found
     ]

@@ -42,6 +42,8 @@ def _why_not(do: str, entry: Entry) -> str:
     """Explain an action that a row does not list."""
     if do in ("allow", "deny"):
         return f"{entry.name} asks for nothing"
+    if do == "stop" and "at_limit" in entry.row.get("health", ()):
+        return f"a spending limit holds {entry.name}; allow more in the inbox"
     if do == "resume":
         return f"{entry.name} is not paused"
     if do == "stop" and any(one["do"] == "resume" for one in entry.row.get("actions", ())):
@@ -173,7 +175,10 @@ class Actions(TaskActions, StopActions):
         if halts_of(entry.row):
             args["resume"] = True
         fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
-        form = Form(f"Say to {self._named(entry)}", "send", fields)
+        about = ""
+        if "at_limit" in entry.row["health"]:
+            about = "A spending limit is reached. No tool call can run until you allow more in the inbox."
+        form = Form(f"Say to {self._named(entry)}", "send", fields, about)
         await self._app.ask(
             form, lambda values: self._call("session.say", args | values, said, form=(entry.key, values))
         )

@@ -96,6 +96,7 @@ class Proposal:
         cause: Hash of the count, if it is about a limit; see :mod:`node.inbox.shared_cause`.
         settle_remote: Takes the place of ``settle`` for an answer from another machine.
         yes_label: Says what a yes does, for its button.
+        raises_limit: See :class:`node.base.messages.inbox.SessionRequest`.
     """
 
     key: str
@@ -109,6 +110,7 @@ class Proposal:
     cause: bytes = b""
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     yes_label: str = ""
+    raises_limit: bool = False
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -151,6 +153,7 @@ class NodeQuestions:
             one.decide, one.published = partial(_decide, question), question.published
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
+            one.change(raises_limit=question.raises_limit)
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -239,7 +242,9 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
     """Build a question's item. One that is published without its secret gets a random id, which betrays nothing."""
     if isinstance(question, Proposal):
         text = CallText(question.what, question.form, question.text)
-        request = SessionRequest(PROPOSAL, "", question.project, yes_label=question.yes_label)
+        request = SessionRequest(
+            PROPOSAL, "", question.project, yes_label=question.yes_label, raises_limit=question.raises_limit
+        )
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
         item = replace(item, body=replace(item.body, cause=question.cause))
         guessable = item.request.withheld == "secret" and question.published

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from functools import partial
 
 from mesh.base.names import NodeId
@@ -10,7 +10,7 @@ from node.base.agents.formats import sessions_of
 from node.base.config.shared_rules import short_hash
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.limits.budgets.act_on_sessions import BY_RULE
-from node.limits.budgets.limit_lines import CLOCK_JUMPED, Standing, Subject
+from node.limits.budgets.limit_lines import CLOCK_JUMPED, Line, Standing, Subject
 from node.limits.budgets.meter import Meter
 from node.limits.everywhere.merge import by_date
 from node.limits.pauses import Pauses
@@ -51,10 +51,15 @@ class Questions:
         """Forget the no to some limits."""
         self._denied -= set(map(_key, standings))
 
-    async def update(self, held: Iterable[tuple[Subject, Standing]], listed: Iterable[Subject]) -> None:
-        """Open the items of some limits and of the listed sessions that rules have paused, and withdraw all others."""
+    async def update(
+        self, held: Iterable[tuple[Subject, Standing]], listed: Iterable[Subject], own: Collection[Line]
+    ) -> None:
+        """Open the items of some limits and of the listed sessions that rules have paused, and withdraw all others.
+
+        ``own`` are the user's lines, as opposed to those of repositories.
+        """
         held = sorted(held, key=lambda pair: bool(pair[0].session))  # Of several with one key, the last one counts.
-        wanted = {one.key: one for one in (*self._of_pauses(listed), *(self._of_limit(*pair) for pair in held))}
+        wanted = {one.key: one for one in (*self._of_pauses(listed), *(self._of_limit(*pair, own) for pair in held))}
         self._denied &= wanted.keys()
         keys = [key for key in wanted if key not in self._denied][:OPEN_MAX]
         for key in self._open.difference(keys):
@@ -63,7 +68,7 @@ class Questions:
         for key in keys:
             await self._proposals.ask_person(wanted[key])
 
-    def _of_limit(self, subject: Subject, standing: Standing) -> Proposal:
+    def _of_limit(self, subject: Subject, standing: Standing, own: Collection[Line]) -> Proposal:
         line, whom, is_common = standing.line, described(standing.scope), self._is_common(standing)
         if standing.is_reached:
             what = f"{whom} has reached its limit of {line.shown(standing.bound)}"
@@ -85,7 +90,8 @@ class Questions:
             yes += " on all machines where the one that answers may control sessions"
         text = f"{line.text}\nA yes {yes}. To change the limit, see: hivemesh help spending"
         label = "Continue"
-        if standing.is_reached and line.measure != "quota":
+        has_amount = standing.is_reached and line.measure != "quota"
+        if has_amount:
             label = f"Allow {line.shown(line.amount)} more"
         settle = partial(self._settle, _key(standing), partial(self._go_on, standing))
         return Proposal(
@@ -98,6 +104,7 @@ class Questions:
             published=not is_common or bool(subject.session),
             cause=self.cause(standing),
             yes_label=label,
+            raises_limit=has_amount and any(line.id == other.id for other in own),
             # Another machine's yes is not shared, or it would borrow this machine's right to speak.
             settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),
         )

@@ -384,7 +384,7 @@ class Budgets:
         self._end_polling(tasks, of_tasks)
         await self.memory.save()
         listed = [Subject(state.body.agent, state.body.session, state.body.project) for state in self.watcher.listed()]
-        await self.questions.update(held, [*listed, *map(subject_of, running)])
+        await self.questions.update(held, [*listed, *map(subject_of, running)], self._own)
         for task in tasks:
             self._write_task(task, of_tasks[task.text_id], at_ms)
         self.sandboxes.copy_pauses()

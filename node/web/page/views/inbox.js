@@ -101,7 +101,7 @@ function advice({ form, advice: { advice: word, because } }) {
 function whyNot(item) {
   const { lacks, refused } = item.actions[0] ?? {};
   if (!lacks) return refused ?? item.how;
-  const aim = lacks === "allow_asked" ? "To allow here what your own rules ask about" : "To answer from this device";
+  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this device" }[lacks] ?? "To answer from this device";
   return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes`;
 }
 

@@ -43,7 +43,7 @@ export function recipient(kind, id, row) {
   }
   // A file goes to the terminals of the session's machine, which may be closed.
   const filesTo = kind === "sessions" && refusal(row, "open") === "" && id;
-  return { name: `${kind} ${id}`, send, filesTo, refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
+  return { name: `${kind} ${id}`, send, filesTo, isAtLimit: row?.health?.includes("at_limit"), refused: may(kind === "tasks" ? "work" : "say") ? refusal(row, "say") : null };
 }
 
 const filesOf = (to) => attached.get(to.name) ?? [];
@@ -117,6 +117,7 @@ export function sayBox(to) {
     return sent;
   }
   return form("say", () => isOff() || saying.run(send),
+    to.isAtLimit && h("p.hint", "A spending limit is reached. No tool call can run until you ", h("a", { href: link("inbox") }, "allow more"), "."),
     filesOf(to).map((file) => fileRow(to, file)),
     h("div", to.filesTo && fileHandlers(to),
       field("textarea", name, { rows: 1, placeholder: "Write to the agent", "aria-label": "Message to the agent", "data-key": "i" }),
