@@ -36,6 +36,7 @@ from node.base.storage.disk_budget import (
     OVER_BUDGET,
     REPLACEABLE,
     RESULTS,
+    SNAPSHOTS,
     TASKS,
     WORKSPACES,
     YOUNG_MS,
@@ -278,7 +279,7 @@ class SpaceKeeper:
         room_bytes = room_for(used_bytes, free_bytes + running_bytes, disk_bytes) if disk_bytes else NEVER
         sizes = Counter[str]()
         for item in items:
-            sizes[item.kind] += item.size_bytes if item.kind != OTHER else 0
+            sizes[item.kind] += item.size_bytes if item.worth != FIXED or item.kind == SNAPSHOTS else 0
         largest = next((kind for kind, size in sizes.most_common(1) if size), "")
         return Totals(used_bytes, budget_bytes, room_bytes, free_bytes, largest, total_bytes(self._at_work(items)))
 

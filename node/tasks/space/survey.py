@@ -15,6 +15,7 @@ from typing import NamedTuple
 import trio
 from trio.to_thread import run_sync
 
+from mesh.base.names import base32
 from node.base.git.mirror import has_results
 from node.base.home.files import PARTS
 from node.base.storage.disk_budget import (
@@ -44,7 +45,9 @@ from node.tasks.apply.apply import Results
 from node.tasks.gc import has_only_copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import FOLDER_CHARS, REQUESTED, WORKED, Task, folder_name
-from node.tasks.worker.uncollected import is_kept
+from node.tasks.worker.left_work import untaken_result
+from node.tasks.worker.standalone import borrowed_mirrors
+from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace.discard import DISCARDED
 from node.tasks.worker.workspace.state import read_state
 
@@ -106,6 +109,7 @@ class Survey:
         context = self._context
         await self._label_mirrors()
         in_use = {*context.trees_in_use(), *filter(context.mirrors.holds, context.mirrors.folders())}
+        in_use |= await self._mirrors_of_saved_work()
         live = {context.folder_of(task.key).name for task in self._live_tasks()}
         ended = frozenset(context.space.ended_callers)
         if by_task or self._other_day != context.now_ms() // DAY_MS:
@@ -136,6 +140,24 @@ class Survey:
         folders = [self._context.folder_of(task.key) for task in self._context.store.live(WORKED)]
         here = [folder for folder in folders if folder.parent == self._context.folder]
         return await run_sync(lambda: sum(measure(folder).size_bytes for folder in here))
+
+    async def _mirrors_of_saved_work(self) -> set[Path]:
+        """Find the mirrors that an unfetched result needs, or a repository that a version before 0.6.0 has saved."""
+        context = self._context
+        mirrors: set[Path] = set()
+
+        def walk() -> list[Path]:
+            for mark in (*context.undo_dir.glob(f"*/files/{MARK}"), *context.folder.glob(f"*/{MARK}")):
+                with suppress(OSError):  # It was deleted meanwhile.
+                    mirrors.update(borrowed_mirrors(mark.parent, context.mirrors.folder))
+            return [path.parent for path in context.folder.glob("*/result") if untaken_result(path.parent)]
+
+        for folder in await run_sync(walk, abandon_on_cancel=True):
+            task = find_task(context, str(folder))
+            if task and task.key.side == WORKED and (mirror := context.mirror_of(task)):
+                mirrors.add(mirror.folder)
+        # Another person must not be able to fill the disk in this way.
+        return {mirror for mirror in mirrors if mirror.parent.name == base32(context.directory.me.owner)}
 
     def _live_tasks(self) -> list[Task]:
         store = self._context.store

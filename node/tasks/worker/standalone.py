@@ -29,6 +29,15 @@ _LIST_BYTES_MAX = 1 << 20
 _ALTERNATES = "objects/info/alternates"
 
 
+def borrowed_mirrors(folder: Path, mirrors_dir: Path) -> list[Path]:
+    """List the mirrors whose objects the repository in a folder reads; raises OSError."""
+    with opened_folder(folder.parent.resolve() / folder.name) as top:
+        borrowed = read_inner(top, f"repo/{_ALTERNATES}".encode(), _LIST_BYTES_MAX) or b""
+    # The task may have written any path there, so only one of the node's mirrors is followed.
+    named = {os.path.realpath(line.strip(b'"')) for line in borrowed.split(b"\n") if line and b"\0" not in line}
+    return [mirror for mirror in mirrors_dir.glob("*/*.git") if bytes((mirror / "objects").resolve()) in named]
+
+
 def detach_repository(folder: Path, mirrors_dir: Path) -> list[str]:
     """Link the objects of its mirror into the repository in a folder, and let the tree find it at any place.
 
@@ -42,13 +51,10 @@ def detach_repository(folder: Path, mirrors_dir: Path) -> list[str]:
     """
     with opened_folder(folder.parent.resolve() / folder.name) as top:
         borrowed = read_inner(top, f"repo/{_ALTERNATES}".encode(), _LIST_BYTES_MAX) or b""
-        # The task may have written any path there, so only one of the node's mirrors is followed.
-        named = {os.path.realpath(line.strip(b'"')) for line in borrowed.split(b"\n") if line and b"\0" not in line}
         added = []
-        for objects in mirrors_dir.glob("*/*.git/objects"):
-            if bytes(objects.resolve()) in named:
-                with suppress(NotADirectoryError):  # The task has broken its repository.
-                    added += _link_objects(objects, top)
+        for mirror in borrowed_mirrors(folder, mirrors_dir):
+            with suppress(NotADirectoryError):  # The task has broken its repository.
+                added += _link_objects(mirror / "objects", top)
         for place, folders, _ in os.walk(folder / "tree") if added else ():
             alternates = os.path.relpath(f"{place}/.git/{_ALTERNATES}", folder)
             if ".git" in folders and read_inner(top, os.fsencode(alternates), _LIST_BYTES_MAX) == borrowed:

@@ -17,10 +17,12 @@ import trio
 
 from mesh.base.errors import OurFault
 from node.base.messages.terminals import TerminalSpec
+from node.base.storage.disk_budget import CACHES, FIXED
 from node.hooks.undo.store import list_copies
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.requester.submit import RunRequest
+from node.tasks.service import Tasks
 from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
@@ -144,6 +146,7 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         assert (list_copies(str(context.undo_dir)), list(context.folder.iterdir())) == ([], [folder])
 
         (folder / FETCHED).unlink()
+        await free_caches(p.works)
         await context.store.forget([key])
         await context.store.put(dataclasses.replace(task(1, "done", 1), key=key, result_bytes=1))
         await sweep_old(context)
@@ -203,3 +206,24 @@ async def test_the_saved_result_of_a_typed_run_needs_no_snapshot(tmp_path: Path,
         reader = tmp_path / "empty" if history == "small" else p.shop
         git(reader, "fetch", "-q", f"{copy.folder}/files/{BUNDLE}", "result")
         assert git(reader, "show", "FETCH_HEAD:a.txt") == f"{sent}result"
+
+
+async def free_caches(tasks: Tasks) -> None:
+    async with tasks.space.paused():
+        items = await tasks.space.list_all()
+        await tasks.space.delete([item for item in items if item.kind in CACHES and item.worth != FIXED])
+
+
+async def test_a_repository_that_an_earlier_version_saved_keeps_its_mirror(tmp_path: Path):
+    async with pair(tmp_path) as p:
+        context = p.works._context
+        await p.asks.wait_final((await p.asks.start(RunRequest(p.mini.node, ["true"], cwd=p.shop))).task.key)
+        [mirror] = context.mirrors.folders(".git")
+        saved = context.undo_dir / "earlier/files"
+        git(tmp_path, "init", "-q", "--bare", str(saved / "repo"))
+        write(saved, {"uncollected": "", "repo/objects/info/alternates": f"{mirror}/objects\n"})
+        await free_caches(p.works)
+        git(saved / "repo", "cat-file", "-e", git(p.shop, "rev-parse", "HEAD:a.txt"))
+        shutil.rmtree(saved)
+        await free_caches(p.works)
+        assert not mirror.exists()
