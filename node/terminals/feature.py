@@ -25,6 +25,7 @@ from node.tasks.requester.agent_limits import caller_id
 from node.tasks.state.task import REQUESTED
 from node.terminals.checkouts.feature import WORKTREES
 from node.terminals.checkouts.remote import answer_look
+from node.terminals.copies import Copies
 from node.terminals.fleet_git import FleetGit
 from node.terminals.handlers import OrderHandlers
 from node.terminals.host.host import TerminalHost
@@ -166,7 +167,7 @@ def _open_new(node: Node, nursery: Supervisor) -> NewHandler:
 
 def _open_commands(node: Node, nursery: Supervisor) -> OrderHandlers:
     terminals, host = node.get(TERMINALS), node.get(HOST)
-    orders = Orders(terminals, host)
+    orders = Orders(terminals, host, lambda act, copy: node.get(COPIES).carry_out(act, copy))
     handlers = OrderHandlers(
         terminals, orders, node.get(TASKS), node.get(WORKTREES), node.replica, node.handlers["cancel"]
     )
@@ -209,6 +210,13 @@ TERMINAL_COMMANDS: Feature[OrderHandlers] = Feature(
 """Also resumes the terminals that a reboot ended, so it is opened after ``move``, which knows those that went
 elsewhere.
 """
+COPIES: Feature[Copies] = Feature(
+    "terminals",
+    lambda node, _: Copies(
+        node.get(TERMINALS), node.get(TERMINAL_COMMANDS).orders, node.get(TASKS).results, node.get(FLEET)
+    ),
+    operations=(Operation("terminal.branch", "branch", agents="refused", command="making a copy's branch"),),
+)
 
 
 def _open_git(node: Node, nursery: Supervisor) -> FleetGit:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import logging
 import os
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
@@ -24,7 +24,7 @@ from node.terminals.host.changes import open_changes, version_of
 from node.terminals.host.host import TerminalHost
 from node.terminals.rights import END, SEE, TYPE
 from node.terminals.service import Terminals
-from node.terminals.terminal import NoSuchTerminal
+from node.terminals.terminal import NoSuchTerminal, Terminal
 
 RIGHTS = {"rename": END, "kill": END, "rm": END, "restart": TYPE, "collect": SEE, "check": SEE}
 """The right that each order needs."""
@@ -89,6 +89,7 @@ class Orders:
 
     terminals: Terminals
     host: TerminalHost
+    of_sent_copy: Callable[[str, Terminal], Awaitable[OrderDone]]
 
     async def send(self, node: NodeId, order: TerminalOrder) -> OrderDone:
         """Have an order carried out on a machine, which may be this one."""
@@ -128,6 +129,11 @@ class Orders:
         await channel.send(TERMINAL_MESSAGES.encode(reply))
 
     async def _carry_out(self, order: TerminalOrder, peer: NodeId) -> OrderDone:
+        if order.act in ("waits", "dismiss", "branch"):
+            self.terminals.check_machine(peer)
+            if order.act != "waits":
+                self.terminals.check_opens_unasked(peer, "takes a copy's work")
+            return await self.of_sent_copy(order.act, self.terminals.find(base32(order.terminal)))
         if order.act not in RIGHTS:
             raise Refused(
                 f"{self.terminals.context.directory.me.name} does not know this order; update hivemesh there",

@@ -180,6 +180,17 @@ class Terminals:
         if refused := machine_refusal(self.context.directory.me, self.member(peer), self.access()):
             raise refused
 
+    def check_opens_unasked(self, peer: NodeId, act: str = "starts an agent") -> None:
+        """Refuse a machine for whose terminals a person here must be asked."""
+        self.check_machine(peer)
+        me = self.context.directory.me
+        if peer != me.node and self.access().allow != "mine":
+            raise Refused(
+                f"{me.name} asks before it {act} for another machine",
+                reason="policy",
+                hint="to change that, type there: hivemesh machine trust --terminals mine",
+            )
+
     def check(self, act: str, id_: str, peer: NodeId) -> Terminal:
         """Return a terminal of this machine if a machine has a right on it.
 

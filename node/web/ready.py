@@ -1,4 +1,4 @@
-"""Finished work that waits for a person: jobs to accept, and results of tasks to apply.
+"""Finished work that waits for a person: jobs to accept, and results of tasks and copies to apply.
 
 Both screens count it together with the inbox.
 """
@@ -8,11 +8,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Any
 
+from mesh.base.clock import rfc3339
+from mesh.base.names import base32
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.task_command import command_title
 from node.jobs.feature import JOBS
 from node.tasks.feature import TASKS
+from node.terminals.feature import COPIES, TERMINALS
+from node.terminals.orders import order_for
 
 TITLE_CHARS_MAX = 200
 
@@ -39,10 +43,18 @@ class ReadyHandlers:
             for task in candidates
             if tasks.results.waits(task) and task.key.attempt == tasks.task(task.text_id).key.attempt
         ]
+        for sender, copy in await self.node.get(COPIES).waiting():
+            place = {"node": base32(copy.node), "name": tasks.machine_name(copy.node), "project": copy.project}
+            row = _row("copy", copy.id, place, f"Changes in the copy of {copy.name}", rfc3339(copy.since_ms), None)
+            results.append(row | {"is_run": False, "apply_on": sender.name})
         return sorted([*results, *map(_of_job, await self._jobs())], key=lambda row: str(row["since"]))
 
     async def dismiss(self, call: Call) -> object:
         """Take a task's result off the list; it can still be applied."""
+        for copy in self.node.get(TERMINALS).all():
+            if copy.own_tree and copy.id == call.text("task", bytes_max=128):
+                await self.node.get(COPIES).orders.send(copy.opener, order_for(copy.id, "dismiss"))
+                return {"task": copy.id}
         tasks = self.node.get(TASKS)
         task = tasks.task(call.text("task", bytes_max=128))
         await tasks.results.dismiss(task)

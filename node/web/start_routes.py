@@ -70,4 +70,12 @@ def start_routes() -> list[Route]:
             status=201,
             is_long=True,
         ),
+        Route(
+            "POST",
+            "/api/terminals/{terminal}/branch",
+            START,
+            partial(_pass_on, "terminal.branch"),
+            "Put an isolated copy's work on the new branch `hivemesh/ID`.",
+            is_long=True,
+        ),
     ]

@@ -47,12 +47,20 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
         models.quota = {}
         models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
         check_accessible(page, "phone-item")
+        if page.has(".request button", "Read on"):  # Whether the card fits depends on the fonts.
+            page.click(".request button", "Read on")
         page.click(".request button", "Answer")
         page.find(".turn.assistant", "both halves")
         check_accessible(page, "phone-done")
         page.click(".detail a", "Diff")
         page.find(".file", "whole.txt")
         page.find("p.hint", "These changes are in a copy. On mini: hivemesh apply")
+        page.go("inbox")
+        page.click("a.row", "to apply")
+        page.find(".file", "whole.txt")
+        page.click("button", "Put it on a branch")
+        page.find("[role=status]", "It is on the branch hivemesh/")
+        check_accessible(page, "phone-branch")
 
         ask(scene.mini, "terminal.close_all")
         page.click(".detail a", "Conversation")

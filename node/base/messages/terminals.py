@@ -89,7 +89,7 @@ class TerminalOrder:
 
     Attributes:
         act: ``rename``, ``restart``, ``kill``, ``rm``, ``check`` that it exists, or ``collect`` for the changes in its
-            own tree.
+            own tree. To the machine that sent that tree: ``waits``, ``dismiss`` or ``branch``.
         name: The new name.
         worktree: Remove its work tree too.
         force: Remove it although it has work that is stored nowhere else.
@@ -107,9 +107,9 @@ class OrderDone:
     """Reply that an order was carried out.
 
     Attributes:
-        kept: Ref with the uncommitted work of a removed work tree, or empty.
+        kept: Ref with the uncommitted work of a removed work tree, the new branch, the hash of what waits, or empty.
         copy: Id of the copy of what a removal has set aside, or empty.
-        files: The first of its files.
+        files: The first of its files; for a branch, notes on what it lacks.
     """
 
     kept: Text = ""

@@ -83,7 +83,8 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.state == "result":
         if arguments.id or arguments.watch:
             raise Usage("--state result goes with neither an id nor --watch", hint="for one result: hivemesh diff TASK")
-        return console.show(ITEMS.select(console, arguments, list_results(console)), print_results)
+        results = list_results(console, with_copies=console.on_terminal)
+        return console.show(ITEMS.select(console, arguments, results), print_results)
     everything = arguments.id or console.as_json or (arguments.watch and not console.on_terminal)
     args = {"whole_bytes": _ALL_BYTES if everything else LISTED_BYTES_MAX, "id": arguments.id and arguments.id.lower()}
     # The node takes an item that it has sent in full as seen, which one that is left out here is not.

@@ -45,6 +45,8 @@ def hanging(mark: str) -> str:
 
 def ready_words(ready: Mapping[str, Any]) -> str:
     """Say what a piece of finished work waits for."""
+    if ready["kind"] == "copy":
+        return f"a terminal's copy has changes to apply on {shown(ready['apply_on'])}"
     return "a job is ready to accept" if ready["kind"] == "job" else "a task's result is ready to apply"
 
 

@@ -30,10 +30,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_dismiss)
 
 
-def list_results(console: Console) -> list[dict[str, Any]]:
+def list_results(console: Console, *, with_copies: bool = True) -> list[dict[str, Any]]:
     """List all results that wait, the oldest first."""
     ready: Any = call(console.home, "ready", {"all": True})
-    return [row for row in ready if row["kind"] == "result"]
+    return [row for row in ready if row["kind"] == "result" or (with_copies and row["kind"] == "copy")]
 
 
 def print_results(console: Console, results: list[dict[str, Any]]) -> None:
@@ -74,6 +74,9 @@ def _dismiss(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _waiting_id(console: Console, named: str, results: list[dict[str, Any]]) -> str:
+    matching = [row for row in results if row["id"].startswith(named)]
+    if named and [row["kind"] for row in matching] == ["copy"]:  # Its task may be on another machine.
+        return str(matching[0]["id"])
     task: Any = call(console.home, "task", {"task": named})
     if all(row["id"] != task["task"] for row in results):
         raise Usage(

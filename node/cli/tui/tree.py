@@ -399,7 +399,10 @@ def _ready(state: FleetState, ready: Row) -> Entry:
     id_, is_job = ready["id"], ready["kind"] == "job"
     row = ready | {"job": id_} if is_job else state.all_tasks().get(id_, {}) | ready | {"task": id_}
     place = " · ".join(filter(None, ("to accept" if is_job else "to apply", ready["project"], state.machine_name(row))))
-    key = f"{'ready' if is_job else 'task'}/{id_}"
+    key = f"{'task' if ready['kind'] == 'result' else 'ready'}/{id_}"
+    for session in state.rows:
+        if session.get("terminal") == id_:  # A copy has the preview and the actions of its session.
+            return Entry(key, "session", name_of(session), "your_turn", session, f"group/{READY}/", aside=place)
     return Entry(key, "ready", first_line(ready["title"] or id_[:12]), "your_turn", row, f"group/{READY}/", aside=place)
 
 

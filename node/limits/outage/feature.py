@@ -202,7 +202,7 @@ class Outages:
         if terminal := self._terminal(body):
             starter.terminals.check(TYPE, terminal.id, answerer.node)
         else:
-            starter.check_opens_unasked(answerer.node)
+            starter.terminals.check_opens_unasked(answerer.node)
         arguments = {"session": body.session, "prompt": GO_ON, "sandbox": only_in_sandbox}
         await starter.resume(Call("session.continue", arguments))
         return f"it continues in a terminal on {self.node.replica.me.name}"

@@ -130,7 +130,7 @@ class LimitQuestions:
             await self._store(window, waits=True)
             return f"{title_of(body.agent)} continues {reset_time(body)}"
         hand_over, successor = await self.load_hand_over(), successors[option]
-        hand_over.starter.check_opens_unasked(answerer.node)
+        hand_over.starter.terminals.check_opens_unasked(answerer.node)
         post, outcome = trio.open_memory_channel[str | MeshError](1)
         stopped.is_starting = True
         stopped.starts += 1

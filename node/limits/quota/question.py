@@ -64,7 +64,7 @@ def quota_question(body: SessionBody, successors: Sequence[Successor], remarks: 
     """Build the question; ``remarks`` say why a choice is missing or has failed."""
     choices = [Choice(WAIT, f"{title_of(body.agent)} continues {reset_time(body)}.")]
     for option, successor in by_option(successors).items():
-        files = "a copy of the files" if successor.gets_copy else "the same files"
+        files = "a copy of the files" if successor.gets_copy else "the same files (a copy, if a relay's phone answers)"
         provider = successor.provider or f"the provider in its settings on {successor.machine}"
         about = (
             f"{title_of(successor.agent)} continues now, with {files}. "

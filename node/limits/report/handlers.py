@@ -43,7 +43,7 @@ from node.limits.spend.feature import SPEND
 from node.sessions.feature import FLEET, WATCHER
 from node.tasks.feature import TASKS
 from node.tasks.state.task import REQUESTED, Task
-from node.terminals.feature import TERMINALS
+from node.terminals.feature import COPIES, TERMINALS
 
 ANSWER_S = 5.0
 """Time in which the other machines must answer each of the two requests of a report; the rest is named as unheard."""
@@ -115,6 +115,9 @@ class ReportHandler:
                     [f"{machine.name} has {end.omitted} older items; see there: hivemesh events"] if end.omitted else []
                 )
                 notes += [f"{machine.name}: {end.trouble}"] if end.trouble else []
+        for sender, copy in await node.get(COPIES).waiting():
+            what = f"changes in the copy of {copy.name}"
+            items.append((sender, ReportItem(copy.since_ms, what, project=copy.project, task=copy.id, can_apply=True)))
         used = node.get(SPEND).ledger.since(request.since_ms or 0)
         if used and (lacks := [*(f"{model} has no price" for model in used.unpriced), *filter(None, [used.trouble])]):
             notes.append(f"more may have been spent: {'; '.join(lacks)}")

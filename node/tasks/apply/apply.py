@@ -47,6 +47,8 @@ from node.tasks.worker.left_work import untaken_result
 NOTE = "applied"
 DISMISSED = "dismissed"
 """File in a task's folder which says that its result no longer waits to be applied."""
+DISMISSED_VERSION = "dismissed-version"
+"""The same for a terminal, whose changes go on: it has the hash of those that no longer wait."""
 TITLE_CHARS_MAX = 72
 """Characters of a prompt that become the title of a commit."""
 NOTE_BYTES_MAX = 64 * 1024
@@ -414,6 +416,18 @@ class Results:
         await self.dismiss(task)
         return commit
 
+    async def own_branch(self, task: Task) -> str:
+        """Put a terminal's result on ``hivemesh/ID``, and return the name. No branch moves: later work gets ``-2``."""
+        assert task.result is not None
+        stem = f"hivemesh/{task.text_id[:12]}"
+        args = ["for-each-ref", "--format=%(refname:lstrip=2) %(objectname)", f"refs/heads/{stem}*"]
+        listed = await self._context.own_git.run(args, cwd=(await self.find(task, None)).top)
+        tips = dict(os.fsdecode(line).split(" ") for line in listed.splitlines())
+        names = [stem, *(f"{stem}-{number}" for number in range(2, len(tips) + 2))]
+        name = next(name for name in names if tips.get(name) in (None, task.result.tip))
+        await (self.dismiss(task) if name in tips else self.branch(task, None, name))
+        return name
+
     async def _as_users_commit(self, task: Task, repository: Repository) -> str:
         """Return a result's commit; what an agent left uncommitted gets the user's name, and the prompt as a title."""
         assert task.result is not None
@@ -430,7 +444,7 @@ class Results:
 
     async def cherry_pick_command(self, task: Task, repository: Repository, name: str = "") -> str:
         """Return the shell command that adds a task's own commits to the user's branch, after a commit of their changes
-        if there are any.
+        to the same files, if there are any.
 
         A merge of the result would also bring the commit of the sent tree, in which submodules are plain files.
 
@@ -441,18 +455,25 @@ class Results:
         """
         assert task.result is not None
         git, top, sent = self._context.own_git, repository.top, str(task.spec.tree)[:12]
-        changed = await git.run(
-            ["status", "--porcelain", "--ignore-submodules=dirty"], cwd=top, config=repository.filters
-        )
-        first = "git add -A && git commit -m 'my changes' && " if changed else ""
+        args = ["status", "--porcelain", "-z", "-uall", "--no-renames", "--ignore-submodules=dirty"]
+        status = os.fsdecode(await git.run(args, cwd=top, config=repository.filters))
+        staged = {entry[3:]: entry[0] for entry in status.split("\0") if entry}
+        paths = {str(change["path"]) for change in await self.changes(task)}
+        shared = sorted(staged.keys() & paths)
+        first = f"cd {shlex.quote(str(top))} && " if staged else ""
+        if untracked := [path for path in shared if staged[path] == "?"]:
+            first += f"git --literal-pathspecs add -- {shlex.join(untracked)} && "
+        if shared:
+            first += f"git --literal-pathspecs commit -m 'my changes' -- {shlex.join(shared)} && "
+        blocks_cherry_pick = any(staged[path] not in " ?" for path in staged.keys() - paths)
         tip = shlex.quote(name or task.result.ref)
         listed = await git.run(["ls-files", "-s", "-z"], cwd=top)
         links = [
             os.fsdecode(entry.partition(b"\t")[2]) for entry in listed.split(b"\0") if entry.startswith(b"160000 ")
         ]
-        paths = [str(change["path"]) for change in await self.changes(task)] if links else []
         inside = [link for link in links if any(path.startswith(f"{link}/") for path in paths)]
-        if inside or await git.run(["rev-list", "--merges", "--max-count=1", f"{sent}..{task.result.tip}"], cwd=top):
+        merges = await git.run(["rev-list", "--merges", "--max-count=1", f"{sent}..{task.result.tip}"], cwd=top)
+        if inside or merges or blocks_cherry_pick:
             excluded = "".join(" " + shlex.quote(f":(exclude){link}") for link in inside)
             within = "".join(
                 f"; git diff --binary --relative={shlex.quote(link)} {sent} {tip} | git -C {shlex.quote(link)} apply"
@@ -505,12 +526,20 @@ class Results:
         marks = [self._context.folder_of(task.key) / name for name in (NOTE, DISMISSED)]
         return max((int(mark.stat().st_mtime * 1000) for mark in marks if mark.exists()), default=0)
 
-    async def dismiss(self, task: Task) -> None:
-        """Record that a result no longer waits; it can still be applied."""
-        if self.waits(task):
+    def copy_waits(self, task: Task, version: str) -> bool:
+        """Return whether a terminal's changes with this hash are neither applied nor dismissed."""
+        if not version or (task.terminal and task.terminal.fetched == version and self.applied_in(task)):
+            return False
+        with self._context.opened(task) as at:
+            return at >= 0 and read_file(at, DISMISSED_VERSION, NOTE_BYTES_MAX) != version.encode()
+
+    async def dismiss(self, task: Task, version: str = "") -> None:
+        """Record that a result, or one version of a terminal's changes, no longer waits; it can still be applied."""
+        if task.terminal or self.waits(task):
+            mark = (version or task.terminal.fetched).encode() if task.terminal else b"\n"
             with on_disk():
-                path = self._context.folder_of(task.key) / DISMISSED
-                await trio.to_thread.run_sync(lambda: replace_file(path, b"\n", durable=True))
+                path = self._context.folder_of(task.key) / (DISMISSED_VERSION if task.terminal else DISMISSED)
+                await trio.to_thread.run_sync(lambda: replace_file(path, mark, durable=True))
                 await self._drop_download(task)
 
     def _note(self, task: Task) -> ApplyRecord | None:

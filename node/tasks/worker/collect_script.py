@@ -56,6 +56,15 @@ STATUS_BYTES_MAX = 4 << 20
 _PLAIN_CHANGE = re.compile(r'(\?\?| M| D) .*[^/"]"?')
 _BLOCK_BYTES = 512
 
+# A phone can have an isolated terminal's changes collected, and no rule would check a filter that its agent has set.
+_WITHOUT_FILTERS = r"""
+while IFS= read -r key && [ -n "$key" ]; do
+    at=${GIT_CONFIG_COUNT:-0}
+    export "GIT_CONFIG_KEY_$at=$key" "GIT_CONFIG_VALUE_$at=" "GIT_CONFIG_COUNT=$((at + 1))"
+done <<END
+$(git --git-dir="$1" config --name-only --get-regexp '^filter\.')
+END
+"""
 SCRIPT = r"""
 umask 077
 repo=$1 tree=$2 sent=$3 start=$4 blocks=$5 since=$6
@@ -345,7 +354,7 @@ def collect_command(spec: TaskSpec, folder: str, start: str) -> tuple[bytes, ...
     words = [
         "sh",
         "-c",
-        SCRIPT,
+        _WITHOUT_FILTERS + SCRIPT if spec.terminal and spec.access.isolated else SCRIPT,
         "sh",
         f"{folder}/repo",
         f"{folder}/tree",

@@ -198,7 +198,7 @@ class Starter:
         if isinstance(request, AskOffer):
             return await read_offer(self.host.jobs, recent_uses(self.node.get(WATCHER), self.node.get(TASKS)))
         if isinstance(request, StartInSandbox):
-            self.check_opens_unasked(peer)
+            self.terminals.check_opens_unasked(peer)
             me = self.node.replica.me
             folder = _chosen_folder(await self.offer_of(me), request, me.name)
             started = await self.open(me, {**_arguments(request), "cwd": folder}, isolated=True)
@@ -206,17 +206,6 @@ class Starter:
         if isinstance(request, ContinueTerminal):
             return await self._continue(request, peer)
         raise PeerFault("the first message does not fit the channel's purpose")
-
-    def check_opens_unasked(self, peer: NodeId) -> None:
-        """Refuse a machine for whose terminals a person here must be asked."""
-        self.terminals.check_machine(peer)
-        me = self.node.replica.me
-        if peer != me.node and self.terminals.access().allow != "mine":
-            raise Refused(
-                f"{me.name} asks before it starts an agent for another machine",
-                reason="policy",
-                hint="to change that, type there: hivemesh machine trust --terminals mine",
-            )
 
     async def _continue(self, request: ContinueTerminal, peer: NodeId) -> TerminalStarted:
         terminal = self.terminals.check(TYPE, request.terminal, peer)

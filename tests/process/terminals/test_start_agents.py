@@ -186,6 +186,7 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     abouts = {choice["label"]: choice["about"] for choice in item["asked"][0]["choices"]}
     assert list(abouts)[:2] == ["wait", f"{OTHER[agent]} on {machine}"]
     assert "read by the server 127.0.0.2" in abouts[f"{OTHER[agent]} on {machine}"]
+    assert "a copy, if a relay's phone answers" in abouts[f"{OTHER[agent]} on {machine}"]
     assert not models.heard(HANDED_OVER), "nothing switches by itself"
     models.scripts[HANDED_OVER] = "DO cp half.txt whole.txt\nSAY both halves"
     scene.choose(phone, item, f"{OTHER[agent]} on {machine}")
@@ -197,6 +198,61 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     assert f"it made 1 commit; to keep it: hivemesh --home {host.home} apply {terminal[:12]} --branch" in applied.err
     assert (folder / "whole.txt").read_text() == (folder / "half.txt").read_text() != ""
     models.scripts.clear()
+
+
+def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_branch(scene: Scene):
+    laptop, mini, phone = scene.laptop, scene.mini, scene.far
+    folder, key = scene.project(mini, "home")
+    started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "claude", "prompt": "SAY begun"})
+    terminal = started["terminal"]
+    session = scene.reaches(mini, terminal, "your_turn", last_words="begun")["session"]
+    [tree] = mini.home.glob(f"tasks/{terminal[:16]}-0/tree")
+    route = f"/api/terminals/{terminal}/branch"
+    branch = f"hivemesh/{terminal[:12]}"
+
+    def is_listed() -> bool:
+        return terminal in [row["id"] for row in scene.get(phone, "/api/ready")]
+
+    def work(text: str) -> None:
+        write(tree, {"work.txt": text})
+        scene.get(phone, f"/api/sessions/{session}/say", {"text": f"Go on.\nSAY {text}"})
+        scene.reaches(mini, terminal, "your_turn", last_words=text)
+        until("it is listed", is_listed)
+
+    assert not is_listed()
+    assert phone.ask(route, {})[0] == 400
+    write(tree, {".gitattributes": "work.txt filter=own\n"})
+    git(mini, tree.parent, "--git-dir=repo", "config", "filter.own.clean", "echo filtered")
+    for hook in (tree.parent / "repo/hooks/post-index-change", folder / ".git/hooks/reference-transaction"):
+        write(hook.parent, {hook.name: "#!/bin/sh\ntouch hooked\n"})
+        hook.chmod(0o755)
+    work("first")
+    assert terminal not in git(mini, folder, "for-each-ref")
+    assert f"on mini, type there: hivemesh apply {terminal[:12]}" in laptop.run("fleet", "report", "--since", "1h").out
+    assert "has changes to apply on mini" in laptop.run("inbox").out
+    assert terminal not in mini.run("inbox", "--json").out + mini.run("inbox", "--state", "result", "--json").out
+
+    assert phone.ask(route, {"branch": "main"})[0] == 400
+    assert [scene.get(phone, route, {})["branch"] for _ in range(2)] == [branch, branch]
+    assert git(mini, folder, "show", f"{branch}:work.txt") == "first"
+    assert (git(mini, folder, "status", "--porcelain"), (tree / "hooked").exists(), is_listed()) == ("", False, False)
+
+    work("second")
+    laptop.run("inbox", "dismiss", terminal[:12])
+    assert not is_listed()
+    assert scene.get(phone, route, {})["branch"] == f"{branch}-2"
+    assert git(mini, folder, "show", f"{branch}:work.txt", f"{branch}-2:work.txt") == "firstsecond"
+
+    work("third")
+    mini.run("apply", terminal, "--yes", "--yes-executes", cwd=folder)
+    assert not is_listed()
+    work("fourth")
+    mini.run("apply", terminal, "--undo", "--yes", "--yes-executes", cwd=folder)
+    assert not (folder / "work.txt").exists()
+
+    ordinary = ask(mini, "terminal.new", node="laptop", agent="shell", cwd=str(folder))["terminal"]
+    status, reply = phone.ask(f"/api/terminals/{ordinary}/branch", {})
+    assert (status, "no isolated copy" in str(reply)) == (403, True)
 
 
 @pytest.mark.parametrize("agent", ["claude", "codex"])

@@ -12,6 +12,13 @@ function outcome({ branch, undone, files, top }) {
   return files && `${undone ? "Undone" : "Applied"}: ${counted(files.length, "file")} in ${top}${undone ? "" : ", not committed"}.`;
 }
 
+export function branchButton(row) {
+  const { run, result, error, blocked } = action(`branch ${row.terminal}`);
+  const send = () => run(() => post(path("terminals", row.terminal, "branch")).finally(readReady));
+  const made = result && `It is on the branch ${result.branch} on ${row.apply_on}. ${result.notes.join(" ")}`;
+  return [h("div.tools", button("Put it on a branch", send, { disabled: blocked }), h("span.dim", { role: "status" }, made)), problem(error)];
+}
+
 /** `appliedIn` is null if the changes are not applied, and undefined for a terminal, whose changes go on. */
 export function applyControls(id, appliedIn) {
   if (!may("always")) return null;

@@ -6,7 +6,7 @@ import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle
 import { resource } from "../resource.js";
 import { machineName, may, projectName } from "../state.js";
 import { action, badge, button, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
-import { applyControls } from "./apply.js";
+import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
 import { recipient, sayBox } from "./say.js";
@@ -102,7 +102,7 @@ export function sessionDetail(listedRow, id, part, searching) {
     row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
     !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
-    shown === "diff" && row.apply_on && !(may("always") && refusal(row, "diff") === "") && h("p.hint", "These changes are in a copy. ", howToApply(row)),
+    shown === "diff" && row.apply_on && !(may("always") && refusal(row, "diff") === "") && [h("p.hint", "These changes are in a copy. ", howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
     shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
     shown === "diff" ? diffView(to, path("sessions", id, "diff"), worked, row.stale) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
       said(),

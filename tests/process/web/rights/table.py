@@ -70,7 +70,7 @@ ROUTES: dict[str, dict[str, object] | Apart] = {
         """
         login proof handover push push/off phones phones/way phones/{device}/revoke
         tasks/{task}/cancel tasks/{task}/say tasks/{task}/apply tasks/{task}/dismiss tasks/{task}/stop
-        terminals/{terminal}/kill views/{view}/keys views/{view}/size
+        terminals/{terminal}/kill terminals/{terminal}/branch views/{view}/keys views/{view}/size
         sessions/{session}/stop sessions/{session}/resume sessions/{session}/role sessions/{session}/background
         stop resume
         jobs mail roles/free claims/{claim}/free hive/lessons/{lesson}/accept hive/lessons/{lesson}/forget

@@ -396,7 +396,9 @@ async def test_the_advice_on_a_conflict_works_in_a_dirty_tree_with_a_submodule(t
         repository = await results.find(over, None)
         added = "A  n.txt\n" + ("A  x\nA  y" if before else "")
         state = follow(p.shop, await results.cherry_pick_command(over, repository), 1)
-        assert sorted(state.splitlines()) == sorted(["UU a.txt", "M  b.txt", " M lib", *added.splitlines()])
+        assert sorted(state.splitlines()) == sorted(
+            ["UU a.txt", "M  b.txt", " M lib", "?? free.txt", *added.splitlines()]
+        )
         assert (p.shop / "free.txt").read_text() == "untracked\n"
         assert git(p.shop, "ls-files", "-s", "lib").startswith("160000")
         git(p.shop, "reset", "-q", "--hard", "HEAD")
@@ -404,6 +406,21 @@ async def test_the_advice_on_a_conflict_works_in_a_dirty_tree_with_a_submodule(t
         await results.branch(over, None, "their;s")
         follow(p.shop, await results.cherry_pick_command(over, repository, "their;s"), 0)
         assert (p.shop / "a.txt").read_text() == TEXT.replace("line 3\n", "theirs\n")
+
+
+@pytest.mark.parametrize("is_staged", [False, True])
+async def test_the_advice_for_a_branch_commits_no_unrelated_file(tmp_path: Path, is_staged: bool):
+    async with pair(tmp_path) as p:
+        write(p.shop, {"a.txt": "unrelated\n", "sub/notes.txt": "private\n", "*.txt": "mine\n"})
+        over = await p.run("echo theirs >> '*.txt'")
+        if is_staged:
+            git(p.shop, "add", "a.txt")
+        before = git(p.shop, "rev-parse", "HEAD")
+        results = p.asks.results
+        await results.branch(over, None, "theirs")
+        follow(p.shop / "sub", await results.cherry_pick_command(over, await results.find(over, None), "theirs"), 0)
+        assert git(p.shop, "diff", "--name-only", before, "HEAD") == "*.txt"
+        assert [(p.shop / name).read_text() for name in ("*.txt", "a.txt")] == ["mine\ntheirs\n", "unrelated\n"]
 
 
 async def test_the_advice_on_a_conflict_brings_changes_into_a_submodule(tmp_path: Path):
