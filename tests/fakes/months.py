@@ -192,12 +192,15 @@ def put_call(laptop: Machine, top: Path, number: int, unit_bytes: int) -> None:
 def put_session(mini: Machine, project: str, number: int, unit_bytes: int) -> None:
     """Store the workspace of an agent's session. The end of each fifth is never reported."""
     place = place_of(mini.context, f"session{number}")
+    draft = mini.node.home.with_name("draft")  # A check of the budget may take a workspace at any time.
     sizes = {"node_modules/all.js": 69, "dist/app": 30, "out/model.bin": 70}
     for name, units in sizes.items():
-        (path := place / "tree" / name).parent.mkdir(parents=True)
+        (path := draft / "tree" / name).parent.mkdir(parents=True)
         path.write_bytes((b"%8d" % number if name.startswith("out") else b"") + bytes(units * unit_bytes))
     state = WorkspaceState(place.stem, "", project=project, caller=f"session{number}", is_agents=True)
-    (place / "state").write_text(json.dumps(asdict(state)))
+    (draft / "state").write_text(json.dumps(asdict(state)))
+    place.parent.mkdir(parents=True, exist_ok=True)
+    draft.rename(place)
     if number % 5:
         mini.context.space.ended_callers.add(state.caller)
 

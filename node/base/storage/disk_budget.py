@@ -144,11 +144,13 @@ def plan_deletions(
     is_budget_set: bool = True,
     room_bytes: int = NEVER,
     spared: Collection[Item] = (),
+    lent_bytes: int = 0,
 ) -> list[Deletion]:
     """Choose what has expired, then what exceeds its own bound, then what exceeds the budget or the room.
 
     What stays may still exceed them, since some items are never chosen. ``kept_bytes`` limits the caches and the older
     versions together. A budget that no person has set takes only caches. The ``spared`` items count for neither.
+    They may also exceed the room, by at most ``lent_bytes``.
     """
     left = sorted(items, key=lambda item: (item.worth, item.at_ms, item.key, item.part))
     plan = [Deletion(item, EXPIRED) for item in left if item.worth < UNAPPLIED and item.expires_ms <= now_ms]
@@ -174,7 +176,12 @@ def plan_deletions(
     copies_bytes = total_bytes(item for item in left if item.worth == ONLY_COPY)
     worth_max = ONLY_COPY if copies_bytes > FEW_BYTES else LOG
     allowed = [item for item in left if item.worth <= worth_max and not item.is_young(now_ms)]
-    return plan + [Deletion(item, OVER_BUDGET) for item in _choose(allowed, total_bytes(left) - room_bytes, now_ms)]
+    excess_bytes = total_bytes(left) - room_bytes
+    spared_bytes = total_bytes(item for item in left if item in spared)
+    chosen = _choose([item for item in allowed if item not in spared], excess_bytes - spared_bytes, now_ms)
+    if spared_bytes > lent_bytes or excess_bytes - total_bytes(chosen) > lent_bytes:
+        chosen = _choose(allowed, excess_bytes, now_ms)
+    return plan + [Deletion(item, OVER_BUDGET) for item in chosen]
 
 
 def _choose(items: list[Item], excess_bytes: int, now_ms: int) -> list[Item]:

@@ -107,6 +107,11 @@ class Totals(NamedTuple):
         """The lower of the budget and the room."""
         return min(self.budget_bytes, self.room_bytes)
 
+    @property
+    def lent_bytes(self) -> int:
+        """The half of the space left free that the workspace at work may use, so that runs stay warm on a full disk."""
+        return max(0, self.used_bytes + self.free_bytes - self.room_bytes) // 2 if self.room_bytes else 0
+
 
 class SpaceKeeper:
     """Keeps the budget, and frees what a person chooses.
@@ -134,7 +139,7 @@ class SpaceKeeper:
 
     async def _wait_until_due(self, earliest_s: float) -> None:
         signals, due_s = self._context.space, trio.current_time() + IDLE_S
-        if self.totals and self.totals.at_work_bytes and self.totals.used_bytes > self.totals.budget_bytes:
+        if self.totals and self.totals.at_work_bytes and self.totals.used_bytes > self.totals.limit_bytes:
             due_s = trio.current_time() + IDLE_MS / 1000
         while not signals.is_urgent and await signals.changed.wait(max(0, due_s - trio.current_time())):
             if signals.is_urgent:
@@ -211,10 +216,12 @@ class SpaceKeeper:
                 is_budget_set=bool(limits.budget_bytes),
                 room_bytes=totals.room_bytes,
                 spared=self._at_work(items),
+                lent_bytes=lent_bytes,
             )
 
         items = await self._survey.list_items()
         self.totals = self._totals(items)
+        lent_bytes = self.totals.lent_bytes
         deletions = plan(items, self.totals)
         for worth_max in (REPLACEABLE, LOG):
             if first := [deletion for deletion in deletions if deletion.item.worth <= worth_max]:

@@ -13,7 +13,7 @@ from node.cli.console import Console
 from node.hooks.undo.store import list_copies
 from tests.fakes.destroyed import shell
 from tests.fakes.watched import Watched
-from tests.features.fleet import open_fleet
+from tests.features.fleet import open_fleet, open_network
 from tests.process.coordination import Fleet
 from tests.process.nodes import Node, git, repository, until
 
@@ -131,6 +131,22 @@ def test_a_typed_limit_asks_before_it_deletes_only_copies(fleet: Fleet, monkeypa
     mini.run("config", "unset", "disk.bytes_max")
     [question] = asked
     assert question.startswith("A limit of 50B deletes 1 copy (2.7MB)")
+
+
+def test_a_typed_limit_also_asks_while_the_node_is_down(tmp_path: Path, monkeypatch) -> None:
+    with open_network(tmp_path) as network:
+        laptop = network.node("laptop").up()
+        top = project(laptop, "down")
+        laptop.end()
+        shell(top, "seq 99999 > plan.md")
+        Watched(laptop.home, top).run("rm plan.md")
+        monkeypatch.setattr(Console, "may_ask", lambda _: True)
+        monkeypatch.setattr(Console, "ask", lambda _, question: False)
+        for is_typed, code in ((True, 5), (False, 0)):
+            monkeypatch.setattr(Console, "is_typed", lambda _, answer=is_typed: answer)
+            laptop.run("config", "set", "disk.bytes_max", "5GB")
+            laptop.run("config", "set", "disk.bytes_max", "50", code=code)
+            laptop.run("config", "set", "tasks.keep_d", "1", code=code)
 
 
 def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works(fleet: Fleet) -> None:

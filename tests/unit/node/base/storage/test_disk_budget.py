@@ -75,6 +75,8 @@ def test_the_workspace_at_work_neither_goes_for_the_budget_nor_pushes_out_a_copy
     assert deleted(items, budget_bytes=200 * MB, spared=spared) == "other"
     assert deleted(items, budget_bytes=199 * MB, spared=spared) == "other copy3"
     assert deleted(items, budget_bytes=200 * MB, room_bytes=200 * MB, spared=spared) == "other last"
+    assert deleted(items, room_bytes=200 * MB, spared=spared, lent_bytes=100 * MB) == "other"
+    assert deleted(items, room_bytes=200 * MB, spared=spared, lent_bytes=99 * MB) == "other last"
 
 
 def test_inner_bounds():
