@@ -70,7 +70,7 @@ class StopActions(Calls):
     async def _do_end_command(self, entry: Entry) -> None:
         def listed(reply: BackgroundCommands, inputs: int) -> None:
             if not reply["commands"]:
-                self._app.tell("no command was found in the background")
+                self._app.tell("no command was found in the background; Stop ends that of an interrupted turn")
             elif self._app.inputs == inputs:
                 self._app.start(partial(self._offer_to_end, entry, *reply["commands"]))
 

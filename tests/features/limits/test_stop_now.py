@@ -261,7 +261,9 @@ def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fl
         assert b"1 your_turn" in window.shown
         assert b"working" not in window.shown
 
-    listed = operate(mini, "session.background", session=session.id)["commands"]
+    listed = until(
+        "the turn's end is read", lambda: operate(mini, "session.background", session=session.id)["commands"]
+    )
     pids = {entry["command"]: entry["pid"] for entry in listed}
     assert set(pids) == {"sh loop.sh server", "sh loop.sh database"}
     with pytest.raises(MeshError, match=r"sessions\.answer_from"):

@@ -39,7 +39,7 @@ function questionBefore(one, row) {
 /** Ends each command in a session's background that the person confirms by its name. */
 async function endBackground(url) {
   const { commands } = await post(url, {});
-  const lines = commands.length ? [] : ["no command was found in the background"];
+  const lines = commands.length ? [] : ["no command was found in the background; Stop ends that of an interrupted turn"];
   for (const { command, pid } of commands) {
     if (!confirm(`End this command?\n\n${command}`)) continue;
     await post(url, { pid });
