@@ -1,8 +1,8 @@
 """Signatures, key derivation and encryption: the only module that calls libsodium.
 
 Every signature covers ``"hivemesh/<type>/1" || mesh id || bytes as sent``. The types are the members of
-:class:`Context`, so a signature made for one purpose or one mesh is never valid for another (THREATS, "replay across
-meshes"). Randomness is passed in as an argument.
+:class:`Context`, so a signature made for one purpose or one mesh is never valid for another.
+Randomness is passed in as an argument.
 """
 
 from __future__ import annotations

@@ -1,8 +1,7 @@
 """Signed statements about membership: genesis, certificates, expulsions and key commitments.
 
 ``mesh.records.members`` computes the list of members from them. ``owner`` is the hash of a person's public key, and
-counts only where that key signed for this machine: an admin cannot claim that a machine belongs to another person
-(THREATS, "owner is a word an admin writes").
+counts only where that key signed for this machine: an admin cannot claim that a machine belongs to another person.
 """
 
 from __future__ import annotations

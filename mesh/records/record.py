@@ -195,7 +195,7 @@ def admit(record: Record, *, mesh: MeshId, author_of: AuthorOf, bodies: dict[int
     """Decide whether a record may be stored, shown and forwarded.
 
     It depends on signature, certificate chain and role, not on whether the author's certificate has expired: otherwise
-    stores would diverge when a certificate runs out (THREATS, "expiry makes stores diverge").
+    stores would diverge when a certificate runs out.
 
     Args:
         record: A parsed record.

@@ -2,7 +2,7 @@
 to ``.git``.
 
 A pack of one kilobyte can hold a tree of ten thousand million files, because trees may share subtrees. So each distinct
-tree is measured once and the totals are added up (THREATS, "bombs"). Names that git or a file system could take for
+tree is measured once and the totals are added up. Names that git or a file system could take for
 ``.git`` are refused too, in addition to git's own check.
 """
 

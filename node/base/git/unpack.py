@@ -1,7 +1,7 @@
 """Receives a tree from another machine: checks its pack with limits on memory, time and size, and checks the tree out.
 
 Each task has a temporary repository of its own, so changes that a task makes there reach no other task. After the
-checkout, the node never runs git there again (THREATS, "git in a task's folder").
+checkout, the node never runs git there again (threats.md, "How a tree comes in").
 """
 
 from __future__ import annotations

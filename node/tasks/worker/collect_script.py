@@ -2,7 +2,7 @@
 
 A command may have left anything in its work tree and repository: a filter, a hook, an fsmonitor, a nested repository, a
 ``.git`` that points elsewhere. Any program that reads them may be made to run them. So the node never reads them: the
-script does, with the rights of the task, and the node treats its output as untrusted (THREATS, "a run's result").
+script does, with the rights of the task, and the node treats its output as untrusted (threats.md, "A run's result").
 
 The script prints a header (see ``result``) and a thin pack:
 
