@@ -51,7 +51,10 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     do = _ANSWERS[do]
     if ORDINARY_ONLY in rights and item.get("dangerous") and do != "deny":
         if not item.get("by_own_rules"):
-            return "a phone that connects through a relay cannot allow a dangerous call; use one of your machines"
+            return (
+                "through a relay, a phone cannot allow a dangerous call, an unreadable one, or one that a "
+                "repository's rule, a limit or a claim asks about; use one of your machines"
+            )
         if ALLOW_ASKED not in rights:
             return (
                 "this phone may not allow what your rules ask about; "

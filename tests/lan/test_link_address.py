@@ -40,6 +40,7 @@ def test_dead_links_are_reported_and_only_a_person_moves_the_server(tmp_path: Pa
         assert mini.ask("config", "get", "query.serve")["value"] == f"{mini.address}:8787"
         serve_at(address)
         assert first in warnings(mini)
+        assert "tokens still work there" in warnings(mini)
         mini.ask("share", "rotate", first)
         assert first not in warnings(mini)
 

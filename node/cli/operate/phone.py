@@ -32,7 +32,7 @@ _CONSENTS = {
     "manage": "end commands, cancel tasks and resume paused work",
     "allow_asked": "allow what only your own ask rules ask about, also through a relay",
     "start": "start agents and continue sessions",
-    "spend": "raise a reached limit by its amount; through a relay, once a day",
+    "spend": "raise a reached limit by its amount (through a relay, once a day)",
 }
 
 
@@ -289,13 +289,17 @@ def _revoke(arguments: argparse.Namespace, console: Console) -> int:
     if (arguments.device is None) != arguments.all:
         raise Usage("phone revoke needs either a device or --all", hint="list them: hivemesh dashboard phone list")
     found: Any = call(console.home, "phone.revoke", {"device": arguments.device})
-    return console.show(
-        found,
-        lambda *_: console.text(
-            shown(
-                f"revoked {', '.join(one['name'] for one in found['revoked'])}"
-                if found["revoked"]
-                else "no device was paired"
-            )
-        ),
-    )
+    return console.show(found, _print_revoked)
+
+
+def _print_revoked(console: Console, reply: Any) -> None:
+    phones = reply["revoked"]
+    if not phones:
+        console.text("no device was paired")
+        return
+    console.text(shown(f"revoked {', '.join(phone['name'] for phone in phones)}"))
+    console.flush()
+    if any(phone.get("say") for phone in phones):
+        console.note("any waiting messages are still delivered; to see them: hivemesh say list")
+    if any(phone.get("start") for phone in phones):
+        console.note("any agents that a phone started go on; to see them: hivemesh terminal list")

@@ -60,7 +60,7 @@ def _dead_links(node: Node) -> list[str]:
         return []
     return [
         f"outsiders' earlier links are dead ({_some(dead)}), because the server has moved to {recorded.url}; "
-        "for a new link: hivemesh share rotate GRANT"
+        "their tokens still work there; for a new link: hivemesh share rotate GRANT"
     ]
 
 
