@@ -154,10 +154,11 @@ class Survey:
 
         for folder in await run_sync(walk, abandon_on_cancel=True):
             task = find_task(context, str(folder))
-            if task and task.key.side == WORKED and (mirror := context.mirror_of(task)):
-                mirrors.add(mirror.folder)
-        # Another person must not be able to fill the disk in this way.
-        return {mirror for mirror in mirrors if mirror.parent.name == base32(context.directory.me.owner)}
+            if task and task.key.side == WORKED:
+                mirrors.update(context.mirrors_needed_by(task))
+        # Another person must not be able to fill the disk in this way. Leaving a fleet changes the own owner's id.
+        others = {base32(member.owner) for member in context.directory.members()} - {base32(context.directory.me.owner)}
+        return {mirror for mirror in mirrors if mirror.parent.name not in others}
 
     def _live_tasks(self) -> list[Task]:
         store = self._context.store

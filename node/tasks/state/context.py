@@ -297,6 +297,15 @@ class TaskContext:
             else self.mirrors.mirror(requester.owner, task.spec)
         )
 
+    def mirrors_needed_by(self, task: Task) -> list[Path]:
+        """List the mirrors that may complete a task's tree. Its owner is unknown after this machine left that fleet."""
+        if mirror := self.mirror_of(task):
+            return [mirror.folder]
+        if task.spec.tree is None or task.spec.cluster:
+            return []
+        name = self.mirrors.mirror(self.directory.me.owner, task.spec).folder.name
+        return list(self.mirrors.folder.glob(f"*/{name}"))
+
     def extra_mirror_of(self, task: Task) -> Mirror | None:
         """Return the mirror with a task's files of ``--with``; None without any, or if the requester is unknown."""
         extra = task.spec.extra_files
@@ -324,8 +333,9 @@ class TaskContext:
         """Return the commits that unfinished tasks and terminals need, by directory of their mirror."""
         used: dict[Path, set[str]] = {}
         for task in (*self.store.live(WORKED), *self.store.terminals(WORKED)):
-            if (mirror := self.mirror_of(task)) is not None and (commit := packed_commit(task.spec)):
-                used.setdefault(mirror.folder, set()).add(commit)
+            for folder in self.mirrors_needed_by(task):
+                if commit := packed_commit(task.spec):
+                    used.setdefault(folder, set()).add(commit)
         for task in (*self.store.live(WORKED), *self.store.live(REQUESTED)):
             if (extra := task.spec.extra_files) is None:
                 continue

@@ -216,10 +216,15 @@ def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: 
     enter(mini, new(laptop, "mini", "--name", "api", cwd=shop), "git branch side; touch typed")
     until("the shell has written", lambda: list(mini.home.glob("tasks/*/tree/typed")))
     mini.run("terminal", "remove", "api", "--force")
+    enter(mini, new(laptop, "mini", "--name", "live", cwd=shop), "touch open")
+    until("the other shell has written", lambda: list(mini.home.glob("tasks/*/tree/open")))
     said = laptop.run(*UNINSTALL, timeout_s=300).out
     elsewhere = said.partition("stays on another machine:")[2]
     assert f"job {job[:12]} on mini" in elsewhere
     assert "output that tasks of shop left on mini" in elsewhere
+    mini.run("machine", "leave", "--yes")
+    free = ("self", "disk", "--free", "caches", "--yes")
+    until("the node has started again", lambda: "freed" in mini.run(*free, code=None).out)
     mini.run(*UNINSTALL, timeout_s=300)
     assert not list(mini.home.glob("repos")) + list(laptop.home.glob("tasks"))
 
@@ -234,6 +239,8 @@ def test_saved_work_needs_only_git_and_work_on_other_machines_is_named(network: 
     [typed] = mini.user.glob("hivemesh-saved-*/undo-*/files/tree/typed")
     git(mini, typed.parent, "fsck")
     assert git(mini, typed.parent, "show", "side:a.txt") == sent
+    [live] = mini.user.glob("hivemesh-saved-*/task-*/tree/open")
+    assert git(mini, live.parent, "show", "HEAD:a.txt") == sent
 
 
 def test_a_failed_save_changes_nothing_and_a_killed_run_can_be_repeated(network: Network, runtime: str):
