@@ -109,6 +109,8 @@ def _from_copy(copy: Copy, wanted: WantedFile, now_ms: int, *, is_confirmed: boo
         # Earlier versions noted the task's id as the project.
         has_project = place.project not in ("", os.path.basename(copy.path))
         is_meant = wanted.repository.by_name(place.project) if has_project else None
+        if identity := manifest.get("identity"):
+            is_meant = wanted.repository.by_identity(identity, place.project)
         names = [name for name in files if any(_matches(name, start + wanted.name) for start in _IN_TASK)]
         has_history |= any(name.startswith(("repo/", "sent/", "changes.")) for name in files)
         has_history |= any(f"/{wanted.name}/" in f"/{name}/" for name in files.keys() - names)

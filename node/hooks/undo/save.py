@@ -46,11 +46,13 @@ class TaskWork(NamedTuple):
     """A task's folder that is saved. Its place does not tell its project.
 
     Attributes:
+        identity: The marks of its repository, or empty.
         complete: Adds what the folder has borrowed to its copy, and returns the names of the new files.
     """
 
     folder: str
     project: str
+    identity: str
     complete: Callable[[str], list[str]]
 
 
@@ -245,6 +247,7 @@ def _store(
             raise NotSaved(_too_large(limits))
         with open(f"{folder}/manifest.json", "x", opener=_private) as file:
             manifest = {"files": files, "folders": found.folders, "absent": found.absent, "repositories": parts}
+            manifest["identity"] = task.identity if task else ""
             file.write(dumps(manifest | {"marks": {path: mark_of(status) for path, status in found.files.items()}}))
         write_object(f"{folder}/about.json", about, durable=False)
         _sync(folder, deadline)

@@ -28,6 +28,7 @@ from node.base.system.files import read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
+from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
 from node.hooks.undo.save import TASK_MARK, TaskWork
 from node.hooks.undo.store import Copy
@@ -220,7 +221,10 @@ async def set_work_aside(
             f"its work cannot be saved for undo: {error.strerror}", reason="not_saved", hint="free some disk space"
         ) from None
     project = spec.project if spec else ""
-    work = TaskWork(str(real), project, lambda copied: detach_repository(Path(copied), context.mirrors.folder))
+    identity = identity_of_task(spec) if spec else ""
+    work = TaskWork(
+        str(real), project, identity, lambda copied: detach_repository(Path(copied), context.mirrors.folder)
+    )
     copy = await keep_only_copies(
         context.undo_dir, [loss, Loss([*outside, str(real / MARK)], ignored=())], what, link=True, task=work
     )

@@ -227,6 +227,11 @@ def test_a_fetched_tree_is_saved_with_a_repository_that_needs_no_cache(fleet):
     deletion = ("self", "disk", "--delete-file", "key.txt", "--yes")
     git(laptop, shop.parent, "init", "-q", "blog")
     assert copy not in laptop.run(*deletion, cwd=shop.with_name("blog")).out
+    git(laptop, shop.parent, "init", "-q", "other/looked")
+    namesake = shop.parent / "other/looked"
+    git(laptop, namesake, "commit", "-qm", "another", "--allow-empty")
+    laptop.run("rm", new(laptop, "mini", cwd=namesake))
+    assert copy not in laptop.run(*deletion, cwd=namesake).out
     assert copy in laptop.run(*deletion, cwd=shop).out
     assert "looked" not in [label.read_text() for label in mini.home.glob("repos/*/*.git/project")]
     [saved] = mini.home.glob(f"undo/*{copy}*/files/tree")
