@@ -108,6 +108,7 @@ def _undo(arguments: argparse.Namespace, console: Console) -> int:
         except OSError as error:
             raise OurFault(f"nothing was restored: {error.filename}: {error.strerror}") from None
         alone = entry.left_alone if only_destroyed else []
+        alone = [name for name in alone if os.path.join(entry.about.path, name) not in reversal.plan.files]
         if paths:
             alone = [name for name in alone if any(is_within(os.path.join(entry.about.path, name), at) for at in paths)]
         if arguments.diff:

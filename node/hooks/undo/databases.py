@@ -6,6 +6,7 @@ A log or a journal from another moment is replayed into the database, and damage
 from __future__ import annotations
 
 import os
+from collections.abc import Collection
 
 from node.base.system.disk import read_start
 
@@ -27,6 +28,12 @@ _START_BYTES = 4096
 def is_database_folder(folder: str) -> bool:
     """Return whether a folder has the files that mark a database."""
     return any(all(os.path.lexists(f"{folder}/{name}") for name in names) for names in FOLDER_MARKERS)
+
+
+def database_folders(paths: Collection[str]) -> set[str]:
+    """Return the folders that some files mark as databases."""
+    folders = set(map(os.path.dirname, paths))
+    return {top for top in folders for names in FOLDER_MARKERS if all(f"{top}/{name}" in paths for name in names)}
 
 
 def main_file_of(path: str) -> str:

@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import TYPE_CHECKING
 
+from node.hooks.undo.databases import database_folders
 from node.hooks.undo.destroyed import destroyed_paths
 from node.hooks.undo.loss import OUTPUT
 from node.hooks.undo.outcome import read_named, read_outcome
@@ -141,8 +142,15 @@ class Entry:
         return found
 
     def export(self, folder: str) -> None:
-        """Write those files as a plain tree; raises OSError."""
-        for name, (store, version) in self.only_in_snapshots().items():
+        """Write those files as a plain tree, with all saved files of their database folders; raises OSError."""
+        files = self.only_in_snapshots()
+        for record in self.records:
+            saved = {self.name_of(f"{record.top}/{name}"): version for name, version in record.files().items()}
+            for database in database_folders(saved):
+                inside = {name: (record.store, saved[name]) for name in saved if name.startswith(f"{database}/")}
+                if inside.keys() & files.keys():
+                    files |= inside
+        for name, (store, version) in files.items():
             if (data := store.get(version[ID])) is None:
                 continue
             os.makedirs(os.path.dirname(path := f"{folder}/{name}"), exist_ok=True)

@@ -20,6 +20,7 @@ import trio
 from mesh.base.errors import OurFault
 from node.base.git.command import Git
 from node.base.home.paths import Home
+from node.hooks.undo.databases import POSTGRES_FOLDERS, is_database_folder
 from node.hooks.undo.history import list_entries
 from node.hooks.undo.loss import NotSaved
 from node.hooks.undo.save import TASK_MARK
@@ -184,10 +185,23 @@ def rescue_one(home: Home, copy: OnlyCopy, transfer: Transfer, target: Path) -> 
             transfer(path, target / "files" / name)
     else:
         transfer(copy.path, target)
+    if copy.name.startswith(("undo-", "snapshot-", "output-")):
+        _complete_postgres(target / "files")
     if copy.name.startswith("undo-"):
         _bundle_refs(target)
         if (target / "files" / TASK_MARK).exists():  # An earlier version saved no borrowed objects.
             detach_repository(target / "files", home.repos_dir)
+
+
+def _complete_postgres(files: Path) -> None:
+    """Give each saved PostgreSQL folder the mode and the empty folders without which it does not start."""
+    for top, _, names in os.walk(files):
+        if "PG_VERSION" in names and is_database_folder(top):
+            os.chmod(top, 0o700)
+            for folder in (Path(top, name) for name in POSTGRES_FOLDERS.split()):
+                with suppress(FileExistsError, NotADirectoryError):
+                    if not folder.parent.is_symlink():
+                        folder.mkdir(0o700, parents=True)
 
 
 def _home_files(folder: Path) -> list[Path]:

@@ -11,6 +11,7 @@ import pytest
 
 from node.base.system import file_writers, processes
 from node.base.system.file_writers import Writer, find_writers
+from node.machines.upkeep.rescue import link_tree, list_only_copies, rescue_one
 from tests.fakes.commands import call_here
 from tests.fakes.database_server import checked_rows, open_database_server
 from tests.fakes.destroyed import shell
@@ -143,6 +144,23 @@ def test_a_deleted_database_folder_comes_back_by_every_form(agent, kind):
     ):
         ran = call_here(Path(agent.home.data_dir), "undo", delete(line), *words)
         assert (ran.code, shell(agent.folder, CONTENTS)) == (0, before), (line, ran.err)
+        assert "left alone" not in ran.err
+
+
+@pytest.mark.parametrize("how", ["run", "script"])
+@pytest.mark.parametrize("kind", FOLDERS)
+def test_an_uninstall_saves_a_deleted_database_folder_whole(agent, tmp_path, kind, how):
+    write(agent.folder / "db", {name: name for name in FOLDERS[kind].split()} | {"empty": ""})
+    before = shell(agent.folder, CONTENTS)
+    getattr(agent, how)("rm -rf db")
+    home = agent.home
+    [copy] = list_only_copies(home, [Path(home.undo_dir)])
+    rescue_one(home, copy, link_tree, tmp_path / "saved")
+    files = tmp_path / "saved/files"
+    assert shell(files, CONTENTS) == before
+    if kind == "postgres":
+        assert (files / "db").stat().st_mode & 0o777 == 0o700
+        assert (files / "db/pg_logical/snapshots").is_dir()
 
 
 @pytest.mark.parametrize("words", [[], ["--destroyed"]])
