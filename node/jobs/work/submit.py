@@ -199,6 +199,8 @@ class StepSubmitter:
         """
         context, known = self._context, await self._find(site)
         if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
+            await context.space.make_room()
+        if context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN:
             raise Refused(
                 f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
                 reason="disk_full",

@@ -447,3 +447,16 @@ async def test_a_models_verdict_has_its_cost(
             )
     assert isinstance(found, Judged)
     assert (found.cost_usd, found.tokens, found.is_answered) == (cost_usd, tokens, "choices" not in more)
+
+
+async def test_a_step_makes_room_before_a_full_disk_refuses_it(tmp_path: Path):
+    async with open_site(tmp_path) as site:
+        laptop = site.machines[0]
+        free_bytes = laptop.free_bytes
+
+        async def make_room() -> None:
+            laptop.free_bytes = free_bytes
+
+        laptop.free_bytes = 0
+        site.tasks[0].context.space.make_room = make_room
+        assert (await site.run(site.command("true"))).outcome == "ok"
