@@ -36,13 +36,13 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
             continue
         if count := copy.get("replaced_files"):
             lines.append(f"  this replaced {counted(count, 'file')} of an earlier run, whose saved version is now gone")
+        if copy["task"] and not (copy["task"] == task["task"] and task.get("left")):
+            lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
+        lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")
         if older_id := copy.get("older_id"):
             lines.append(
                 f"  an earlier run's version stays while there is room; there: hivemesh undo {shown(older_id)}"
             )
-        if copy["task"] and not (copy["task"] == task["task"] and task.get("left")):
-            lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
-        lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")
     if lost := task.get("lost_in_home"):
         lines.append(f"deleted with the task's temporary home: {_some(lost, '~/')}")
         folders = [one["path"].rstrip("/") for one in lost["paths"] if one["path"].endswith("/")]

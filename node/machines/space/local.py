@@ -28,6 +28,7 @@ from node.base.messages.space import (
 )
 from node.base.storage.disk_budget import (
     CACHES,
+    CHOSEN,
     COPIES,
     FIXED,
     OTHER,
@@ -43,7 +44,7 @@ from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.work_tree import WorkTree
 from node.hooks.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
-from node.hooks.undo.deleted import list_deleted, mark_seen
+from node.hooks.undo.deleted import Deleted, list_deleted, mark_seen, naming
 from node.hooks.undo.same_repository import SameRepository
 from node.jobs.service.store import job_origins
 from node.machines.space.refs import PersonsRepository, find_repositories
@@ -144,9 +145,13 @@ class LocalSpace:
             if refs := repository.of_forgotten_tasks(recorded):
                 rows.append(await _ref_row(repository, refs))
             if refs and deletes(request):
+                now_ms = self._context.now_ms()
+                size_bytes = rows[-1].size_bytes
+                entry = Deleted("", now_ms, now_ms, CHOSEN, REFS, repository.project, REFS, refs, len(refs), size_bytes)
                 try:
-                    await repository.delete(refs)
-                except MeshError:
+                    with naming(str(self._context.undo_dir), [entry]):
+                        await repository.delete(refs)
+                except (MeshError, OSError):
                     rows[-1] = replace(rows[-1], stays=FAILED)
             if others := [ref for ref in repository.refs if ref not in refs]:
                 rows.append(replace(await _ref_row(repository, others), stays=RECORDED))

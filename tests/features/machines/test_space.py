@@ -81,6 +81,7 @@ def test_each_task_gets_its_own_version_until_a_limit_takes_it_and_its_owner_is_
         said.append(laptop.run("run", "mini", "--warm", "--", "sh", "-c", script, cwd=top, code=137).err)
         tasks.append(laptop.ask("task", "list")[0]["task"][:12])
     assert ["an earlier run's version stays" in text for text in said] == [False, True, False, True]
+    assert said[1].index("to put it back, there") < said[1].index("an earlier run's version")
     assert ["starts without dist/" in text.partition("begun")[0] for text in said] == [False, True, True, True]
     mini.run("self", "disk", "--free", "caches", "--yes", code=None)
     for task, text in zip(tasks, "1223", strict=True):
@@ -260,3 +261,4 @@ def test_a_secret_is_deleted_everywhere_and_what_remains_is_named(fleet: Fleet) 
     laptop.run("self", "disk", "laptop", "--free", "results", "--project", "leaky", "--yes")
     laptop.run("self", "disk", "--free", "refs", "--project", "leaky", "--yes", cwd=top)
     assert git(laptop, top, "for-each-ref", "refs/hivemesh") == ""
+    assert ref in laptop.run("self", "disk", "--deleted").out
