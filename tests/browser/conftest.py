@@ -6,7 +6,7 @@ from collections.abc import Iterator
 
 import pytest
 
-from tests.browser.fleet import start_machines
+from tests.browser.fleet import close_sessions, start_machines
 from tests.browser.page import Page
 from tests.fakes.browser import Browser, open_browser
 from tests.process.nodes import Network, Node, open_network
@@ -39,6 +39,7 @@ def page(browser: Browser, machines: list[Node], network: Network) -> Iterator[P
     url = opened.log_in(machines[0])
     yield opened
     opened.leave(url)
+    close_sessions(machines, network.begun[begun:])
     for process in network.begun[begun:]:
         process.kill()
         process.wait()

@@ -253,3 +253,16 @@ def working_day(network: Network) -> tuple[list[Node], dict[str, str]]:
         verb(node, "hive.learn")
     verb(nodes[0], "hive.teach", text="Prices are whole cents.", project="shop")
     return nodes, {"session": f"{mini.id}/{migrate.id}", "fixed": fixed, "tests": tests}
+
+
+def close_sessions(machines: list[Node], processes: list[subprocess.Popen[bytes]]) -> None:
+    """End the sessions of some processes as ``/exit`` does. Killed during a turn, each would get an inbox item."""
+    for node in machines:
+        for process in processes:
+            status_file = node.user / f".claude/sessions/{process.pid}.json"
+            if not status_file.exists():
+                continue
+            status = json.loads(status_file.read_text())
+            agent = Agent(node, status["cwd"], "closing")
+            agent.id = status["sessionId"]
+            agent.event("SessionEnd", reason="prompt_input_exit").wait()
