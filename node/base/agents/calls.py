@@ -51,6 +51,9 @@ def tool_call(call_id: str, tool: str, arguments: dict[str, Any]) -> ToolCall:
     if tool in QUESTION_TOOLS:
         asked = [word(one.get("question"), TEXT_CHARS_MAX) or "" for one in objects(arguments.get("questions"))]
         subject = " ".join(asked).strip()[:TEXT_CHARS_MAX] or word(arguments.get("plan"), TEXT_CHARS_MAX) or subject
+    elif tool == "request_user_input_async":  # Codex does not wait for these answers.
+        asked = [word(question.get("title"), TEXT_CHARS_MAX) or "" for question in objects(arguments.get("questions"))]
+        subject = " ".join(asked).strip()[:TEXT_CHARS_MAX] or subject
     return ToolCall(call_id, tool, subject, asks, tool in QUESTION_TOOLS, edits, arguments)
 
 

@@ -17,6 +17,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.calls import tool_call
+from node.base.agents.plain_words import plain_prompt
 from node.base.agents.say_label import labelled_part
 from node.base.agents.transcript import (
     CALLS_MAX,
@@ -119,7 +120,8 @@ def parse_sidecar_untrusted(data: bytes, session: str) -> Row | None:
         title = start >= 0 and word(load_object_untrusted(line).get("thread_name"), TEXT_CHARS_MAX)
     except BadLine:
         return None
-    return Row(Kind.TITLE, text=title) if title else None
+    # Codex may name a session by the start of its prompt, which in a hand-over does not tell the task.
+    return Row(Kind.TITLE, text=title) if title and plain_prompt(title) is None else None
 
 
 def is_bookkeeping(line: bytes) -> bool:

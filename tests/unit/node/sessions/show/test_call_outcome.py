@@ -2,8 +2,12 @@
 
 from __future__ import annotations
 
+import json
+
 import pytest
 
+from node.base.agents.calls import tool_call
+from node.base.agents.codex.transcript import parse_sidecar_untrusted
 from node.base.agents.plain_words import plain_prompt, plain_reason
 from node.base.agents.say_label import DENIED
 from node.hooks.gate.decide import _by_rules
@@ -65,3 +69,17 @@ def test_a_hand_over_has_the_title_of_its_task(goal: str):
     assert title_of(prompt) == title_of(restart_prompt(Checkpoint(goal=goal), "a" * 32)) == goal
     assert plain_prompt(prompt) == f"Taken over from Claude Code: {goal}"
     assert plain_prompt(f"What is this? {prompt}") is None
+
+
+def test_the_start_of_a_hand_over_is_not_taken_as_the_title_that_codex_chose():
+    def listed(name: str):
+        return parse_sidecar_untrusted(json.dumps({"id": "s1", "thread_name": name}).encode(), "s1")
+
+    prompt = hand_over_prompt(Checkpoint(goal="Fix the tax"), "a" * 32, "Claude Code")
+    assert listed(f"{prompt[:59]}…") is None
+    assert listed("HiveMesh: fix the tax").text == "HiveMesh: fix the tax"
+
+
+def test_a_question_for_which_codex_does_not_wait_is_shown_as_its_words():
+    arguments = {"questions": [{"title": "Which style?", "options": ["Short", "Long"]}]}
+    assert tool_call("c1", "request_user_input_async", arguments).subject == "Which style?"
