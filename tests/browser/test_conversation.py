@@ -77,6 +77,19 @@ def test_markdown_is_rendered_and_stays_text(page: Page, machines: list[Node]):
     assert page.browser.evaluate("document.querySelector('.say').getBoundingClientRect().bottom") <= 780
 
 
+def test_a_prompt_that_is_written_late_is_shown_before_the_reply(page: Page, machines: list[Node]):
+    agent = Agent(machines[1], "/srv/shop", "Late").reply("Shall I go on?").write("busy")
+    agent.event("UserPromptSubmit", prompt="Do the docs instead").communicate()
+    # The page's clock stands still until the prompt is written, however slow this machine is.
+    page.browser.evaluate("void (performance.now = ((now) => () => now)(performance.now()))")
+    open_session(page, agent)
+    page.find(".turn.assistant", "Shall I go on?")
+    agent.transcript.prompt("Do the docs instead")
+    agent.write()
+    page.browser.evaluate("delete performance.now")
+    page.find(".turn.user", "Do the docs instead")
+
+
 def test_only_an_address_that_shows_its_foreign_host_is_a_link(page: Page, machines: list[Node]):
     links = ["https://example.com/pull/42", "http://example.com:8080/a_b_(c)?d=e#f", "https://example.com/in-code"]
     own = page.browser.evaluate("location.origin") + "/#code=x"

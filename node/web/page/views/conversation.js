@@ -14,6 +14,7 @@ import { pictureAt } from "./pictures.js";
 
 const LAST_PARTS = 100;
 const NEAR_TOP_PX = 400;
+const WRITTEN_MS = 2000;
 const ATTACHED = /(?:^|\n)Attached file: `([^`\n]*\/put\/[^`\n]+)`/;
 /** The open conversation: its parts, the answer that they were last joined with, and whether earlier ones may exist. */
 let open = {};
@@ -82,9 +83,13 @@ function item(part, before, row, isHit, isWaiting) {
 
 /** `hitMs` is the time of a message to scroll to, or NaN. */
 export function conversation(row, hitMs) {
-  const version = [row.last_active, row.status, row.doing, row.stale].join();
-  const { value, error } = resource(`turns ${row.session}`, () => get(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`), { version });
   if (open.session !== row.session) open = { session: row.session, parts: [], more: true };
+  const activity = [row.last_active, row.status, row.doing, row.stale].join();
+  if (open.activity !== activity) Object.assign(open, { activity, changedAt: performance.now() });
+  // A hook reports a prompt before the agent writes it down, and the row may not change again until the model replies.
+  const awaitsModel = row.status === "working" && !row.doing && performance.now() - open.changedAt > WRITTEN_MS;
+  const version = [activity, awaitsModel].join();
+  const { value, error } = resource(`turns ${row.session}`, () => get(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`), { version });
   const shown = open;
   if (value && shown.value !== value) {
     const last = value.flatMap((turn) => turn.parts.map((part) => ({ ...part, role: turn.role })));
