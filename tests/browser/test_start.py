@@ -39,6 +39,7 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
         check_accessible(page, "phone-new")
         page.click("button", "Start session")
         page.find(".turn.assistant", "first half")
+        assert not page.has("p.hint", "hivemesh apply")
 
         models.quota = {"5h": (100, int(time.time()) + 3_600)}
         page.type(".say textarea", "Now the second half.")
@@ -56,6 +57,7 @@ def test_a_phone_starts_hands_over_and_continues(scene: Scene, tmp_path: Path): 
         page.find(".file", "whole.txt")
         page.find("p.hint", "These changes are in a copy. On mini: hivemesh apply")
         page.go("inbox")
+        page.find("a.row.task", "Write both halves.")
         page.click("a.row", "to apply")
         page.find(".file", "whole.txt")
         page.click("button", "Put it on a branch")

@@ -140,6 +140,7 @@ def test_the_page_ends_the_server_of_an_ended_turn(page: Page, machines: list[No
     page.browser.emulate(390, 844)
     page.click("a.session", "Serve the shop")
     page.find(".detail .badge", "your turn")
+    page.find(".detail > .tools", "A command still runs.")
     page.browser.evaluate("void (window.confirm = (question) => question.includes('sleep 201'))")
     page.click(".detail button", "End command")
     page.find(".banners", "ended: sleep 201")

@@ -8,7 +8,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Any, TypeVar
 
 from mesh.base.codec import Struct
@@ -201,8 +201,7 @@ class Starter:
             self.terminals.check_opens_unasked(peer)
             me = self.node.replica.me
             folder = _chosen_folder(await self.offer_of(me), request, me.name)
-            started = await self.open(me, {**_arguments(request), "cwd": folder}, isolated=True)
-            return replace(started, notes=(*started.notes, apply_note(started, me.name)))
+            return await self.open(me, {**_arguments(request), "cwd": folder}, isolated=True)
         if isinstance(request, ContinueTerminal):
             return await self._continue(request, peer)
         raise PeerFault("the first message does not fit the channel's purpose")

@@ -9,6 +9,7 @@ const TOOLS = {
   Write: ["write_file", "write"],
   Read: ["read_file", "read"],
   WebFetch: ["web_fetch", "webfetch"],
+  Question: ["AskUserQuestion", "request_user_input", "request_user_input_async"], // Only the page has this name.
 };
 const HOME = "(?:~|/root|/(?:home|Users)/[^/\\s]+)";
 

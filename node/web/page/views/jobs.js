@@ -80,6 +80,7 @@ function controls(job, step) {
       field("textarea", name, { rows: 1, placeholder: "Your words or reason", "data-key": "i", "aria-label": `Your words or reason for ${step ? `step ${step.step}` : "the job"}` }),
     offered.length > 0 && h("div.tools",
       offered.map((one) => button(one.label, () => press(one), { key: one.do, class: kinds[one.do], "data-key": { pause: "Z", resume: "C" }[one.do], disabled: acting.blocked || (one.needs === "text" && !text) }))),
+    !step && job.state === "ready" && job.deliver !== "pr" && !may("always") && h("p.hint", "Accept it where you started it: ", h("code", `hivemesh job accept ${job.job.slice(0, 12)}`)),
     acting.busy && !step && job.state === "ready" && job.base.moved && h("p.dim", "The branch has moved, so a merge is checked first."),
     acting.sent === "accept" ? accepted(job, acting, send) : problem(acting.error),
   ];

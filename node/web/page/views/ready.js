@@ -1,7 +1,7 @@
 // Finished work that waits: jobs to accept, and results to apply.
 
 import { h } from "../dom.js";
-import { age, counted, link } from "../format.js";
+import { age, counted, link, sessionTitle } from "../format.js";
 import { machineName, projectName, state } from "../state.js";
 import { dot, meta } from "../widgets.js";
 
@@ -18,5 +18,6 @@ export const readyRows = () =>
   state.ready.map((work) => {
     const [view, word] = work.kind === "job" ? [["jobs"], "to accept"] : [work.apply_on ? ["sessions", work.node] : ["tasks"], "to apply"];
     const facts = [machineName(work), projectName(work), work.files_changed && counted(work.files_changed, "file")];
-    return waitingRow(work.id, link(...view, work.id, "diff"), work.title, facts, word, work.since);
+    const session = work.kind === "copy" && state.sessions.find((row) => row.terminal === work.id && row.title);
+    return waitingRow(work.id, link(...view, work.id, "diff"), session ? sessionTitle(session) : work.title, facts, word, work.since);
   });

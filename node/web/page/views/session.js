@@ -10,7 +10,7 @@ import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
 import { recipient, sayBox } from "./say.js";
-import { stopButtons } from "./stop.js";
+import { backgroundLine, stopButtons } from "./stop.js";
 
 const SWAP_MS = 1000;
 const diffView = lazy("diff", "diffView", (text) => text);
@@ -101,6 +101,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
     row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
     !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
+    row.session && backgroundLine(row),
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
     shown === "diff" && row.apply_on && !(may("always") && refusal(row, "diff") === "") && [h("p.hint", "These changes are in a copy. ", howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
     shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),

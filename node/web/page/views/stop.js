@@ -48,7 +48,8 @@ async function endBackground(url) {
   return lines.length > 0 ? { lines, warnings: [] } : null;
 }
 
-function backgroundButton(row) {
+/** Offers to end what a turn has left running. */
+export function backgroundLine(row) {
   const url = path("sessions", row.session, "background");
   // Only a stop finds a command that has left the agent's process.
   const wasNamed = action(shown).result?.stopped?.some(({ id, background }) => background?.length && [row.session, row.terminal].includes(id));
@@ -56,7 +57,8 @@ function backgroundButton(row) {
     shown = url;
     action(url).run(() => endBackground(url));
   }
-  return may("manage") && !row.task && !row.stale && (row.background || wasNamed) && button("End command…", press, { key: url, disabled: action(url).blocked });
+  return may("manage") && !row.task && !row.stale && (row.background || wasNamed) &&
+    h("div.tools", h("span.hint.grow", "A command still runs."), button("End command…", press, { key: url, disabled: action(url).blocked }));
 }
 
 /** The buttons of a session or task. */
@@ -65,10 +67,9 @@ export function stopButtons(row) {
   // A machine that is away cannot report the pause, but its hold is known here.
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);
   const actions = isHeld ? [{ do: "resume", label: "Resume" }] : (row.actions ?? []);
-  const buttons = actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
+  return actions.filter((one) => one.do in KEYS && !one.refused).map((one) =>
     control(one.label, path(...subject, one.do), questionBefore(one, row), { class: one.do === "stop" ? "danger" : "primary", "data-key": KEYS[one.do] },
       one.do === "stop" && !row.task ? NOW : {}, row));
-  return [...buttons, row.session && backgroundButton(row)].filter(Boolean);
 }
 
 export function stopAllButton() {
