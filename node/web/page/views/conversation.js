@@ -63,8 +63,10 @@ function waitingCalls(parts, row) {
   const requests = state.inbox.filter((item) => item.node === row.node && (item.session === row.session || (row.task && item.task === row.task)));
   const unfinished = parts.slice(parts.findLastIndex((part) => part.role === "user") + 1).filter((part) => part.tool && !part.outcome);
   if (!requests.length) return row.status === "needs_you" ? unfinished.slice(0, 1) : [];
+  const asked = parts.filter((part) => part.outcome === "asked");
   return requests.map((item) => {
-    if (item.mode === "pass") return parts.findLast((part) => part.outcome === "asked" && part.result?.includes(item.id.slice(0, 8)));
+    // After a restart of the node, the request has another id.
+    if (item.mode === "pass") return asked.findLast((part) => part.result?.includes(item.id.slice(0, 8))) ?? asked.findLast((part) => item.command.includes(part.text));
     return unfinished.findLast((part) => item.command.includes(part.text)) ?? unfinished.find((part) => item.kind !== "permission" || requestTitle(item).includes(toolName(part.tool)));
   });
 }
