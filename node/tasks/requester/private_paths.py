@@ -60,6 +60,9 @@ def find_masks(top: Path, paths: Collection[bytes], umask: int) -> dict[str, int
             except OSError:
                 continue
             mask = ~mode & (SHARED_RIGHTS if mode & stat.S_IXUSR else stat.S_IRGRP | stat.S_IROTH)
-            if mask & ~umask and not stat.S_ISLNK(mode):
+            if not mask or stat.S_ISLNK(mode):
+                continue
+            # Under a strict umask, only its name tells a key from the other files.
+            if mask & ~umask or looks_secret(os.fsdecode(path)):
                 masks[os.fsdecode(path)] = mask
     return {path: masks[path] for path in sorted(masks, key=lambda path: (not looks_secret(path), len(path), path))}

@@ -198,3 +198,13 @@ def test_an_offer_changes_no_mode_outside_its_tree(tmp_path: Path):
     packed = b"".join(b"\xff" + path + b"\0" for path in paths)
     make_private(tmp_path / "tree", TaskSpec(1, (b"true",), "", None, None, 1, private_paths=packed))
     assert [(tmp_path / name).stat().st_mode & 0o777 for name in (".", "outside", "tree/own")] == [0o755, 0o644, 0o600]
+
+
+async def test_under_a_strict_umask_only_a_key_stays_private(tmp_path: Path, shop: Path):
+    write(shop, {"src/id_rsa": "key"})
+    git(shop, "add", "src/id_rsa")
+    for name in ("src/id_rsa", "src/a"):
+        (shop / name).chmod(0o600)
+    async with pair(tmp_path) as two:
+        two.mini.revision = REVISION
+        assert {"./src/id_rsa 0o100600", "./src/a 0o100644"} <= await modes_there(two, shop, umask=0o077)
