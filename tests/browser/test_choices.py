@@ -59,7 +59,7 @@ def test_from_the_page(page: Page, machines: list[Node], width: int, seeds: rang
         page.find(".request", item["session"][:8])
         for at, one in enumerate(numbers, 1):
             for number in one:
-                page.click(f".request > :nth-child({at} of .options) > button:nth-child({number})")
+                page.click(f".request .asked > :nth-child({at} of .options) > button:nth-child({number})")
         assert page.browser.evaluate("document.documentElement.scrollWidth") <= width
         page.click(".answers button", "Answer")
 

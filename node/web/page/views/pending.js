@@ -22,7 +22,7 @@ export function pendingMessages(row, draw) {
   const bubble = (message, at) => h("div.turn.user.pending", { key: message.message },
     draw(message.text),
     message.approval_note && message.approval_note !== value[at + 1]?.approval_note && h("p.hint", `${message.approval_note}.`),
-    h("div.tools", meta("Pending", `from ${message.by}`),
+    h("div.tools", meta("Pending", `via ${message.by}`),
       may("say") && button("Withdraw", () => withdrawing.run(() => withdraw(message)), { class: "quiet", disabled: withdrawing.blocked })));
   return [value.map(bubble), problem(withdrawing.error)];
 }
