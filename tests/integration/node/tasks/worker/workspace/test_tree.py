@@ -24,6 +24,7 @@ from node.tasks.worker.workspace_parts import UnusableWorkspace
 from tests.fakes.trees import git, write
 from tests.integration.node.base.git.test_repository import make
 from tests.integration.node.tasks.worker.test_setup_cache import pair
+from tests.integration.node.tasks.worker.workspace.test_lifecycle import warm
 
 # The program begins like a real one, and is "linked" from whatever sources there are.
 MAKEFILE = """\
@@ -108,9 +109,7 @@ async def test_a_warm_run_shows_what_a_new_checkout_would(tmp_path: Path, seed: 
         may_be_cold = True
         for kind, alteration in zip(edits, alterations, strict=True):
             edit(folder, kind, chance)
-            task, output = await two.run(
-                folder, "sh", "-c", f"{BUILD}; exec >/dev/null 2>&1; {alteration}", workspace="warm"
-            )
+            task, output = await warm(two, folder, f"{BUILD}; exec >/dev/null 2>&1; {alteration}")
             assert output == built_anew(folder, tmp_path / "anew"), (kind, task.detail)
             assert task.is_warm or may_be_cold or "link changed" in task.detail or ".gitattributes" in task.detail
             may_be_cold = "kill" in alteration or (alteration != "true" and (folder / "src/link.c").is_symlink())
