@@ -68,6 +68,8 @@ class Session:
             "tool_name": tool,
             "tool_input": tool_input,
         }
+        if event == "SessionEnd":  # As after /exit; any other end during a turn gets an inbox item.
+            fields["reason"] = "prompt_input_exit"
         if self.call_id and event != "PermissionRequest":
             fields["tool_use_id"] = self.call_id
         if self.suggestions and event == "PermissionRequest":

@@ -397,6 +397,9 @@ async def test_panes_keep_their_picture_and_go_on_after_a_restart_of_the_node(no
         "it is listed", lambda: [row for row in verb(tower, "fleet", all=True) if row["session"] == made.session]
     )[0]
     until("tower has the task", lambda: any(one["task"] == task["task"] for one in verb(tower, "tasks")))
+    for waiting in verb(tower, "ready", all=True):
+        if waiting["kind"] != "job":
+            verb(tower, "ready.dismiss", task=waiting["id"])
     panes = [
         (TaskPane(client, task), "before"),
         (ConversationPane(client, row), "before"),
