@@ -40,9 +40,7 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
             lines.append(f"  to get it here: {_apply_command(copy['task'], copy)}")
         lines.append(f"  to put it back, there: hivemesh undo {shown(copy['id'])}")
         if older_id := copy.get("older_id"):
-            lines.append(
-                f"  an earlier run's version stays while there is room; there: hivemesh undo {shown(older_id)}"
-            )
+            lines.append(f"  an earlier run's version stays while there is room, as the copy {shown(older_id)}")
     if lost := task.get("lost_in_home"):
         lines.append(f"deleted with the task's temporary home: {_some(lost, '~/')}")
         folders = [one["path"].rstrip("/") for one in lost["paths"] if one["path"].endswith("/")]
