@@ -96,6 +96,7 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
     page.find(".detail", "Applied: 1 file")
     page.click("button", "Undo")
     page.find(".detail", "Undone: 1 file")
+    page.click(".detail button", "Dismiss")  # Else the copy waits to be applied again.
     page.type(".search", "heard on the page")
     page.find("a.hit", "heard on the page")
     page.browser.keys("a", holding=CONTROL)
