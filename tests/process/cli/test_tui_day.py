@@ -113,7 +113,7 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await press(app, B, "t")
         await shows(app, "Needs you", "$ touch asked", "y allows", " 1 waits ")
         await press(app, "y")
-        await shows(app, "your turn", "▸ Bash: touch asked", "none waits")
+        await shows(app, "your turn", "▸ Bash: touch asked", "to apply", " 1 waits ")
         await press(app, "i", *"SAY **pong**", "enter")
         await shows(app, "> SAY **pong**", "│   pong")
 
@@ -136,6 +136,8 @@ async def test_a_whole_day_at_80x24(fleet: Fleet, monkeypatch: pytest.MonkeyPatc
         await press(app, "y")
         await shows(app, "undone: 1 file")
         assert (not (shop / "asked").exists(), (shop / "a.txt").read_text()) == (True, "mine\n")
+        [copy] = await until("the copy waits again", lambda: ask(laptop, "ready"))
+        laptop.run("inbox", "dismiss", copy["id"])
 
         # Give a goal, approve its plan, and accept it from the first view.
         await press(app, B, "g", *"Count the tries", "ctrl+s")
