@@ -23,6 +23,7 @@ from node.base.home.damaged import ACCEPT, damages, loss_warnings
 from node.base.home.files import DATABASES, FILES, RENEW, STOP
 from node.base.home.paths import Home
 from node.base.home.preflight import explain_crash, faults_of
+from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard
 from node.base.storage.checksummed import write_object
 from node.base.storage.replaced_files import erase_in_replaced
@@ -54,7 +55,7 @@ async def soon(is_true: Callable[[], object]) -> None:
 
 async def warnings_of(home: Home) -> str:
     async with started(home) as verbs:
-        return "\n".join((await verbs["status"](None))["warnings"])
+        return "\n".join((await verbs["status"](Call("status", {})))["warnings"])
 
 
 @pytest.fixture(scope="module")
