@@ -10,6 +10,7 @@ from typing import Any
 
 import pytest
 
+from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.processes import boot_id
 from tests.process.matrix import FINAL, ROUND_S, Point, Stage, open_stage
 from tests.process.nodes import git, until
@@ -50,7 +51,9 @@ def run(stage: Stage, texts: Iterator[str], point: Point | None = None, victim: 
     task = until(f"the task has ended: {point}", ended, ROUND_S)
     folder = stage.worker.home / "tasks" / name[:16]
     if task["state"] == "done":
-        assert stage.output(name).decode() == f"{text}sent\na.o\na.txt\nb.txt\n", point
+        lines = stage.output(name).decode().splitlines(keepends=True)
+        output = "".join(line for line in lines if not line.startswith(STARTS_WITHOUT))
+        assert output == f"{text}sent\na.o\na.txt\nb.txt\n", point
         assert git(stage.requester, stage.tree, "show", f"{task['result']['ref']}:made").strip() == text.strip()
     else:
         assert (task["state"], point is not None) == ("lost", True), task
