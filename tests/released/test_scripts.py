@@ -32,7 +32,7 @@ EXCEPTIONS = {
     "0.2.0": {"/wait-agent/*/name/exit": "since 0.3.0 the name of an agent's terminal means its session"},
     "0.3.0": BROKEN_IN_0_3_0,
 }
-"""By version, the places where the checkout differs, each with its reason; see docs/reference/old-spellings.md."""
+"""By version, where the checkout differs, each with its reason; see docs/reference/changes-for-scripts.md."""
 
 
 @pytest.fixture(scope="module")
