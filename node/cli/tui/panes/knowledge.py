@@ -38,7 +38,7 @@ def lesson_nodes(rows: Mapping[str, Row]) -> Iterator[Node]:
                     if needs_review(rows[key])
                     else ("•", "green")
                 )
-                yield Node(parent + key, parent, (mark, (" " + rows[key]["text"], "")))
+                yield Node(parent + key, parent, (mark, (" " + rows[key]["sentence"], "")))
 
 
 class KnowledgePane(LessonsPane):
@@ -59,10 +59,6 @@ class KnowledgePane(LessonsPane):
     def chosen(self) -> Row | None:
         """The lesson of the chosen box."""
         return self.rows.get(self._cursor.rpartition("/")[2])
-
-    def is_listed(self, row: Row) -> bool:
-        """Show the known failures too, since they are about files, and no rules."""
-        return row["category"] in ("lesson", "failure") and (self._shows_all or row["state"] != "muted")
 
     def draw(self) -> None:
         """Show the graph; the cursor begins at the first lesson."""

@@ -113,7 +113,7 @@ class LessonsPane(ListPane):
             ("applies", row["place"]),
             ("files", row["files"]),
             ("evidence", row["evidence"]),
-            *(("from", text) for text in self._quotes.get(row["lesson"], ())),
+            *(field for text in self._quotes.get(row["lesson"], ()) for field in _quote_fields(text)),
             ("use", row["use"]),
             ("effect", "" if row.get("in_use") else row["effect"]),
             ("id", row["lesson"][:12]),
@@ -182,6 +182,11 @@ class LessonsPane(ListPane):
             )
         self.tell(_DECISIONS[name][3])
         self.reload()
+
+
+def _quote_fields(text: str) -> list[tuple[str, str]]:
+    first, *rest = text.strip().split("\n")
+    return [("from", first), *(("", line) for line in rest)]
 
 
 def _state(row: Row) -> str:

@@ -17,6 +17,7 @@ from node.cli.tui import answers
 from node.cli.tui import app as app_module
 from node.cli.tui import keys as key_map
 from node.cli.tui.state import FleetState
+from tests.fakes.answers import NOTE
 from tests.fakes.fleet_screen import (
     app_of,
     by_menu,
@@ -494,3 +495,19 @@ async def test_a_hold_needs_a_yes_and_stands_in_the_bottom_line():
         await press(app, B, *by_menu("hold"), "y")
         await shows(app, " HELD shop ", "tasks that start: 2")
         assert app.client.asked("hold.off") == [{"wide": True}]
+
+
+@on_asyncio
+async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines():
+    lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": [], "quotes": ["failed: make\nthen: make gen"]}
+    failure = lesson | {"lesson": "les-9", "category": "failure", "text": "a count"}
+    async with screen(state_of(row("lead"))) as app:
+        app.client.answers |= {"hive.lessons": [lesson, failure], "hive.contents": [lesson]}
+        app.client.answers["profile.show"] = {"project": "shop"}
+        await press(app, *by_menu("lessons"))
+        await shows(app, "shop: 1 lesson,")
+        await shows(app, "          then: make gen")
+        await press(app, "tab")
+        await shows(app, "◉ (root)")
+        await shows(app, "shop: 1 lesson,")
+        assert "a count" not in text_of(app)

@@ -108,7 +108,7 @@ def test_a_field_of_several_rows_edits_by_lines_and_shows_its_cursor():
 
 
 def test_lessons_that_share_a_file_stand_behind_it():
-    lesson = {"text": "t", "category": "lesson", "state": "mine"}
+    lesson = {"sentence": "t", "category": "lesson", "state": "mine"}
     nodes = lesson_nodes(
         {
             "1": lesson | {"files": ["src/a/x.py", "README"]},
