@@ -7,6 +7,7 @@ crash, a lost connection or parallel attempts never allow more than TRIES_MAX gu
 from __future__ import annotations
 
 import logging
+from collections import Counter
 from collections.abc import Callable
 from dataclasses import dataclass
 
@@ -69,6 +70,7 @@ class CodeState:
 
     Attributes:
         word: ``open``, ``used``, ``burned`` or ``expired``.
+        tries_left: An attempt that has not ended is not taken off here, though it counts for the limit.
     """
 
     word: str
@@ -89,6 +91,8 @@ class CodeStore:
         self._read_clock = read_clock
         self._entropy = entropy
         self._guesses = AttemptLimit()
+        self._ended_wrong: Counter[bytes] = Counter()
+        """Failed attempts that have ended, by invite, for the codes that were tried since the start."""
 
     def _now_s(self) -> int:
         return self._read_clock().wall_ms // 1000
@@ -138,7 +142,10 @@ class CodeStore:
         if held is None:
             return None
         word = "expired" if held.state == "open" and self._now_s() > held.expires_s else held.state
-        return CodeState(word, max(0, TRIES_MAX - held.failures))
+        tries_left = max(0, TRIES_MAX - self._ended_wrong.get(invite, held.failures))
+        if word == "open" and not tries_left:  # The node was killed during the last attempt.
+            word = "burned"
+        return CodeState(word, tries_left)
 
     def burned(self) -> int:
         """Count the short codes that wrong attempts have invalidated, and that would not have expired yet."""
@@ -162,7 +169,14 @@ class CodeStore:
         if not self._guesses.admit(pipe.remote, self._read_clock().steady_s):
             raise await _refuse(pipe, b"HC-slow")
         now_s = self._now_s()
-        held = await self._database.write(lambda connection: store.begin_guess(connection, slot, now_s, TRIES_MAX))
+
+        def begin(connection: Connection) -> store.HeldCode | None:
+            code = store.begin_guess(connection, slot, now_s, TRIES_MAX)
+            if code is not None:  # Before the commit, from which on ``state`` would read this attempt as failed.
+                self._ended_wrong.setdefault(code.invite, code.failures)
+            return code
+
+        held = await self._database.write(begin)
         if held is None:
             raise await _refuse(pipe, b"HC-none")
         admitted()
@@ -177,6 +191,7 @@ class CodeStore:
                     lambda connection: store.end_guess(connection, slot, held.invite, TRIES_MAX, proved=proved)
                 )
             if not proved:
+                self._ended_wrong[held.invite] += 1
                 log.warning(
                     "wrong password for a short code from %s%s", pipe.remote, "; it is burned" if burned else ""
                 )

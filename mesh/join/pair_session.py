@@ -103,6 +103,10 @@ class PairSessions:
         self._running, self.revealed = True, False
         try:
             yield
+        except (Refused, Unreachable) as error:
+            if len(self._tries(self._database.reader)) >= TRIES_MAX:
+                error.hint = f"pairing is now locked here for {TRIES_S // 60} minutes; then {error.hint or 'try again'}"
+            raise
         finally:
             self._running = False
 

@@ -11,8 +11,8 @@ from pathlib import Path
 import pytest
 
 from tests.fakes.commands import interrupt
-from tests.fakes.screens import Screen, choose, digits_of, wrong_digits
-from tests.process.nodes import Network, Node, open_network, until
+from tests.fakes.screens import Screen, Terminal, choose, digits_of, wrong_digits
+from tests.process.nodes import Network, Node, open_network, repository, until
 
 
 @contextmanager
@@ -104,3 +104,33 @@ def test_two_machines_pair_by_their_digits_after_wrong_ones_changed_nothing(tmp_
         until("they are linked", lambda: studio.sees(mini) and mini.sees(studio))
         assert issuer.ask("invite", "list") == [], "the invite is closed after its one use"
         assert joiner.fault("pair", code=5)["reason"] == "role", "no admin machine: it can let nobody in"
+
+
+def test_a_removed_machine_says_so_and_leaves_only_for_a_person_and_with_its_work(tmp_path: Path):
+    with two(tmp_path) as (studio, mini):
+        studio.network.pair(studio, mini)
+        studio.run("config", "set", "runs", "mine")
+        until("they are linked", lambda: studio.sees(mini) and mini.sees(studio))
+        shop = repository(mini)
+        mini.run("run", studio.name, "--", "sh", "-c", "echo only > copy.txt", cwd=shop)
+        (task,) = mini.ask("tasks")
+        studio.ask("expel", mini.name, "--yes")
+        until("it knows", lambda: "was expelled" in mini.run("peers").err)
+        mini.run("lesson", "add", "Keep money in whole cents.")
+        old = mini.id
+        assert "was removed" in mini.fault("pair", code=5)["message"]
+        assert "was removed" in mini.fault("join", studio.ask("invite")["link"], code=5)["message"]
+        for words, typed in ((("pair", "--yes"), "y\n"), (("pair",), "\n")):
+            with Terminal(mini.words(*words), mini.environ) as screen:
+                screen.say(typed)
+                assert screen.end() == 5
+                assert "machine leave" in screen.text
+        assert mini.id == old
+        with Terminal(mini.words("pair"), mini.environ) as screen:
+            screen.until("[y/N] ")
+            screen.say("y\n")
+            screen.until("On the other machine")
+        assert mini.peers() == []
+        until("the lesson is there", lambda: "whole cents" in mini.run("lesson", "list").out)
+        mini.run("apply", task["task"], cwd=shop)
+        assert (shop / "copy.txt").read_text() == "only\n"

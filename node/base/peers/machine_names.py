@@ -201,6 +201,12 @@ def _fingerprint(member: Member) -> str:
     return fingerprint_text(member.public_key).replace("-", "")
 
 
+def may_replace(new: Member, older: Member) -> bool:
+    """Tell whether an own machine has the name of an absent one, as after a new installation."""
+    is_absent = older.is_in and older.state != "live" and older.node != new.node
+    return is_absent and new.mine and older.mine and name_key(new.name) == name_key(older.name)
+
+
 def namesakes(members: Sequence[Member]) -> dict[str, list[Member]]:
     """Return names that several machines share, ignoring case, width and hidden characters."""
     by_name: dict[str, list[Member]] = {}

@@ -3,12 +3,14 @@
 from __future__ import annotations
 
 import argparse
+from contextlib import suppress
+from shlex import quote
 from typing import Any
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.cli.table import local_time
+from node.cli.table import local_time, machine
 from node.cli.terminals.rename_kill_rm import confirm_terminals
 
 
@@ -69,6 +71,33 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
     if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
     return console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
+
+
+def offer_to_leave(console: Console) -> bool:
+    """Ask a person whether a removed machine leaves its old fleet; returns whether it has left."""
+    if console.yes or not console.may_ask() or not console.is_typed():
+        return False
+    mesh: Any = call(console.home, "mesh.show")
+    if mesh["members"][0]["state"] != "expelled":
+        return False
+    question = "This machine was removed from its fleet. Leave that fleet, and pair with a new key?"
+    if not console.ask(question) or not confirm_terminals(console, "Leave although they keep running?"):
+        return False
+    # Without "yes" the node refuses if work is unfinished, and on an admin, which may hold the only root key.
+    call(console.home, "leave")
+    with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    return True
+
+
+def namesake_notes(joined: Any) -> list[str]:
+    """Name the absent machines whose name a new one has taken, each with the command that removes it."""
+    notes = []
+    for older in joined.get("namesakes", ()):
+        seen = f"last seen {local_time(older['last_seen'])}" if older["last_seen"] else "never seen"
+        command = f"hivemesh machine remove {quote(older['name'])}~{older['node'][:4]}"
+        notes.append(shown(f"Your older {machine(older)}, {seen}, keeps its rights; `{command}` removes it."))
+    return notes
 
 
 def _print_left(console: Console, left: Any, members: int) -> None:

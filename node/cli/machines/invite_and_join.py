@@ -15,6 +15,7 @@ from mesh.base.quantities import parse_duration_s
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.hidden_input import hidden_input
+from node.cli.machines.expel_and_leave import namesake_notes
 from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
 
@@ -224,11 +225,14 @@ def _wait_for_use(invite: str, console: Console, *, asks: bool) -> int:
         + ("without this command nobody can join with this code" if asks else "the code stays valid after Ctrl-C")
     )
     tries_left, closed = None, 0
+    is_spent = False
     try:
         while True:
             found: Any = call(console.home, "invite.state", {"id": invite})
             if found["joined"]:
                 console.note(f"{shown(', '.join(found['joined']))} joined")
+                for note in namesake_notes(found):
+                    console.note(note)
                 return 0
             if found.get("asks"):
                 _decide(invite, found["asks"], console)
@@ -249,6 +253,9 @@ def _wait_for_use(invite: str, console: Console, *, asks: bool) -> int:
             if tries_left is not None and found["tries_left"] < tries_left:
                 console.note(f"a wrong code was entered; {found['tries_left']} of 3 attempts left")
             tries_left = found["tries_left"]
+            if found["state"] == "used" and not is_spent:
+                is_spent = True
+                console.note("the right code was entered, and is spent; if no machine joins: hivemesh invite --code")
             time.sleep(WATCH_S)
     except KeyboardInterrupt:
         return 0

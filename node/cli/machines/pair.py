@@ -12,8 +12,9 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
-from node.cli.client import Conversation, call, stream
+from node.cli.client import Conversation, NodeError, call, stream
 from node.cli.console import Console, shown
+from node.cli.machines.expel_and_leave import namesake_notes, offer_to_leave
 from node.cli.machines.offered_rights import change_here, choose, grant, offered_rights
 from node.cli.node.service import start_node
 from node.cli.setup.right_questions import settle_answer_from, settle_runs
@@ -68,8 +69,8 @@ def pair_with_rights(console: Console, offered: str) -> str:
     except KeyboardInterrupt:
         return "The pairing was stopped."
     except MeshError as error:
-        console.warn(shown(f"{error.message}; {error.hint}"))
-        return f"Not paired: {shown(error.message)}. To try again, press A on both machines."
+        hint = error.hint or "to try again, press A on both machines"
+        return console.advice(shown(f"Not paired: {error.message}; {hint}"))
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
     rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
@@ -81,9 +82,9 @@ def pair_with_rights(console: Console, offered: str) -> str:
 
 
 def _admin_text(found: Any) -> str:
-    """Name the admin, since either of two new machines may have become it."""
+    """Name the admin, since either of two new machines may have become it, and what is left to do there."""
     if found["role"] == "issuer":
-        return "Add further machines here, on the fleet's admin."
+        return " ".join([*namesake_notes(found), "Add further machines here, on the fleet's admin."])
     return f"Add further machines on {shown(found['via'])}, the fleet's admin."
 
 
@@ -100,6 +101,16 @@ def _print_paired(console: Console, found: Any) -> None:
 
 
 def _run_dialog(console: Console, screen: _Screen) -> object:
+    """Pair; a machine that was removed from its fleet can leave that first."""
+    try:
+        return _converse(console, screen)
+    except NodeError as error:
+        if error.reason != "role" or not offer_to_leave(console):
+            raise
+    return _converse(console, screen)
+
+
+def _converse(console: Console, screen: _Screen) -> object:
     """Show the node's events and send it the typed lines, until the machines are paired."""
     with (
         stream(console.home, "pair", {}) as conversation,

@@ -40,12 +40,14 @@ from mesh.replica.join_credentials import JoinCredentials
 from mesh.replica.replica import Replica
 from node.base.config.addresses import Endpoint
 from node.base.operations.call import AfterReply, Call
+from node.base.peers.machine_names import may_replace
 from node.machines.diagnosis import denial_hint
 from node.machines.membership.forwarders import Forwarders
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
 
+REMOVED = "this machine was removed from its fleet"
 JOIN_TIMEOUT_S = 45.0
 """Longest search of `join` for the inviting machine; then the machine counts as unreachable (exit code 4)."""
 CLOCK_TOLERANCE_S = 300
@@ -224,6 +226,7 @@ class InviteHandlers:
             "tries_left": None if code is None else code.tries_left,
             "uses_left": invite.uses_left,
             "joined": self._joined(invite.body.invite),
+            "namesakes": self.absent_namesakes(invite.body.invite),
             "asks": None
             if asked is None
             else {"name": asked.name, "address": asked.remote, "fingerprint": asked.fingerprint},
@@ -261,6 +264,16 @@ class InviteHandlers:
     def _joined(self, invite: bytes) -> list[str]:
         """List the names of the machines that joined with an invite."""
         return [c.name for c in self.replica.members_now.certificates.values() if c.invite == invite]
+
+    def absent_namesakes(self, invite: bytes) -> list[dict[str, object]]:
+        """List the own machines that those which joined with an invite may replace."""
+        members = self.replica.members()
+        joined = [m for m in members if self.replica.members_now.certificates[m.node].invite == invite]
+        return [
+            {"node": base32(older.node), "name": older.name, "last_seen": rfc3339(older.last_seen_ms)}
+            for older in members
+            if any(may_replace(new, older) for new in joined)
+        ]
 
     async def invite_answer(self, call: Call) -> object:
         """Approve or reject a machine that waits to join."""
@@ -392,9 +405,8 @@ class InviteHandlers:
             )
         what = self.obstacles()
         if what and not leave:
-            raise Refused(
-                f"this machine is in a mesh with {what}", reason="in_a_mesh", hint="to leave it, add --leave-current"
-            )
+            why = REMOVED if self.replica.me.state == "expelled" else f"this machine is in a mesh with {what}"
+            raise Refused(why, reason="in_a_mesh", hint="to leave it, add --leave-current; a code works only once")
 
     async def _announced(self) -> list[str]:
         """Return the addresses of all machines that announce themselves on the LAN; without discovery, only wait for

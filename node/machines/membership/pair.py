@@ -30,7 +30,7 @@ from node.base.operations.call import AfterReply, Call
 from node.base.system.firewall import port_advice
 from node.base.system.launchd import LOCAL_NETWORK_MEND
 from node.base.system.processes import DARWIN
-from node.machines.membership.invites import InviteHandlers
+from node.machines.membership.invites import REMOVED, InviteHandlers
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -257,6 +257,8 @@ class PairHandlers:
         """
         obstacles = self.letting_in.obstacles()
         mine = self.letting_in.pairing.standing(alone=not obstacles)
+        if obstacles and self.letting_in.replica.me.state == "expelled":
+            raise Refused(REMOVED, reason="role", hint="to pair it again, first: hivemesh machine leave")
         if obstacles and not mine.able:
             raise Refused(
                 "this machine cannot invite others, and cannot join another mesh, because it is in a mesh with "
@@ -304,7 +306,7 @@ class PairHandlers:
     def _names(self, mine: Introduction) -> dict[str, str]:
         """Return the names that a stranger could use to deceive the user, each with a warning."""
         taken = {
-            name_key(m.name): f"{m.name}~{suffix(m.node)} in your mesh has the same name"
+            name_key(m.name): f"{m.name}~{suffix(m.node)} ({m.state}) in your mesh has the same name"
             for m in self.letting_in.replica.members()
             if m.is_in
         }
@@ -406,6 +408,7 @@ class PairHandlers:
             "via": me.name,
             "owner": joined.owner_name,
             "roles": sorted(role_names(joined.roles)),
+            "namesakes": self.letting_in.absent_namesakes(body.invite),
         }
 
     async def _move_in(self, pipe: JoinPipe, met: KeyAgreement, addresses: tuple[str, ...]) -> object:

@@ -13,7 +13,8 @@ import trio
 from mesh.base.clock import Now
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused, Unreachable
-from mesh.join.code_store import OPEN_MAX, TRIES_MAX, TTL_S, CodeStore, open_code
+from mesh.join.code_store import OPEN_MAX, TRIES_MAX, TTL_S, CodeState, CodeStore, open_code
+from mesh.join.pake import CodeJoiner
 from mesh.join.short_code import Code, code_of, read_code_untrusted, slot_payload
 from mesh.records.invite import BadInvite
 from mesh.replica import store
@@ -198,3 +199,19 @@ async def test_malformed_first_messages_count_nothing(desk: Desk):
         with pytest.raises(MeshError):
             await desk.codes.serve(hello, End(*trio.open_memory_channel[bytes](1)))
     assert desk.codes.state(INVITE).tries_left == TRIES_MAX
+
+
+async def test_attempts_count_from_their_start_and_are_reported_at_their_end(desk: Desk):
+    code = await minted(desk)
+    to_joiner, replies = trio.open_memory_channel[bytes](4)
+    _, silence = trio.open_memory_channel[bytes](0)
+    async with trio.open_nursery() as nursery:
+        for _ in range(TRIES_MAX):
+            nursery.start_soon(desk.codes.serve, CodeJoiner(code, entropy=os.urandom).hello, End(to_joiner, silence))
+            await replies.receive()
+        assert desk.codes.state(INVITE) == CodeState("open", TRIES_MAX)
+        assert reason(await desk.try_code(code)) == "no_open_code"
+        restarted = CodeStore(desk.database, lambda: Now(desk.wall_s * 1000, 0), os.urandom)
+        assert restarted.state(INVITE) == CodeState("burned", 0)
+        nursery.cancel_scope.cancel()
+    assert desk.codes.state(INVITE) == CodeState("burned", 0)

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import json
+import os
 
 import pytest
 
 from mesh.base.errors import Refused, Unreachable
 from node.base.home.paths import find_home
+from node.cli.console import Console
+from node.cli.machines.pair import pair_with_rights
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
@@ -137,3 +140,13 @@ def test_without_a_terminal_it_is_refused_and_nothing_is_started(tmp_path):
     assert ran.code == 5
     assert "hivemesh invite" in ran.err
     assert not (tmp_path / "h").exists()
+
+
+def test_the_full_screen_gets_the_hint_of_a_failure(tmp_path, monkeypatch):
+    async def pair(call) -> object:
+        raise Refused("3 pairings failed", reason="limit", hint="wait 10 minutes")
+
+    script = {"pair": pair, "status": {"sandbox": "none"}}
+    with FakeDaemon(find_home(str(tmp_path), {}), script), open(os.devnull) as nothing:
+        monkeypatch.setattr("sys.stdin", nothing)
+        assert pair_with_rights(Console(str(tmp_path), {}), "") == "Not paired: 3 pairings failed; wait 10 minutes"
