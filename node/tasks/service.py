@@ -42,6 +42,7 @@ from node.base.peers.purposes import (
     PURPOSE_LEND,
     PURPOSE_OFFER,
     PURPOSE_OUTPUT,
+    PURPOSE_PACKAGES,
 )
 from node.base.peers.serving import listen, serve
 from node.base.supervisor import run_supervised
@@ -652,6 +653,7 @@ async def _run_services(
         PURPOSE_LEND: EnvReceiver(context).serve,
         PURPOSE_INPUT: InputReceiver(context).serve,
         PURPOSE_OUTPUT: FileSender(context, queue.runner.workspaces).serve,
+        PURPOSE_PACKAGES: queue.runner.packages.serve,
     }
     for purpose in handlers:
         listen(loopback, purpose)

@@ -42,8 +42,10 @@ class IgnoredFiles:
         own: Files that were not sent.
         changed: Sent files that an earlier task has changed or deleted, and that stayed so.
         elsewhere: Sent files that tasks have changed or deleted in other workspaces, which this task does not see.
+        packages: Hash of the list of packages at the end of a task with an automatic install; else empty.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = field(default=(), metadata=LATER)
+    packages: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)

@@ -353,7 +353,7 @@ class TaskReport:
         limit_s: The task's time limit if the worker has shortened it; else 0.
         is_sandboxed: The task runs in a sandbox.
         left: Files of the finished task that are not in its result, or None.
-        ignored: The ignored files with which it started; None without a workspace, and from version 0.4.0.
+        ignored: The ignored files with which it started; None without a workspace or install, and from version 0.4.0.
     """
 
     task: Id

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import os
 import signal
 import sys
 import time
@@ -64,11 +65,15 @@ def exit_of_task(task: Mapping[str, Any]) -> int:
 
 def note_arguments(console: Console) -> dict[str, object]:
     """Return the arguments that tell the node which notes of a command's run this console shows."""
+    args: dict[str, object] = {"compare": True}
+    conda = os.environ.get("CONDA_PREFIX") if os.environ.get("CONDA_DEFAULT_ENV") != "base" else None
+    if active := os.environ.get("VIRTUAL_ENV") or conda:
+        args["python_environment"] = active
     if console.as_json:
-        return {"compare": True}
+        return args
     if console.quiet:
         return {}
-    return {"compare": True, "in_words": True, "once": not console.verbose}
+    return args | {"in_words": True, "once": not console.verbose}
 
 
 def output_lines(stream: str, offset: int, data: bytes) -> list[dict[str, object]]:

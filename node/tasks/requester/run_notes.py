@@ -10,9 +10,11 @@ import re
 import shlex
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any
+
+import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import escaped_exactly
@@ -21,9 +23,10 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.state.context import TaskContext
-from node.tasks.state.differences import Difference, Files, compare, compare_parts
+from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.task import Task
 
 NAMED_MAX = 12
@@ -82,7 +85,8 @@ class RunNotes:
         start = self.memory.start_of(task.key)
         self.memory.end(task.key)
         is_complete = task.ignored is not None or not task.is_warm
-        result = {**shown, "differences": _differences_json(differences, is_complete=is_complete)}
+        packages, of_packages = await self._packages(task)
+        result = {**shown, "differences": _differences_json(differences, packages, is_complete=is_complete)}
         if not self.call.flag("in_words"):
             return result
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
@@ -92,6 +96,8 @@ class RunNotes:
         if differences is not None:
             new = told.new_differences(differences)
             notes += self._sentences(task, differences if has_failed else new)
+        if of_packages and (told.is_new(tuple(packages or [of_packages])) or has_failed):
+            notes.append(of_packages)
         if not is_complete and (told.is_new("incomplete") or has_failed):
             notes.append(f"ignored files on {self._name(task)} are not compared; it may run an older version")
         if task.spec.workspace:
@@ -132,6 +138,22 @@ class RunNotes:
         if not is_new and all(task.state == "done" for task in started):
             return ""
         return f"the parts did not start from the same ignored files: {_some(named)}"
+
+    async def _packages(self, task: Task) -> tuple[list[OtherPackage] | None, str]:
+        """Return the packages that differ, and the note about them."""
+        try:
+            active = self.call.optional_text("python_environment") if self.call.agent is None else None
+            others = await other_packages(self.context, task, self.memory.of(task), active or "")
+        except (MeshError, OSError, trio.TooSlowError):
+            return None, f"the packages on {self._name(task)} could not be compared with yours"
+        if not others:
+            return others, ""
+        count = max(NAMED_MAX, sum(other.direct for other in others)) if self.call.flag("once") else len(others)
+        named = ", ".join(map(_named_package, others[:count]))
+        if len(others) > count:
+            named += f" and {len(others) - count} indirect ones (-v lists them)"
+        places = ", ".join(dict.fromkeys(other.environment for other in others))
+        return others, escaped_exactly(f"packages on {self._name(task)} differ from your {places}: {named}")
 
     def _compares(self, task: Task) -> bool:
         # An agent that may read a person's task need not be allowed to list that work tree.
@@ -216,6 +238,12 @@ def _named(difference: Difference) -> str:
     return f"{path} ({difference.files:,} files)" if difference.files > 1 else path
 
 
+def _named_package(other: OtherPackage) -> str:
+    if other.here and other.there:
+        return f"{other.name} ({other.there}, here {other.here})"
+    return f"{other.name} ({'missing' if other.here else 'only'} there)"
+
+
 def _some(names: Sequence[str]) -> str:
     named = ", ".join(names[:NAMED_MAX])
     return f"{named} and {len(names) - NAMED_MAX} more (--json lists them)" if len(names) > NAMED_MAX else named
@@ -230,7 +258,9 @@ def _with_options(task: Task, differences: Sequence[Difference]) -> str:
     return " ".join(f"--with {escaped_exactly(shlex.quote(path))}" for path in typed)
 
 
-def _differences_json(differences: Sequence[Difference] | None, *, is_complete: bool) -> dict[str, object] | None:
+def _differences_json(
+    differences: Sequence[Difference] | None, packages: Sequence[OtherPackage] | None, *, is_complete: bool
+) -> dict[str, object] | None:
     if differences is None:
         return None
     rows = [
@@ -241,4 +271,5 @@ def _differences_json(differences: Sequence[Difference] | None, *, is_complete: 
         }
         for difference in differences[:LISTED_MAX]
     ]
-    return {"paths": rows, "more": len(differences) - len(rows), "complete": is_complete}
+    others = None if packages is None else [asdict(other) for other in packages]
+    return {"paths": rows, "more": len(differences) - len(rows), "complete": is_complete, "packages": others}

@@ -8,7 +8,7 @@ from __future__ import annotations
 from collections.abc import Hashable, Iterable
 from dataclasses import dataclass, field
 
-from node.tasks.state.differences import Difference, Files
+from node.tasks.state.differences import Difference, Files, OtherPackage
 from node.tasks.state.task import Key, Task
 
 WORKSPACES_MAX = 64
@@ -20,8 +20,9 @@ STARTS_MAX = 32
 
 @dataclass(slots=True)
 class Told:
-    """The notes that the user of one workspace has seen."""
+    """The notes that the user of one workspace has seen, and its last comparison of packages with a key."""
 
+    packages: tuple[int, list[OtherPackage]] = (0, [])
     _notes: set[int] = field(default_factory=set)
     _differences: set[int] = field(default_factory=set)
 

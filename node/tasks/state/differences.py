@@ -60,6 +60,17 @@ class Difference:
     stamp: bytes = b""
 
 
+@dataclass(frozen=True, slots=True)
+class OtherPackage:
+    """A package with its versions in an environment here and on the worker; None where it is missing."""
+
+    environment: str
+    name: str
+    here: str | None
+    there: str | None
+    direct: bool
+
+
 def by_root(files: Files) -> dict[str, list[str]]:
     """Group files by their ignored folders; a single file stands for itself."""
     groups = defaultdict[str, list[str]](list)

@@ -21,6 +21,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import NodeId, base32
 from mesh.base.printable import truncate
 from node.base.git.unpack import check_out
+from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.tasks import has_result
 from node.base.operations.protocol import NOTE
 from node.base.supervisor import contained, run_supervised
@@ -63,6 +64,7 @@ from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
 from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_sandbox
+from node.tasks.worker.send_packages import PackageSender
 from node.tasks.worker.send_result import result_bytes
 from node.tasks.worker.setup_cache import SetupState, prepare_spare, restore_setup, save_setup
 from node.tasks.worker.spare_tree import deserves_spare_tree, prepare_spare_tree, take_spare_tree
@@ -140,6 +142,7 @@ class TaskRunner:
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
         self.workspaces = Workspaces(context)
+        self.packages = PackageSender(context)
         self._cleaning = TaskLocks()
         self._asking: set[Key] = set()
         self._warned: set[NodeId] = set()
@@ -489,6 +492,9 @@ class TaskRunner:
         ignored = read_ignored(folder) if workspace else None
         exit_ = read_exit(folder, task.inode)
         if exit_ is not None:
+            is_listed = ignored is not None or workspace is None
+            if is_listed and not exit_.in_setup and (packages := await self.packages.record(task)):
+                ignored = dataclasses.replace(ignored or IgnoredFiles(), packages=packages)
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")

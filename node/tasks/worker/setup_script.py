@@ -110,6 +110,7 @@ install() {
     [ "$code" -ne 0 ] || return 0
     printf '!\0' >>"$outcomes"
     echo "%(failed)s $code" >&2
+    case $5 in sh/*) ;; *) echo "hivemesh: to replace the automatic installs, write a script .hivemesh/setup" >&2 ;; esac
     [ -n "$4" ] || exit "$code"
     echo "hivemesh: the task goes on without it" >&2
     left=yes

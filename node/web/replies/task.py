@@ -67,12 +67,23 @@ class Difference(TypedDict):
     files: Annotated[int, "The number of files. A folder that is too large to search counts as one."]
 
 
+class PackageDifference(TypedDict):
+    """A package of Python or Node that a task did not have as the requester has it."""
+
+    environment: Annotated[str, "The folder on the requester that was compared, such as `.venv`."]
+    name: Annotated[str, "The package's name."]
+    here: Annotated[str | None, "Its versions on the requester, or `linked` for a local one. Null if it is missing."]
+    there: Annotated[str | None, "The same on the worker."]
+    direct: Annotated[bool, "True if the project itself names it."]
+
+
 class Differences(TypedDict):
     """The ignored files that differed between the two machines when a command started."""
 
     paths: Annotated[list[Difference], "The differences, those nearest to the project root first."]
     more: Annotated[int, "The number of other differences."]
     complete: Annotated[bool, "False if the worker did not list the files of its workspace, as 0.4.0 does not."]
+    packages: Annotated[list[PackageDifference] | None, "The packages that differ. Null if none were compared."]
 
 
 class SavedOutput(TypedDict):

@@ -24,6 +24,7 @@ from node.jobs.profile.record import Checked, Record, Version, card_text, record
 from node.jobs.profile.remote import parse_copy_untrusted
 from node.jobs.work.lacks import find_lack_untrusted
 from node.tasks.environment.detect import READ, list_folders, plan_installs_untrusted
+from node.tasks.environment.packages import Package, pack, unpack_packages_untrusted
 from node.tasks.environment.pins import find_pin_untrusted
 from node.tasks.environment.services import service_ports_untrusted
 from node.tasks.state.failure_clues import find_clues_untrusted
@@ -88,6 +89,9 @@ PROFILE_TARGETS: dict[str, Target] = {
     ),
     "node.tasks.environment.services.service_ports_untrusted": Target(
         service_ports_untrusted, (b"URL=redis://localhost:6380\nDB_PORT=5433\n", b"image: postgres:17\n")
+    ),
+    "node.tasks.environment.packages.unpack_packages_untrusted": Target(
+        unpack_packages_untrusted, (pack({0: {"trio": Package("0.31", True, False)}}),)
     ),
     "node.tasks.worker.install_outcomes.parse_outcomes_untrusted": Target(
         _outcomes, (b"@pip/\0./src/_version.py\0@npm/web\0!\0",)

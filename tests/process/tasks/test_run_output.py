@@ -91,6 +91,7 @@ def test_an_install_that_fails_shows_its_output(desk: Desk):
     top = desk.project("bad", "printf 'no %s' compiler; exit 3")
     screen = desk.type("run", "mini", "--auto-setup", "--", "true", cwd=top).screen("-J", "-S", "-100")
     assert screen.index("no compiler") < screen.index("that install ended with 3") < screen.index("exit=125")
+    assert "write a script .hivemesh/setup" in screen
 
 
 @needs_npm
