@@ -115,21 +115,20 @@ class _Builder:
         if start.flow_style:
             self._is_plain = False
         merged: dict[str, Value] = {}
-        own: dict[str, Value] = {}
         event = next(self._events)
         while not isinstance(event, yaml.MappingEndEvent):
             key = self._value(event, depth + 1)
             value = self._value(next(self._events), depth + 1)
             if key == "<<":
-                # Of several merged mappings the first one counts most.
+                # As in Psych, GitLab's parser, they replace earlier keys, and the first of them counts most.
                 for source in reversed(value) if isinstance(value, list) else [value]:
                     if not isinstance(source, dict):
                         raise Unreadable("a merge key (<<) has a value that is no mapping")
                     merged.update(source)
             elif isinstance(key, str):
-                own[key] = value
+                merged[key] = value
             event = next(self._events)
-        return merged | own
+        return merged
 
     def _count(self, chars: int) -> None:
         self._chars += chars

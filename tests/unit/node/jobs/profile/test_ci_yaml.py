@@ -24,7 +24,10 @@ FORMS = {
     "plain": "test:\n  variables:\n    A: 1\n  script:\n    - cd web\n    - pytest a\n    - pytest b\n",
     "alias": ".a: &a\n  - cd web\n  - pytest a\ntest:\n  variables:\n    A: 1\n  script:\n    - *a\n    - pytest b\n",
     "merge": ".x: &x\n  variables: {A: 1}\n.y: &y\n  variables: {A: 2}\n  before_script: cd web\n  script: pytest c\n"
-    "test:\n  script: [pytest a, pytest b]\n  <<: [*x, *y]\n",
+    "test:\n  <<: [*x, *y]\n  script: [pytest a, pytest b]\n",
+    # GitLab differs from the YAML standard here.
+    "late merge": ".x: &x\n  script: [cd web, pytest a, pytest b]\n"
+    "test:\n  variables: {A: 1}\n  script: pytest c\n  <<: *x\n",
     "flow": '{"test": {"variables": {"A": "1"},\n "script": [["cd web", ["pytest a"]],\n "pytest b"]}}',
     "extends": ".x:\n  variables: {A: 1}\n  script: [pytest a, pytest b]\n.y:\n  extends: .x\n  variables: {HOME: /x}\n"
     "test:\n  extends: [.y]\ndefault:\n  before_script: [cd web]\n",
