@@ -49,8 +49,9 @@ def pair(a: list[str], b: list[str], rounds: int = ROUNDS, **how: object) -> tup
 
 
 @contextlib.contextmanager
-def node(home: Path, *words: str) -> Iterator[dict[str, object]]:
-    command = [*binary(), "--home", str(home), "--json", "up", "--listen", "127.0.0.1:0", "--no-discovery", *words]
+def node(home: Path, *words: str, program: list[str] | None = None) -> Iterator[dict[str, object]]:
+    program = program or binary()
+    command = [*program, "--home", str(home), "--json", "up", "--listen", "127.0.0.1:0", "--no-discovery", *words]
     # Reading the user's own transcripts would keep the node busy.
     env = {**os.environ, "CLAUDE_CONFIG_DIR": f"{home}-claude", "CODEX_HOME": f"{home}-codex"}
     process = subprocess.Popen(command, env=env, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
@@ -141,17 +142,18 @@ class Machines:
 
 
 @contextlib.contextmanager
-def open_machines() -> Iterator[Machines]:
+def open_machines(program: list[str] | None = None) -> Iterator[Machines]:
+    program = program or binary()
     with tempfile.TemporaryDirectory(prefix="hivemesh-bench-") as text:
         folder = Path(text)
         one, other = folder / "one", folder / "other"
-        with node(one), node(other, "--runs", "mine"), ssh(folder) as clients:
+        with node(one, program=program), node(other, "--runs", "mine", program=program), ssh(folder) as clients:
             if clients is None or shutil.which("rsync") is None:
                 raise SystemExit("this benchmark needs sshd and rsync")
             ask(other, "join", str(ask(one, "invite")["link"]))  # type: ignore[index]
             while not (peers := ask(one, "peers")) or not peers[0]["link"]:  # type: ignore[index]
                 time.sleep(0.05)
-            yield Machines(folder, [*binary(), "--home", str(one), "run", str(peers[0]["node"])], *clients)  # type: ignore[index]
+            yield Machines(folder, [*program, "--home", str(one), "run", str(peers[0]["node"])], *clients)  # type: ignore[index]
 
 
 def main() -> None:

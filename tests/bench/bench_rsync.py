@@ -2,7 +2,8 @@
 file comes back.
 
 ``python -m tests.bench.bench_rsync`` generates 3,400 files, and ``--large`` 50,000. ``--clone URL`` takes a real
-repository. The subjects take turns, with a pause in between, as a person makes one. Needs sshd and rsync.
+repository, and ``--beside PROGRAM`` also compares with another installed version. The subjects take turns, with a pause
+in between, as a person makes one. Needs sshd and rsync.
 """
 
 from __future__ import annotations
@@ -86,11 +87,11 @@ def in_turn(commands: list[list[str]], tree: Path, number: int) -> list[float]:
     return spent
 
 
-def show(what: str, rounds: list[list[float]]) -> None:
+def show(what: str, rounds: list[list[float]], peer: str = "rsync and ssh") -> None:
     ours, theirs = (statistics.median(spent) * 1000 for spent in zip(*rounds, strict=True))
     ratios = [one / other for one, other in rounds]
     print(
-        f"  {what}: run {ours:.0f} ms, rsync and ssh {theirs:.0f} ms, "
+        f"  {what}: run {ours:.0f} ms, {peer} {theirs:.0f} ms, "
         f"ratio {statistics.median(ratios):.2f} ({min(ratios):.2f} to {max(ratios):.2f})",
         flush=True,
     )
@@ -110,23 +111,29 @@ def first_runs(machines: Machines) -> Path:
 
 def warm_runs(machines: Machines, tree: Path, *, fetches: bool, rounds: int = ROUNDS) -> None:
     """Time runs after an edit of one file. The first round, which may send everything, is not counted."""
-    names = subprocess.check_output(["git", "ls-files", "-z"], cwd=tree, text=True).split("\0")[:-1]
     run = [*machines.run, "--warm", "--", *(("sh", "-c", COMMAND) if fetches else ("true",))]
     back = machines.folder / "back" if fetches else None
     theirs = by_hand(machines.shared_ssh, machines.folder / f"there-{tree.name}", back)
     timed(machines.shared_ssh)  # Opens the connection.
+    spent = after_edits([run, theirs], tree, rounds)
+    show(f"one file changed, {'one fetched' if fetches else 'true'} (shared connection)", spent)
+
+
+def after_edits(commands: list[list[str]], tree: Path, rounds: int) -> list[list[float]]:
+    names = subprocess.check_output(["git", "ls-files", "-z"], cwd=tree, text=True).split("\0")[:-1]
     spent = []
     for number in range(1 + rounds):
         with (tree / names[len(names) // 2]).open("a") as changed:
             changed.write(f"round {number}\n")
-        spent.append(in_turn([run, theirs], tree, number))
-    show(f"{len(names)} files, one changed, {'one fetched' if fetches else 'true'} (shared connection)", spent[1:])
+        spent.append(in_turn(commands, tree, number))
+    return spent[1:]
 
 
 def main(words: list[str] | None = None) -> None:
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--large", action="store_true")
     parser.add_argument("--clone", metavar="URL")
+    parser.add_argument("--beside", metavar="PROGRAM")
     options = parser.parse_args(words)
     with open_machines() as machines:
         tree = machines.folder / "tree"
@@ -139,6 +146,10 @@ def main(words: list[str] | None = None) -> None:
             tree = first_runs(machines)
         for fetches in (False, True):
             warm_runs(machines, tree, fetches=fetches)
+        if options.beside:
+            with open_machines([options.beside]) as others:
+                runs = [[*subject.run, "--warm", "--", "true"] for subject in (machines, others)]
+                show("one file changed, true", after_edits(runs, tree, 2 * ROUNDS), options.beside)
 
 
 if __name__ == "__main__":

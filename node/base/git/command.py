@@ -77,6 +77,7 @@ class Git:
         roots: Cache of ``repository``: for each folder, a commit and its root commits.
         refs: Cache of ``tree_refs``: for each work tree, a hash of its commit and refs, and the refs to send.
         history_bytes: Cache of ``history``: for each work tree, a commit and the estimated size of its history.
+        restricted: Cache of ``restricted``: for each work tree, the time of its index, and paths that may be private.
         measured: Cache of ``unpack``: the totals of valid trees, by their ids.
         private_repositories: The repository of each folder from :meth:`for_folder`.
     """
@@ -91,6 +92,7 @@ class Git:
         self.roots: dict[Path, tuple[str, bytes]] = {}
         self.refs: dict[Path, tuple[bytes, list[TreeRef]]] = {}
         self.history_bytes: dict[Path, tuple[str, int]] = {}
+        self.restricted: dict[Path, tuple[int, list[bytes]]] = {}
         self.measured: dict[bytes, TreeTotals] = {}
         self._own = own
         self._trusted_home = trusted_home

@@ -25,7 +25,7 @@ walked again.
 """
 _READ = (
     r"^(remote\..*\.promisor|extensions\.partialclone|hivemesh\.project|user\.(name|email)|filter\..*\.(clean|smudge|"
-    r"process|required))$"
+    r"process|required)|core\.(trustctime|checkstat))$"
 )
 BROKEN = "broken_repository"
 """Reason of a refusal because there is a ``.git`` that git cannot use."""
@@ -51,6 +51,7 @@ class Repository:
             disables it.
         user_name: Name for commits; empty if git's settings have none.
         user_email: Address for commits.
+        compares_ctime: Git takes a file with a new ctime for changed, as it does by default.
     """
 
     top: Path
@@ -65,6 +66,7 @@ class Repository:
     filters: Mapping[str, str]
     user_name: str
     user_email: str
+    compares_ctime: bool = False
 
 
 async def find_repository(git: Git, cwd: Path) -> Repository | None:
@@ -116,6 +118,7 @@ async def find_repository(git: Git, cwd: Path) -> Repository | None:
         filters=filters,
         user_name=last.get("user.name", ""),
         user_email=last.get("user.email", ""),
+        compares_ctime="core.trustctime" not in last and "core.checkstat" not in last,
     )
 
 

@@ -35,6 +35,7 @@ from node.base.git.lfs import is_content_of, replace_lfs_pointers
 from node.base.git.parallel import run_both
 from node.base.git.record_state import SnapshotCommit, StagedCheckout, own_boundary, read_branch, record_state
 from node.base.git.repository import BROKEN, NO_TREE, Repository, find_repository
+from node.base.git.restricted import list_restricted
 from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
@@ -82,7 +83,7 @@ class Snapshot:
         empty_folders: Folders of the work tree that a checkout of the commit lacks.
         broken_links: Links that work in the work tree and not in a checkout.
         local: Tracked files whose content on disk is sent although git does not record it.
-        paths: Its files and empty folders.
+        paths: Those of its files and folders that may be private.
     """
 
     repository: Repository
@@ -179,7 +180,7 @@ async def take_snapshot(
                 return replace(snapshot, paths=stage.list_sent())
             empty_folders = await stage.list_empty_folders()
             broken_links = await stage.list_broken_links(empty_folders)
-            paths = stage.list_sent() + empty_folders
+            paths = await stage.list_maybe_private() + empty_folders
             return replace(snapshot, empty_folders=tuple(empty_folders), paths=paths, broken_links=tuple(broken_links))
         except GitFailed as failed:
             raise explain(failed) from failed
@@ -307,6 +308,7 @@ class _Stage:
         self._in_lfs: list[bytes] = []
         self._unfiltered: list[bytes] = []
         self._listed = IndexListing()
+        self._index_ns = 0
         self._changed: dict[bytes, bytes] = {}
         self._reread: Collection[bytes] = ()
         self._under_filter: Collection[bytes] = ()
@@ -334,6 +336,7 @@ class _Stage:
                 written_ns = repository.index.stat().st_mtime_ns
                 shutil.copyfile(repository.index, index)
                 os.utime(index, ns=(written_ns, written_ns))
+                self._index_ns = repository.index.stat().st_ctime_ns
             self._others, has_gaps = await run_both(self._list_others, self._stage_changes)
             if has_gaps:  # An entry that is gone now may have hidden what is in its place.
                 self._others = await self._list_others()
@@ -509,6 +512,14 @@ class _Stage:
     def list_sent(self) -> list[bytes]:
         """List the files of this repository and its submodules."""
         return self._all(lambda stage: [*stage._paths, *stage._untracked])
+
+    async def list_maybe_private(self) -> list[bytes]:
+        """List the files and folders of this repository and its submodules whose modes need a look."""
+        restricted = await list_restricted(self._git, self._repository, self._listed.files, self._index_ns)
+        paths = [*restricted, *self._changed, *self._listed.marked, *self._untracked, *self._below]
+        for path, stage in self._below.items():
+            paths += [path + b"/" + inner for inner in await stage.list_maybe_private()]
+        return paths
 
     async def list_empty_folders(self) -> list[bytes]:
         """List the folders of this repository and its submodules that have no file to send."""
