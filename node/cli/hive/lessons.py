@@ -57,7 +57,7 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
         )
     scopes = learn.add_mutually_exclusive_group()
     scopes.add_argument(
-        "--project", metavar="PROJECT", help="only for this project (default: ask; in a script, for all)"
+        "--project", metavar="PROJECT", help="only for this project (default: all; typed in a project, it asks)"
     )
     scopes.add_argument("--language", metavar="NAME", help="only for projects in this language")
     learn.add_argument("--files", nargs="+", action="extend", metavar="PATH", help="files or folders that it is about")

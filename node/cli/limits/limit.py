@@ -36,7 +36,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--per", choices=("session", "task", "project", "day", "week"), help="what the amount is for")
     parser.add_argument("--project", metavar="P", help="only this project")
     parser.add_argument("--agent", choices=names_with("hook"), help="only this agent")
-    parser.add_argument("--then", choices=("ask", "pause", "stop", "end"), help="action at the limit; default: pause")
+    parser.add_argument("--then", choices=("ask", "pause", "stop", "end"), help="action; default: as before, or pause")
     parser.add_argument("--remove", action="store_true", help="remove the limit that matches the other options")
     parser.set_defaults(act=_limit)
 

@@ -43,7 +43,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     action.add_argument(
         "--free", action="append", metavar="KIND", help="delete a kind of the list, all caches, or the copy with an id"
     )
-    action.add_argument("--delete-file", metavar="PATH", help="delete every copy of a file, such as a secret")
+    action.add_argument("--delete-file", metavar="PATH", help="delete the copies of a file; name those that stay")
     action.add_argument("--deleted", action="store_true", help="list the copies that were deleted")
     parser.add_argument("--project", metavar="NAME", help="with --free: only what belongs to this project")
     parser.add_argument("--dry-run", action="store_true", help="only list what would be deleted")

@@ -48,7 +48,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.add_argument("subject", metavar="PROJECT", help=f"name of the project, as fleet shows it; or {other}")
     if name == "unshare":
         parser.add_argument(
-            "--with", dest="person", metavar="PERSON", help="only for this person; default: for everybody"
+            "--with", dest="person", metavar="PERSON", help="only for this person; default: all but outsiders"
         )
         parser.set_defaults(act=_unshare)
         return

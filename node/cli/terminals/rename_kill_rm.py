@@ -22,7 +22,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
             "ids", metavar="ID", nargs="+", help=f"{ID_HELP}; with --worktree also the branch or path of a work tree"
         )
         parser.add_argument("--worktree", action="store_true", help="remove its work tree too; the branch stays")
-        parser.add_argument("--force", action="store_true", help="also with uncommitted work, which is saved for undo")
+        parser.add_argument("--force", action="store_true", help="also if in use; uncommitted work is saved for undo")
     else:
         parser.add_argument("id", metavar="ID", help=ID_HELP + ("; or the id of a task" if name == "kill" else ""))
     if name == "rename":
