@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from itertools import product
@@ -254,16 +255,29 @@ async def _write_received(
             reason="runs_later",
             hint="if you trust them, add --yes-executes",
         )
+    unchanged = len(received.files) - len(plan.seen)
+    kept = []
+    if call.flag("keep_newer"):
+        for path, written_ms in received.older.items():
+            if (stamp := plan.seen.get(path)) and stamp.changed_ns // 1_000_000 > written_ms:
+                kept.append(os.fsdecode(path))
+                del plan.seen[path]
     paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
     await _check_edits(tasks, call, gate, repository, paths, worked)
     copy = await write_artifacts(context.undo_dir, top, received.files, plan, f"apply {task.text_id[:12]} --artifact")
+    if paths:
+        with suppress(OSError):
+            period = range(os.lstat(top / paths[0]).st_mtime_ns, os.lstat(top / paths[-1]).st_ctime_ns + 1)
+            context.builds.fetched_ns.append(period)
     return {
         "task": task.text_id,
         "top": str(top),
         "files": [{"path": os.fsdecode(path), "change": "M" if stamp else "A"} for path, stamp in plan.seen.items()],
-        "unchanged": len(received.files) - len(plan.seen),
+        "unchanged": unchanged,
         "left_out": received.left_out,
         "newer": list(map(os.fsdecode, received.newer)),
+        "older": list(map(os.fsdecode, received.older)),
+        **({"kept": kept} if kept else {}),
         "foreign": list(map(os.fsdecode, plan.foreign)),
         "runs_later": list(map(os.fsdecode, plan.later)),
         "set_aside": copy_json(copy),

@@ -17,6 +17,8 @@ ELSEWHERE_MAX = 8
 """The same for the files that were changed in other workspaces."""
 GROUP_PATH_BYTES_MAX = 256
 """Bytes of one path; a folder above stands for a longer one."""
+BUILD_PATH_BYTES_MAX = 96
+"""Bytes of the path of a build; the age of one with a longer path is not compared."""
 GROUP_PATHS_BYTES_MAX = 3_000
 """Bytes of the paths of each list together, so that a report fits into one message."""
 
@@ -35,6 +37,20 @@ class IgnoredGroup:
 
 
 @dataclass(frozen=True, slots=True)
+class Build:
+    """A folder of build output, a program or a library.
+
+    Attributes:
+        task: The last task that wrote it; empty if that is not known.
+        written_ms: The time of its last write, by the worker's clock.
+    """
+
+    path: Annotated[bytes, Size(1, BUILD_PATH_BYTES_MAX)]
+    task: Annotated[bytes, Size(0, 16)]
+    written_ms: Annotated[int, Range(0, 1 << 47)]
+
+
+@dataclass(frozen=True, slots=True)
 class IgnoredFiles:
     """The ignored files of a workspace, without caches, dependencies and build output.
 
@@ -43,9 +59,11 @@ class IgnoredFiles:
         changed: Sent files that an earlier task has changed or deleted, and that stayed so.
         elsewhere: Sent files that tasks have changed or deleted in other workspaces, which this task does not see.
         packages: Hash of the list of packages at the end of a task with an automatic install; else empty.
+        builds: Once the task has ended, the build output that it left, that nearest to the top first.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     changed: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
     elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = field(default=(), metadata=LATER)
     packages: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
+    builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = field(default=(), metadata=LATER)

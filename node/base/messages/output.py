@@ -106,12 +106,17 @@ class WantFiles:
 
 @dataclass(frozen=True, slots=True)
 class FileStart:
-    """Start of a file, whose chunks follow; ``is_newer`` if it was written after the task's end."""
+    """Start of a file, whose chunks follow; ``is_newer`` if it was written after the task's end.
+
+    Attributes:
+        age_ms: The time since its last write, if that was before the task's start; else 0.
+    """
 
     path: Annotated[bytes, Size(1, PATH_BYTES_MAX)]
     size_bytes: _Number
     is_executable: bool
     is_newer: bool
+    age_ms: _Number = field(default=0, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -182,8 +182,23 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.branch is not None:
         args["branch"] = arguments.branch
     if arguments.artifact:
-        return console.show(_apply_artifacts(console, args, arguments.artifact), _print_artifacts)
+        return _fetch(console, args, arguments.artifact)
     return console.show(_apply_changes(console, args), _print_applied)
+
+
+def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
+    """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
+    asks = console.may_ask() and not console.yes and console.is_typed()
+    applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
+    code = console.show(applied, _print_artifacts)
+    if (kept := applied.get("kept")) and console.ask(f"Yours is newer, and was kept: {_some(kept)}. Replace it?"):
+        _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
+    return code
+
+
+def _some(paths: Sequence[str]) -> str:
+    more = f" and {len(paths) - SHOWN_MAX} more" if len(paths) > SHOWN_MAX else ""
+    return ", ".join(map(shown, paths[:SHOWN_MAX])) + more
 
 
 def apply_after_run(console: Console, task: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
@@ -237,7 +252,7 @@ def _print_artifacts(console: Console, found: Any) -> None:
     _warn_of_artifacts(console, found)
     if found["files"]:
         console.text(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
-    else:
+    elif not found.get("kept"):
         console.line("this work tree already has these files")
 
 
@@ -247,6 +262,8 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
     if count := found.get("left_out"):
         kinds = "links, .git, unreadable folders and an agent's secret files"
         console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
+    if older := found.get("older"):
+        console.warn(f"warning: older than this task, which did not write it: {_some(older)}")
     newer = "warning: written there after this task, so it may be another run's version"
     for field, remark in (("newer", newer), ("foreign", "built for another system")):
         if paths := found.get(field):
@@ -268,11 +285,8 @@ def _apply_changes(console: Console, args: dict[str, Any]) -> Any:
 def _print_applied(console: Console, found: Any) -> None:
     if "branch" in found:
         if later := found.get("runs_later"):
-            more = f" and {len(later) - SHOWN_MAX} more" if len(later) > SHOWN_MAX else ""
             console.note(
-                "check these files first, because programs run them later without asking: "
-                f"{', '.join(map(shown, later[:SHOWN_MAX]))}{more}",
-                quotes=True,
+                f"check these files first, because programs run them later without asking: {_some(later)}", quotes=True
             )
         console.text(f"created branch {shown(found['branch'])}; to add its changes to yours: {shown(found['command'])}")
     else:
@@ -324,9 +338,7 @@ def _summarize(console: Console, found: Mapping[str, Any]) -> None:
     else:
         console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged")
         if kept := found["not_deleted"]:
-            names = ", ".join(shown(path) for path in kept[:SHOWN_MAX]) + (
-                f" and {len(kept) - SHOWN_MAX} more" if len(kept) > SHOWN_MAX else ""
-            )
+            names = _some(kept)
             console.note(
                 f"deleted by the task, but left out of your sparse checkout, so not deleted here: {names}", quotes=True
             )

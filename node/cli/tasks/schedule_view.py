@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import shlex
 import sys
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
@@ -101,8 +102,9 @@ class ScheduleView(PartsView):
         if code and stopped == "cancelled":
             code = _CANCELLED_CODE
         machines = self._machines(result["machines"])
+        changed = result.get("changed_by_parts", [])
         if console.as_json:
-            console.json({"parts": self.parts, "machines": machines, "exit_code": code})
+            console.json({"parts": self.parts, "machines": machines, "changed_by_parts": changed, "exit_code": code})
             return code
         for note in dict.fromkeys(note for part in self.parts if part["task"] for note in _notes(part, tree)):
             console.note(note)
@@ -115,6 +117,12 @@ class ScheduleView(PartsView):
         for part in self.parts:
             if part["task"] and not (stopped and part["task"]["state"] == "cancelled"):
                 self._print_part(part)
+        self._print_fetches()
+        if changed:
+            console.warn(
+                "warning: tests may have been left out, since a part changed ignored files that later parts started "
+                f"from: {', '.join(map(shown, changed))}; commit a file of timings, and name reports with --artifact"
+            )
         self._print_verdict(stopped)
         return code
 
@@ -138,9 +146,18 @@ class ScheduleView(PartsView):
             has_code = task["state"] == "failed" and task["exit_code"] is not None
             outcome = f"exit code {task['exit_code']}" if has_code else state_of(task)
             self._console.warn(f"{where}: {outcome}; hivemesh logs {named}")
-        elif any((task["result"] or {}).values()):
+        elif any(value for field, value in (task["result"] or {}).items() if field != "artifacts"):
             command = "diff" if task["result"]["files_changed"] else "task show"
             self._console.note(f"{where}: {task_report.result(task['result'])}; hivemesh {command} {named}")
+
+    def _print_fetches(self) -> None:
+        tasks = [part["task"] for part in self.parts if part["task"]]
+        with_artifacts = [task for task in tasks if task["result"] and task["result"]["artifacts"]]
+        if with_artifacts:
+            self._console.note("to get the artifacts of the parts:")
+        for task in with_artifacts:
+            options = [word for pattern in task["artifact_patterns"] for word in ("--artifact", pattern)]
+            self._console.note(shown(f"  hivemesh apply {task['task'][:12]} {shlex.join(options)}"))
 
     def _print_verdict(self, stopped: str | None) -> None:
         done = sum(part["exit_code"] == 0 for part in self.parts)

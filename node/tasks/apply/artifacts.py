@@ -83,6 +83,7 @@ async def gather_artifacts(
     of_result = {os.fsencode(path): folder / path for path in returned}
     received.files |= of_result
     received.newer = [path for path in received.newer if path not in of_result]
+    received.older = {path: at_ms for path, at_ms in received.older.items() if path not in of_result}
     unmatched = [one for one in missing if not any(map(matcher([one]), map(os.fsdecode, received.files)))]
     if received.deleted:
         notes.append(f"that task's {deleted_words(received.deleted)}")

@@ -41,12 +41,14 @@ class Received:
     Attributes:
         files: Their private copies, by path in the tree.
         newer: Those that were written after the task's end.
+        older: Those that were written before its start, with that time in ms by this machine's clock.
         left_out: Number of matches that the worker cannot send, such as links.
         deleted: The task's files that the worker has deleted.
     """
 
     files: dict[bytes, Path] = field(default_factory=dict)
     newer: list[bytes] = field(default_factory=list)
+    older: dict[bytes, int] = field(default_factory=dict)
     left_out: int = 0
     deleted: DeletedOutput | None = None
 
@@ -85,6 +87,8 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
                 hint = "free twice their size, or name fewer files"
                 raise Refused("the disk is too full for these files", reason="disk_full", hint=hint)
             copy = received.files[start.path] = folder / str(len(received.files))
+            if start.age_ms:
+                received.older[start.path] = context.now_ms() - start.age_ms
             await _receive_file(conversation, worker.name, start, copy)
             if start.is_newer:
                 received.newer.append(start.path)

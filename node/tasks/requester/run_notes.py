@@ -23,6 +23,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typed_command
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.state.context import TaskContext
@@ -87,6 +88,9 @@ class RunNotes:
         is_complete = task.ignored is not None or not task.is_warm
         packages, of_packages = await self._packages(task)
         result = {**shown, "differences": _differences_json(differences, packages, is_complete=is_complete)}
+        older = await find_older_builds(self.context, task, {*(start.unsent or ()), *_sent_names(task)})
+        if result["differences"] is not None:
+            result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
         if not self.call.flag("in_words"):
             return result
         # The end of a cancelled run of a watch is not printed, so nothing may count as told.
@@ -94,10 +98,15 @@ class RunNotes:
         has_failed = task.state in ("failed", "timed_out")
         notes = list(start.held_back) if has_failed else []
         if differences is not None:
-            new = told.new_differences(differences)
+            # What earlier parts have changed is named at the end of the whole run.
+            new = [] if self.call.flag("later_part") else told.new_differences(differences)
             notes += self._sentences(task, differences if has_failed else new)
         if of_packages and (told.is_new(tuple(packages or [of_packages])) or has_failed):
             notes.append(of_packages)
+        # Once for each command, or a lint would use up the line that the tests need.
+        older = [build for build in older if told.is_new((typed_command(task), build)) or has_failed]
+        if older:
+            notes.append(self._of_builds(task, older))
         if not is_complete and (told.is_new("incomplete") or has_failed):
             notes.append(f"ignored files on {self._name(task)} are not compared; it may run an older version")
         if task.spec.workspace:
@@ -154,6 +163,11 @@ class RunNotes:
             named += f" and {len(others) - count} indirect ones (-v lists them)"
         places = ", ".join(dict.fromkeys(other.environment for other in others))
         return others, escaped_exactly(f"packages on {self._name(task)} differ from your {places}: {named}")
+
+    def _of_builds(self, task: Task, older: Sequence[OlderBuild]) -> str:
+        places = sorted({"here" if build.is_here else "in another workspace" for build in older})
+        names = ", ".join(escaped_exactly(build.path) for build in older)
+        return f"older build on {self._name(task)} than {' and '.join(places)}: {names}; this run did not build it"
 
     def _compares(self, task: Task) -> bool:
         # An agent that may read a person's task need not be allowed to list that work tree.

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
+from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -24,6 +25,8 @@ from node.tasks.requester.submit import Draft, RunRequest
 from node.tasks.several.parts import SILENT_S_MAX, PartEvent, send_events
 from node.tasks.several.plan import MACHINES_MAX, Plan
 from node.tasks.several.schedule import Lane, Schedule, has_not_run
+from node.tasks.state.artifact_patterns import from_top, matcher
+from node.tasks.state.differences import changed_since
 from node.tasks.state.events import GaveUp
 from node.tasks.state.task import Key, Task
 
@@ -44,6 +47,7 @@ class _Worker:
     Attributes:
         key: The task of its part, from when that is recorded.
         first: Its first part that has run.
+        last: Its latest such part.
         is_told: The caller has got the notes of its draft.
         why_retired: The reason why it takes no more parts.
         linked_s: The last time at which it was connected; None once the caller was told that it is not.
@@ -54,6 +58,7 @@ class _Worker:
     linked_s: float | None
     key: Key | None = None
     first: Task | None = None
+    last: Task | None = None
     is_told: bool = False
     misses: int = 0
     why_retired: str = ""
@@ -109,6 +114,7 @@ class _Dispatcher:
         self._schedule = Schedule(self._count)
         self._workers: dict[Lane, _Worker] = {}
         self._ended: dict[int, object] = {}
+        self._changed_files: set[str] = set()
         self._stopped: str | None = None
         self._changed = Wakeup()
 
@@ -190,7 +196,7 @@ class _Dispatcher:
         key = worker.key = begun.task.key
         inner = Call(
             self._call.operation,
-            self._call.args,
+            {**self._call.args, "later_part": worker.first is not None},
             agent=self._call.agent,
             on_event=lambda event: self._post.send((number, event)),
         )
@@ -227,6 +233,9 @@ class _Dispatcher:
         self._ended[number] = shown
         if task.started_ms is not None:
             worker.first = worker.first or task
+            if worker.last is not None:
+                self._changed_files.update(_changed_between(worker.last, task))
+            worker.last = task
             self._series.note_start(worker.draft)
         if task.state != "done" and self._call.flag("fail_fast"):
             await self._stop("fail_fast")
@@ -335,7 +344,21 @@ class _Dispatcher:
                 tasks[lane.part] = self._commands.tasks.json(task)
             detail = worker.why_retired or (None if lane.is_reachable else "not reachable")
             machines.append({"name": worker.name, "detail": detail})
-        return {"tasks": list(map(tasks.get, range(self._count))), "machines": machines, "stopped": self._stopped}
+        parts = list(map(tasks.get, range(self._count)))
+        changed = sorted(os.fsencode(path).decode(errors="replace") for path in self._changed_files)
+        return {"tasks": parts, "machines": machines, "stopped": self._stopped, "changed_by_parts": changed}
+
+
+def _changed_between(earlier: Task, later: Task) -> list[str]:
+    """List the ignored files, other than artifacts, that were changed between the starts of two parts."""
+    if earlier.ignored is None or later.ignored is None:
+        return []
+    written = [os.fsdecode(left.path) for left in earlier.left.tree.largest] if earlier.left else []
+    changed = changed_since(earlier.ignored, later.ignored, written)
+    with suppress(ValueError):
+        is_artifact = matcher(from_top(later.spec.artifacts, later.spec.folder))
+        changed = [path for path in changed if not is_artifact(path.removesuffix("/"))]
+    return changed
 
 
 def _why_unfit(task: Task, misses: int) -> str:

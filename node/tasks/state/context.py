@@ -34,6 +34,7 @@ from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
 from node.tasks.state.agent_notes import AgentNotes
+from node.tasks.state.builds import KnownBuilds
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.env_values import EnvValues
 from node.tasks.state.events import RequesterEvent, WorkerEvent
@@ -175,6 +176,7 @@ class TaskContext:
     discarding: trio.Lock = field(default_factory=trio.Lock)
     space: SpaceSignals = field(default_factory=SpaceSignals)
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
+    builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)
 
@@ -391,7 +393,9 @@ class TaskContext:
 
         If cancelled: the event was applied completely or not at all.
         """
-        return await self._advance(key, lambda task: apply_requester_event(task, event, self.now_ms()))
+        step = await self._advance(key, lambda task: apply_requester_event(task, event, self.now_ms()))
+        self.builds.note_report(step.task)
+        return step
 
     async def advance_worked(self, key: Key, event: WorkerEvent) -> Transition:
         """Apply an event to a task that this machine runs; the new state is on disk when this returns.

@@ -155,6 +155,23 @@ def compare(here: Files, there: IgnoredFiles, run: bytes = b"") -> list[Differen
     return sorted(differences, key=lambda difference: (difference.path.removesuffix("/").count("/"), difference.path))
 
 
+def _contents(workspace: IgnoredFiles) -> dict[str, bytes]:
+    return {os.fsdecode(group.path): group.content for group in (*workspace.own, *workspace.changed)}
+
+
+def changed_since(earlier: IgnoredFiles, later: IgnoredFiles, written: Collection[str]) -> list[str]:
+    """List the paths in which two lists of a workspace differ; one that was not read counts if it was ``written``."""
+    before = _contents(earlier)
+    after = _contents(later)
+    touched = {group for path in written for group in _groups_around(path)}
+    changed = []
+    for path in before | after:
+        is_written = path in touched or any(group in written for group in _groups_around(path))
+        if before.get(path) != after.get(path) or (is_written and not after[path]):
+            changed.append(path)
+    return changed
+
+
 def compare_parts(workspaces: Sequence[IgnoredFiles]) -> dict[str, tuple[int | None, ...]]:
     """Find the paths that are not known to be the same in several workspaces.
 
@@ -162,10 +179,7 @@ def compare_parts(workspaces: Sequence[IgnoredFiles]) -> dict[str, tuple[int | N
         For each such path and each workspace, the number of the first one with the same content; None if it lacks the
         path.
     """
-    contents = [
-        {os.fsdecode(group.path): group.content for group in (*workspace.own, *workspace.changed)}
-        for workspace in workspaces
-    ]
+    contents = list(map(_contents, workspaces))
     differing = {}
     for path in sorted({path for content in contents for path in content}):
         hashes = [content.get(path) for content in contents]

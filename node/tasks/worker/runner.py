@@ -504,6 +504,8 @@ class TaskRunner:
                 notes = hint + NOTE + of_extra_files + remarks
             note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
             left = await self.workspaces.finish(task, exit_)
+            if ignored is not None:
+                ignored = dataclasses.replace(ignored, builds=self.workspaces.builds_of(task.key))
             note += note_for_old_requester(self._context, task, left) + notes
             if exit_.outcome == "timed_out" and task.key in self._asking:
                 note = f"the agent was waiting for a person's answer. {note}"

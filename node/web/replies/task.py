@@ -84,6 +84,7 @@ class Differences(TypedDict):
     more: Annotated[int, "The number of other differences."]
     complete: Annotated[bool, "False if the worker did not list the files of its workspace, as 0.4.0 does not."]
     packages: Annotated[list[PackageDifference] | None, "The packages that differ. Null if none were compared."]
+    older_builds: Annotated[list[str], "Build output that is newer here or in another workspace."]
 
 
 class SavedOutput(TypedDict):

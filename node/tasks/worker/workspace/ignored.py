@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Collection
+import time
+from collections.abc import Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
@@ -11,7 +12,9 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
-from node.base.messages.ignored import ELSEWHERE_MAX, IgnoredFiles
+from node.base.messages.ignored import BUILD_PATH_BYTES_MAX, ELSEWHERE_MAX, GROUPS_MAX, Build, IgnoredFiles
+from node.hooks.undo.build_output import is_tool_file
+from node.tasks.state.builds import build_of, last_writes
 from node.tasks.state.differences import IgnoredFile, summarize
 from node.tasks.state.ignored_files import Hashes, find_ignored, unread_file
 from node.tasks.worker.changed_files import read_changed
@@ -19,7 +22,7 @@ from node.tasks.worker.extra_files import placed_in_tree
 from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.workspace.state import WorkspaceState
 from node.tasks.worker.workspace.tree import KeptTree
-from node.tasks.worker.workspace_parts import WORKSPACE
+from node.tasks.worker.workspace_parts import READY, WORKSPACE
 
 _LIST = f"{WORKSPACE}/ignored"
 _LIST_BYTES_MAX = 16 << 10
@@ -61,6 +64,28 @@ def _describe(
         if not os.path.lexists(tree.path / path):
             changed[path] = replace(file, content=b"deleted")
     return IgnoredFiles(summarize(own), summarize(changed))
+
+
+def list_builds(
+    tree: KeptTree, makers: Mapping[str, str], task: bytes, ignored: set[str], written: Collection[str]
+) -> tuple[Build, ...]:
+    """List the builds in the tree of an ended task; call it in a thread.
+
+    ``written`` is the output that the task is known to have written, which lacks the folders of tools.
+    """
+    made = {build_of(path, ignored) for path in written}
+    named = {*made, *makers, *(build_of(path, ignored) for path in ignored if not is_tool_file(path))}
+    paths = [path for path in named if 0 < len(os.fsencode(path)) <= BUILD_PATH_BYTES_MAX]
+    paths.sort(key=lambda path: (path.count("/"), path))
+    times_ns = last_writes(tree.path, paths[: 4 * GROUPS_MAX])
+    ready_ns = (tree.folder / READY).stat().st_mtime_ns  # An install may build too.
+    now_ns = time.time_ns()
+    builds = []
+    for path in filter(times_ns.__contains__, paths):
+        is_made = path in made or ready_ns < times_ns[path] <= now_ns
+        maker = task if is_made else bytes.fromhex(makers.get(path, ""))
+        builds.append(Build(os.fsencode(path), maker, max(0, min(times_ns[path], now_ns)) // 1_000_000))
+    return tuple(builds[:GROUPS_MAX])
 
 
 def read_ignored(folder: Path) -> IgnoredFiles | None:

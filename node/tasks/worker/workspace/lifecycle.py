@@ -16,7 +16,7 @@ import shutil
 import time
 from collections.abc import Mapping
 from contextlib import suppress
-from dataclasses import asdict, replace
+from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 
 import trio
@@ -28,6 +28,7 @@ from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS
 from node.base.agents.registry import get_agent
+from node.base.messages.ignored import Build
 from node.base.messages.output import LeftOutput, LeftPath
 from node.base.messages.private_paths import unpack_masks
 from node.base.system.cache import remove_aside
@@ -74,7 +75,7 @@ from node.tasks.worker.workspace.discard import (
     take_notes,
     take_start_notice,
 )
-from node.tasks.worker.workspace.ignored import record_ignored
+from node.tasks.worker.workspace.ignored import list_builds, record_ignored
 from node.tasks.worker.workspace.output import find_output, list_files, lost_in_home, sizes_since
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, read_state
@@ -102,6 +103,15 @@ def _save_state(folder: Path, state: WorkspaceState) -> None:
     (folder / WORKSPACE / "state").write_text(json.dumps(asdict(state)))
 
 
+@dataclass(slots=True)
+class _Written:
+    """The output that an ended task wrote, the time of the last that is no log, and the builds of its workspace."""
+
+    paths: set[str] = field(default_factory=set)
+    last_ns: int = 0
+    builds: tuple[Build, ...] = ()
+
+
 class Workspaces:
     """The kept workspaces of this machine.
 
@@ -113,7 +123,7 @@ class Workspaces:
         self._context = context
         self._taken: dict[Key, str] = {}
         self._replaced: set[Key] = set()
-        self._written: dict[Key, set[str]] = {}
+        self._written: dict[Key, _Written] = {}
         self._released = trio.Event()
 
     def is_wanted(self, task: Task) -> bool:
@@ -207,6 +217,10 @@ class Workspaces:
         copies = take_notes(self._context, {state.name, *self._names(task)})
         return LeftOutput(bounded(left), bounded(lost), copies) if left or lost or copies else None
 
+    def builds_of(self, key: Key) -> tuple[Build, ...]:
+        """Return the builds that :meth:`finish` has seen."""
+        return self._written.get(key, _Written()).builds
+
     async def _find_written(self, task: Task, tree: KeptTree, state: WorkspaceState) -> list[LeftPath]:
         """List the ignored output that a task's command wrote, and that its result lacks."""
         with opened_folder(tree.folder) as at:
@@ -215,10 +229,16 @@ class Workspaces:
             return []
         made = read_made(tree.folder)
         sent = {*await tree.sent_paths(), *state.carried, *state.installed, *(made[0] if made else ())}
-        sizes = sizes_since(await run_sync(find_output, tree.path, sent, ignored), tree.started_ns())
-        if not sizes:
-            return []
-        written = self._written[task.key] = await tree.ignored_by_task(sizes)
+        output = await run_sync(find_output, tree.path, sent, ignored)
+        sizes = sizes_since(output, tree.started_ns())
+        written = await tree.ignored_by_task(sizes) if sizes else set()
+        record = self._written[task.key] = _Written(written)
+        if ignored is None:
+            ignored = {path.removesuffix("/") for path in await tree.unsent_paths() or ()}
+        record.builds = await run_sync(list_builds, tree, state.makers, task.key.task, ignored, written)
+        times_ns = [output[path].st_ctime_ns for path in written if not path.endswith((".log", ".pid"))]
+        times_ns += [build.written_ms * 1_000_000 for build in record.builds if build.task == task.key.task]
+        record.last_ns = max(times_ns, default=0)
         if not written:
             return []
         is_returned = matcher(() if is_kept(tree.folder) else _artifacts(task, tree))
@@ -261,7 +281,11 @@ class Workspaces:
         is_clean = _has_ended_cleanly(exit_) if exit_ else is_unused
         try:
             if state and is_clean and not is_kept(tree.folder):
-                await self._pack(tree, state, exit_, self._written.get(task.key, set()))
+                written = self._written.get(task.key, _Written())
+                state.wrote_ns = written.last_ns or state.wrote_ns
+                if written.builds:
+                    state.makers = {os.fsdecode(build.path): build.task.hex() for build in written.builds}
+                await self._pack(tree, state, exit_, written.paths)
                 discard_dropped(self._context, tree.folder, "changed")
                 if task.key not in self._replaced:
                     discard_kept(self._place(state.name), "unusable")
@@ -307,7 +331,8 @@ class Workspaces:
     async def _reserve(self, task: Task, lasting: Mapping[str, str]) -> tuple[str, list[str], str]:
         """Give a task's folder the name of a free workspace; waits while one is put back.
 
-        It is the one that has had changes to the ``lasting`` files for longest, or else the one that was taken last.
+        It is the one that has had changes to the ``lasting`` files for longest, or else the one that last wrote
+        output, or else the one that was taken last.
 
         Returns:
             The name, the names of the other workspaces that stay, and why the task does not get the one that was taken
@@ -328,6 +353,7 @@ class Workspaces:
                 discard_kept(self._place(one), "fresh")
         states = {one: read_state(self._place(one) if one in free else tasks / one / WORKSPACE) for one in names}
         order = {one: state.taken_ns if state and state.boot == boot_id() else 0 for one, state in states.items()}
+        wrote_ns = {name: state.wrote_ns if state and order[name] else 0 for name, state in states.items()}
         changed_ns = {
             one: state.changed_ns
             for one, state in states.items()
@@ -336,14 +362,14 @@ class Workspaces:
         if changed_ns:  # Times from before a reboot do not count.
             name = min(changed_ns, key=lambda one: (order[one] == 0, changed_ns[one]))
         else:
-            name = max(free, key=order.__getitem__)
+            name = max(free, key=lambda name: (wrote_ns[name], order[name]))
         move_in(self._context, task.key, name)
         self._taken[task.key] = name
         others = [] if is_fresh else [one for one in names if one != name]
         why_behind = ""
         if any(not 0 < order[one] <= order[name] for one in others if one not in free):
             why_behind = "another task was using the workspace"
-        elif any(order[one] > order[name] for one in others):
+        elif any(order[one] > order[name] and wrote_ns[one] >= wrote_ns[name] for one in others):
             why_behind = "overlapping runs used another workspace"
         return name, others, why_behind
 

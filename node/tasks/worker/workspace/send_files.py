@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import os
 import stat
+import time
 from collections.abc import Mapping
 from contextlib import ExitStack
 from dataclasses import dataclass
@@ -46,6 +47,8 @@ from node.tasks.worker.workspace.state import sent_paths
 from node.tasks.worker.workspace_parts import CHANGED, IGNORED_FILES, WORKSPACE
 
 _READ_BYTES = 16 * CHUNK_BYTES_MAX
+_TICK_MS = 10
+"""The times of files lag the clock by up to this."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,13 +158,23 @@ def _refuse_later_versions(
             raise Refused(f"this task's {deleted_words(deleted)}; {advice}", reason="no_result")
 
 
+def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
+    """Return the age of a file from before a task; else 0."""
+    started_ms = (task.started_ms or task.ended_ms or 0) - _TICK_MS
+    written_ms = file.st_mtime_ns // 1_000_000
+    # A file that the task unpacked or copied may have kept an old time.
+    is_placed = started_ms <= file.st_ctime_ns // 1_000_000 <= (task.ended_ms or 0)
+    return 0 if written_ms >= started_ms or is_placed else max(1, time.time_ns() // 1_000_000 - written_ms)
+
+
 async def _send_file(conversation: Conversation, top: int, path: bytes, listed: os.stat_result, task: Task) -> None:
     changed = Refused(f"a task is writing {escaped_exactly(os.fsdecode(path))}; try again after it", reason="moved")
     with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
         if not os.path.samestat(listed, os.fstat(file.fileno())):
             raise changed
         is_newer = listed.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
-        await conversation.send(FileStart(path, listed.st_size, bool(listed.st_mode & stat.S_IXUSR), is_newer))
+        is_program = bool(listed.st_mode & stat.S_IXUSR)
+        await conversation.send(FileStart(path, listed.st_size, is_program, is_newer, _age_if_older_ms(listed, task)))
         left_bytes = listed.st_size
         while left_bytes and (data := await run_sync(file.read, min(left_bytes, _READ_BYTES))):
             await conversation.send_bytes(FileChunk, data, CHUNK_BYTES_MAX)

@@ -42,6 +42,8 @@ class WorkspaceState:
         caller: The agent's session that it belongs to; empty for a person.
         is_agents: It is that of such a session, or of a delegated agent.
         private: The paths that were private for its last task.
+        wrote_ns: The time at which a task last wrote output other than logs.
+        makers: For each of its builds, the id in hex of the last task that wrote it.
     """
 
     name: str
@@ -66,6 +68,8 @@ class WorkspaceState:
     caller: str = ""
     is_agents: bool = False
     private: list[str] = field(default_factory=list)
+    wrote_ns: int = 0
+    makers: dict[str, str] = field(default_factory=dict)
 
 
 def load_state(folder: Path) -> WorkspaceState | None:

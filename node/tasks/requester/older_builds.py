@@ -1,0 +1,64 @@
+"""Finds the build output that a run inherited although it was made anew here, or in another workspace."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Collection
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from mesh.base.names import TaskId
+from node.tasks.state.builds import last_writes
+from node.tasks.state.context import TaskContext
+from node.tasks.state.task import Task
+
+
+@dataclass(frozen=True, slots=True)
+class OlderBuild:
+    """A build of a workspace, with the time of the newer one, which is in the work tree if ``is_here``."""
+
+    path: str
+    newer_ms: int
+    is_here: bool
+
+
+async def find_older_builds(context: TaskContext, task: Task, skipped: Collection[str]) -> list[OlderBuild]:
+    """Compare the builds that an ended task did not write, but for the ``skipped`` paths."""
+    if task.ignored is None or task.spec.workspace is None or task.spec.agent:
+        return []
+    inherited = {os.fsdecode(build.path): build for build in task.ignored.builds if build.task != task.key.task}
+    paths = [path for path in inherited if path not in skipped]
+    if not paths:
+        return []
+    fetched = list(context.builds.fetched_ns)
+    top = Path(os.fsdecode(task.origin))
+    here_ns = await run_sync(last_writes, top, paths, lambda at_ns: not any(at_ns in period for period in fetched))
+    older = []
+    for path in paths:
+        build = inherited[path]
+        maker = context.store.get(replace(task.key, task=TaskId(build.task), attempt=1)) if build.task else None
+        if _is_same_step(maker, task):  # Its build tool had nothing to do.
+            continue
+        # A build is as old as its sources, and the worker's clock may differ from this one.
+        made_ms = maker.created_ms if maker else build.written_ms
+        here_ms = here_ns.get(path, 0) // 1_000_000
+        last_ms, last = context.builds.makers.get((task.spec.workspace.name, build.path), (0, task.key))
+        if here_ms > made_ms:
+            older.append(OlderBuild(path, here_ms, is_here=True))
+        elif last_ms > made_ms and last.task != build.task and not _is_same_step(maker, context.store.get(last)):
+            older.append(OlderBuild(path, last_ms, is_here=False))
+    return older
+
+
+def _is_same_step(first: Task | None, second: Task | None) -> bool:
+    """Check for one command on the same files, as on several machines or in several parts."""
+    if first is None or second is None:
+        return False
+    return first.spec.tree == second.spec.tree and typed_command(first) == typed_command(second)
+
+
+def typed_command(task: Task) -> tuple[bytes, ...]:
+    """Return a task's command without the number of its part."""
+    return tuple(word for word in task.spec.argv if not word.startswith(b"HIVEMESH_SHARD"))

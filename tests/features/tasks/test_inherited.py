@@ -1,0 +1,213 @@
+"""What a run inherits from earlier ones: it has the result of the same steps in place, or names the cause."""
+
+from __future__ import annotations
+
+import os
+import random
+import re
+import shlex
+import shutil
+import subprocess
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from node.cli.console import Console
+from tests.effort import soak_only
+from tests.fakes.trees import write
+from tests.features.fleet import open_network
+from tests.features.tasks.test_ignored_files import Fleet
+from tests.process.nodes import until
+
+BUILDS = {
+    "dist": ("dist/js/app.js", ":"),
+    "target": ("target/debug/app", "touch target/CACHEDIR.TAG"),
+    "tabix": ("tabix", "chmod +x tabix"),
+    "bin/app": ("bin/app", "chmod +x bin/app"),
+}
+"""By the name of each build: its file, and the last command of its tool."""
+IGNORED = "/dist /target /tabix /bin /reports /timings *.log"
+SUITE = """tests=$(cat timings 2>/dev/null || seq 3)
+echo "ran $(echo "$tests" | sed -n "${HIVEMESH_SHARD_INDEX:-1,3}p" | xargs)"
+"""
+STORE_TIMINGS = """{ echo "$tests" | sed 1,2d; echo "$tests" | sed 3d; } >timings"""
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_network(tmp_path_factory.mktemp("inherited")) as network:
+        yield Fleet(*network.mesh("laptop", "mini", "tower"))
+
+
+def in_place(folder: Path, script: str) -> str:
+    return subprocess.check_output(["sh", "-c", script], cwd=folder, text=True)
+
+
+def build(name: str) -> str:
+    file, finish = BUILDS[name]
+    return rf"mkdir -p $(dirname {file}); printf '\177ELF' | cat - src/app.py >{file}; {finish}"
+
+
+def last_task(fleet: Fleet) -> str:
+    return str(fleet.laptop.ask("task", "list")[0]["task"])
+
+
+@contextmanager
+def running(fleet: Fleet, top: Path, script: str) -> Iterator[None]:
+    """Run a script on mini, and keep its workspace in use during a block."""
+    task = fleet.sh(top, f"{script}; echo ready; exec sleep 600", "-d").out.strip()
+    until("it runs", lambda: "ready" in fleet.laptop.run("logs", task).out)
+    yield
+    fleet.laptop.run("stop", task)
+    until("it has ended", lambda: fleet.laptop.ask("show", task)["state"] == "cancelled")
+
+
+@dataclass
+class Steps:
+    """A person's steps, each taken with runs from ``top``, and in place in ``twin``."""
+
+    fleet: Fleet
+    top: Path
+    twin: Path
+    chance: random.Random
+    built: str
+    faults: list[str] = field(default_factory=list)
+
+    def judge(self, step: str, got: object, expected: object, notes: str, cause: str) -> None:
+        if got != expected and not re.search(cause, notes):
+            self.faults.append(f"{step}: {got!r} for {expected!r}, with the notes {notes!r}")
+
+    def edit(self) -> str:
+        """Change the source, and return the command that builds it."""
+        source = str(self.chance.random())
+        for folder in (self.top, self.twin):
+            write(folder, {"src/app.py": source})
+        in_place(self.twin, build(self.built))
+        return build(self.built)
+
+    def check_build(self, step: str, *, is_current: bool = False) -> None:
+        file = BUILDS[self.built][0]
+        test = f"cat {file}; date >{file}.log"
+        ran = self.fleet.sh(self.top, test)
+        expected = in_place(self.twin, test)
+        self.judge(step, ran.out, expected, ran.err, f"older build on mini .*: {self.built};")
+        if "older build" in ran.err and (is_current or ran.out == expected):
+            self.faults.append(f"{step}: a needless note: {ran.err}")
+
+    def build_there(self) -> None:
+        self.fleet.sh(self.top, self.edit())
+        self.check_build("build there", is_current=True)
+
+    def build_at_home(self) -> None:
+        in_place(self.top, self.edit())
+        self.check_build("build at home")
+
+    def build_on_another_machine(self) -> None:
+        self.fleet.sh(self.top, self.edit(), on="tower")
+        self.check_build("build on another machine")
+
+    def build_beside_a_server(self) -> None:
+        with running(self.fleet, self.top, self.edit()):
+            self.fleet.sh(self.top, self.edit())
+        self.check_build("build beside a server", is_current=True)
+
+    def lint_beside_a_build(self) -> None:
+        with running(self.fleet, self.top, self.edit()):
+            self.fleet.sh(self.top, "date >lint.log")
+        self.check_build("lint beside a build", is_current=True)
+
+    def parts_that_write(self) -> None:
+        ran = self.fleet.sh(self.top, SUITE + STORE_TIMINGS, "--split --parts 3")
+        expected = sorted(in_place(self.twin, SUITE + STORE_TIMINGS).split()[1:])
+        last_lines = "\n".join(ran.err.splitlines()[-2:])
+        self.judge("parts", sorted(re.findall(r"ran (\d)", ran.out)), expected, last_lines, "left out.*: timings")
+
+    def fetched_reports(self) -> None:
+        machines = self.chance.sample(["mini", "tower"], 2)
+        for order in (machines, machines[::-1]):
+            report = f"mkdir -p reports; echo {self.chance.random()} >reports/$HIVEMESH_SHARD_INDEX.xml"
+            in_place(self.twin, f"for HIVEMESH_SHARD_INDEX in 1 2; do {report}; done")
+            words = ("run", ",".join(order), "--warm", "--split", "--", "sh", "-c", report)
+            parts = self.fleet.laptop.lines(*words, cwd=self.top)[-1]["parts"]
+        for part in parts:
+            notes = self.fleet.laptop.run("apply", part["task"]["task"], "--artifact", "reports", cwd=self.top).err
+        for name in ("reports/1.xml", "reports/2.xml"):
+            got = (self.top / name).read_text()
+            self.judge("reports", got, (self.twin / name).read_text(), notes, f"older than this task.*: {name}\n")
+
+
+@pytest.mark.parametrize("seed", [1, *soak_only(*range(2, 13))])
+def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fleet: Fleet, tmp_path: Path, seed: int):
+    top = fleet.project(f"steps-{seed}", {}, IGNORED)
+    twin = shutil.copytree(top, tmp_path / "twin")
+    steps = Steps(fleet, top, twin, random.Random(seed), list(BUILDS)[seed % len(BUILDS)])
+    steps.build_beside_a_server()  # Both workspaces have a build from now on.
+    kinds = [
+        steps.build_there,
+        steps.build_at_home,
+        steps.build_on_another_machine,
+        steps.lint_beside_a_build,
+        steps.parts_that_write,
+        steps.fetched_reports,
+    ]
+    for step in steps.chance.sample(kinds, len(kinds)) + steps.chance.choices(kinds, k=2):
+        step()
+    assert not steps.faults, "\n".join(steps.faults)
+
+
+def test_an_older_build_is_named_once_for_a_command_and_never_in_the_usual_loop(fleet: Fleet):
+    top = fleet.project("loop", {}, IGNORED)
+    write(top, {"build/tracked.sh": "1"})
+    build_all = "; ".join(map(build, BUILDS))
+    in_place(top, build_all)
+    assert "older" not in fleet.sh(top, build_all, on="mini,tower").err
+    write(top, {"build/tracked.sh": "2", "dist/test.log": "", "dist/Testing/cost.txt": ""})
+    assert "older" not in fleet.sh(top, on="mini,tower").err
+    write(top, {"src/app.py": "new"})
+    fleet.sh(top, build_all)
+    fleet.laptop.run("apply", last_task(fleet), "--artifact", ".", cwd=top)
+    assert fleet.sh(top).err == ""
+    fleet.sh(top, build_all, on="tower")
+    assert fleet.sh(top).err == ""
+
+    in_place(top, build_all)
+    line = "older build on mini than here: dist, tabix, target, bin/app; this run did not build it\n"
+    assert [fleet.sh(top, script).err for script in (": lint", ": test", ": test")] == [line, line, ""]
+    task = fleet.laptop.lines("run", "mini", "--warm", "--", "sh", "-c", build("target"), cwd=top)[-1]
+    assert task["differences"]["older_builds"] == ["dist", "tabix", "bin/app"]
+
+    make = f"test -e made.log || {{ {build_all}; }} >made.log"
+    fleet.sh(top, make)
+    in_place(top, build_all)
+    assert fleet.sh(top, make).err == ""
+
+
+def test_the_printed_commands_fetch_the_reports_of_all_parts_and_nothing_warns(fleet: Fleet):
+    top = fleet.project("reports", {}, f"{IGNORED} model")
+    fleet.sh(top, "head -c 5000000 /dev/zero >model")
+    script = "n=$HIVEMESH_SHARD_INDEX; mkdir -p reports; echo $n >reports/$n.xml; test $n != 2"
+    ran = fleet.sh(top, script, "--split --parts 3 --artifact reports/*.xml", code=1)
+    assert "warning" not in ran.err
+    for command in re.findall(r"(?m)^  hivemesh .*(apply .*)", ran.err):
+        assert "warning" not in fleet.laptop.run(*shlex.split(command), cwd=top).err
+    assert sorted(os.listdir(top / "reports")) == ["1.xml", "2.xml", "3.xml"]
+    assert "started from: model;" in fleet.sh(top, "echo $HIVEMESH_SHARD >>model", "-q --split --parts 2").err
+
+
+def test_only_a_person_is_asked_before_an_older_file_replaces_a_newer(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
+    top = fleet.project("asked", {}, IGNORED)
+    write(top, {"reports/oldest": "here\n"})
+    fleet.sh(top, "mkdir reports; echo there | tee reports/old reports/oldest")
+    fleet.sh(top, "echo there | tee reports/own reports/unpacked; touch -t 200001010000 reports/unpacked")
+    task = last_task(fleet)
+    monkeypatch.setattr(Console, "may_ask", lambda _: True)
+    for is_typed, answer, kept in ((True, "\n", ["old"]), (True, "y\n", []), (False, "\n", [])):
+        write(top, {f"reports/{name}": "here\n" for name in ("old", "own", "unpacked")})
+        monkeypatch.setattr(Console, "is_typed", lambda _, is_typed=is_typed: is_typed)
+        monkeypatch.setattr(Console, "read_answer", lambda _, question, answer=answer: answer)
+        notes = fleet.laptop.run("apply", task, "--artifact", "reports", cwd=top).err
+        assert notes.count("older than this task, which did not write it: reports/old, reports/oldest\n") == 1
+        assert [file.name for file in (top / "reports").iterdir() if file.read_text() == "here\n"] == kept
