@@ -9,7 +9,7 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Protocol
 
-from mesh.base.names import NodeId, OwnerId
+from mesh.base.names import NodeId, OwnerId, suffix
 
 if TYPE_CHECKING:
     import trio
@@ -59,6 +59,7 @@ class Member:
         left: True if it announced that it leaves the mesh. Its state is then ``gone``, as after a long absence.
         clusters: Names of the clusters for which it is the gateway.
         revision: Revision of the protocol that it speaks; None if it was never heard.
+        has_namesake: True if another member has its name.
     """
 
     node: NodeId
@@ -76,6 +77,17 @@ class Member:
     left: bool = False
     clusters: tuple[str, ...] = ()
     revision: int | None = None
+    has_namesake: bool = False
+
+    @property
+    def unique_name(self) -> str:
+        """Its name for a command; beside a namesake ``mini~k7q2``."""
+        return f"{self.name}~{suffix(self.node)}" if self.has_namesake else self.name
+
+    @property
+    def label(self) -> str:
+        """Its name for a sentence; beside a namesake ``mini~k7q2 (live)``."""
+        return f"{self.unique_name} ({self.state})" if self.has_namesake else self.name
 
     @property
     def is_in(self) -> bool:

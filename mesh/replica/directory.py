@@ -5,12 +5,13 @@ It is informative only; rights are decided by certificates (``mesh.records.membe
 
 from __future__ import annotations
 
+from collections import Counter
 from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass, replace
 from functools import lru_cache
 
 from mesh.base.clock import Now
-from mesh.base.names import NodeId, OwnerId, clean_name
+from mesh.base.names import NodeId, OwnerId, clean_name, name_key
 from mesh.base.ports import Member
 from mesh.records import presence
 from mesh.records.certificates import Certified
@@ -68,6 +69,7 @@ class MemberDirectory:
         self.outage = presence.OutageDetector()
         self._newest: dict[NodeId, SeenPresence] = {}
         self._seen_ms: dict[NodeId, int] = {}
+        self._names: tuple[Sequence[NodeId] | None, Counter[str]] = (None, Counter())
 
     def records_changed(self) -> None:
         """Drop the cached states, unless the mesh is so large that they are computed by the clock."""
@@ -77,12 +79,26 @@ class MemberDirectory:
     def record_presence(self, record: Record, received_ms: int, at_s: float) -> None:
         """Apply an admitted presence record, with its time of arrival on the wall clock and on the steady clock."""
         held = self._newest.get(record.author)
+        name_before = self._name(record.author)
         parsed = presence.read_untrusted(record)
         if parsed is None:
             self._newest.pop(record.author, None)
         elif held is None or record.version > held.version:
             self._newest[record.author] = SeenPresence(parsed, record.version, at_s)
         self._seen_ms[record.author] = max(received_ms, self._seen_ms.get(record.author, 0))
+        if self._name(record.author) != name_before:
+            self._names = (None, Counter())
+
+    def _name(self, node: NodeId) -> str:
+        certified = self._current_members().certificates.get(node)
+        return "" if certified is None else _name_of(certified, self._newest.get(node))
+
+    def _bearers(self, name: str) -> int:
+        """Count the members that have a name, this machine included."""
+        ids = self.member_ids()
+        if self._names[0] is not ids:
+            self._names = (ids, Counter(_name_key(self._name(node)) for node in ids))
+        return self._names[1][_name_key(name)] + (_name_key(self._my_name()) == _name_key(name))
 
     @property
     def me(self) -> Member:
@@ -189,10 +205,12 @@ class MemberDirectory:
         elif certified.not_after_s is not None and now.wall_ms // 1000 > certified.not_after_s:
             state = "expired"
         owner = self._owner_of(certified)
+        name = _name_of(certified, heard)
+        is_in = state != "expelled" and node not in members.left
         return Member(
             node=node,
             public_key=certified.public_key,
-            name=certified.name if heard is None else _clean_name(heard.presence.name, fallback=certified.name),
+            name=name,
             owner=owner,
             owner_name=certified.owner_name,
             mine=owner == self._owner_of(self._own()),
@@ -205,6 +223,7 @@ class MemberDirectory:
             left=node in members.left,
             clusters=() if heard is None else heard.presence.clusters,
             revision=None if heard is None else heard.presence.revision,
+            has_namesake=self._bearers(name) > (1 if is_in or node == self._own().node else 0),
         )
 
     @property
@@ -218,12 +237,17 @@ class MemberDirectory:
         return None if heard is None else heard.presence.boot
 
 
+_name_key = lru_cache(maxsize=8192)(name_key)
 _clean_name = lru_cache(maxsize=8192)(clean_name)
 
 
 @lru_cache(maxsize=256)
 def _roles(roles: int) -> frozenset[str]:
     return frozenset(role_names(roles))
+
+
+def _name_of(certified: Certified, heard: SeenPresence | None) -> str:
+    return certified.name if heard is None else _clean_name(heard.presence.name, fallback=certified.name)
 
 
 def _is_ephemeral(certified: Certified) -> bool:

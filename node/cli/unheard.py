@@ -6,16 +6,19 @@ from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.errors import MeshError
-from node.base.operations.unheard import away_names, unheard_note
+from node.base.operations.unheard import absent_labels, away_names, unheard_note
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.names.labels import known_machines
 
 
 def warn_unheard(console: Console, names: Sequence[str], what: str) -> None:
     """Warn, below a list, of the machines that did not answer."""
     if names:
         console.flush()
-        console.warn(role_note(console, what) or shown(unheard_note(names, what)))
+        console.warn(
+            role_note(console, what) or shown(unheard_note(absent_labels(names, known_machines(console)), what))
+        )
 
 
 def empty_note(console: Console, what: str, empty: str) -> str:
@@ -26,7 +29,8 @@ def empty_note(console: Console, what: str, empty: str) -> str:
         peers: Any = call(console.home, "peers", {"members": True})
     except MeshError:  # The command has said that the node does not run.
         return empty
-    return role_note(console, what) or shown(unheard_note(away_names(peers), what)) or empty
+    labels = absent_labels(away_names(peers), known_machines(console))
+    return role_note(console, what) or shown(unheard_note(labels, what)) or empty
 
 
 def role_note(console: Console, what: str) -> str:

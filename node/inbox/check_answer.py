@@ -42,7 +42,7 @@ def may_answer(
         return Refused("the machine that answered is not a member of this mesh", reason="not_a_member")
     if named and answerer.node not in (worker.node, *named):
         return Refused(
-            f"{worker.name} accepts answers only from the machines in its setting answer_from", reason="not_named"
+            f"{worker.label} accepts answers only from the machines in its setting answer_from", reason="not_named"
         )
     if not named and not answerer.mine:
         return Refused("only machines of the worker's owner may answer", reason="other_person")
@@ -50,7 +50,7 @@ def may_answer(
         return Refused("the role of the machine that answered does not allow it to answer", reason="role")
     if answerer.node == requester != worker.node:
         return Refused(
-            f"the machine that requested the task cannot approve it; answer on {worker.name} or on another machine",
+            f"the machine that requested the task cannot approve it; answer on {worker.label} or on another machine",
             reason="requester",
         )
     return None

@@ -53,7 +53,7 @@ def _no_lasting(body: WaitingBody, me: Member, machine: Member | None) -> str | 
     if body.of_session is None or body.of_session.takes_lasting or machine is None or machine.node == me.node:
         return None
     if (machine.revision or 0) < _LASTING_REVISION:
-        return f"{machine.name} runs an older version, which takes a lasting yes only there"
+        return f"{machine.label} runs an older version, which takes a lasting yes only there"
     return no_lasting_yes(machine.name)
 
 

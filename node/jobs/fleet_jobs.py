@@ -308,7 +308,7 @@ class FleetJobs:
             raise Refused(
                 f"a plan can run commands on {self._node.replica.me.name}, so give it there",
                 reason="answer_from",
-                hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}",
+                hint=f"to allow it from {sender.label}, type there: {naming_command(sender)}",
             )
         if operation == GIVE:
             return {"result": await self.handover.take(channel, sender, args)}
@@ -361,7 +361,7 @@ class FleetJobs:
             raise Refused(
                 f"this {effect} on {me.name}, so type it there",
                 reason=answer.reason,
-                hint=f"to allow it from {sender.name}, type there: {naming_command(sender)}",
+                hint=f"to allow it from {sender.label}, type there: {naming_command(sender)}",
             )
 
     async def _accepted(self, id_: str, origin: Origin | None, sender: Member, tip: str) -> Json:

@@ -164,7 +164,7 @@ class JobHandlers:
         member = find_machine(text, [replica.me, *replica.members()]) if text else replica.me
         if not member.mine:
             raise Refused(
-                f"{member.name} is another person's machine, and only your own take a whole job", reason="other_person"
+                f"{member.label} is another person's machine, and only your own take a whole job", reason="other_person"
             )
         return None if member.node == replica.me.node else member
 

@@ -11,7 +11,7 @@ from mesh.overlay.dial_policy import PAUSED
 from mesh.overlay.overlay import Overlay
 from mesh.replica.replica import Replica
 from node.base.operations.checks import Check
-from node.base.peers.machine_names import expiry_of, title
+from node.base.peers.machine_names import expiry_of, may_replace
 from node.base.system.firewall import port_advice
 from node.machines.diagnosis import NAMED_MAX, Whereabouts, is_private, judge_absence
 from node.machines.reachability import Reachability
@@ -35,7 +35,7 @@ class Absences:
         away = [one for one in apart if one.state in ("stale", "gone") and (one.mine or not links)]
         away.sort(key=lambda one: not one.is_mere_relay)  # It may be why the others are away.
         untried = (
-            Check("addresses", "ok", f"{address} of {self._name(one)} is not tried: {why}")
+            Check("addresses", "ok", f"{address} of {one.unique_name} is not tried: {why}")
             for one in apart
             for address, why in self.overlay.addresses_of(one.node).items()
             if why and (why != PAUSED or one.state != "live")
@@ -49,19 +49,20 @@ class Absences:
             return None
         for machine in (self.replica.me, member):
             if machine.state == "expired":  # It may have a link, which then carries only records about members.
-                return Check("links", "warn", *expiry_of(self._name(machine)), "certificate")
+                return Check("links", "warn", *expiry_of(machine.unique_name), "certificate")
         return None if member.linked else self._judge(member)
 
     def _judge(self, member: Member) -> Check:
         public = (node for node, held in self.overlay.links.items() if held.address and not is_private(held.address))
-        relay = next((one.name for one in map(self.replica.member, public) if one and "relay" in one.roles), "")
+        relay = next((one.label for one in map(self.replica.member, public) if one and "relay" in one.roles), "")
         relays = [one for one in self.replica.members() if one.is_mere_relay and one.is_in and one.node != member.node]
-        relay = relay or next((one.name for one in relays if one.linked), "")
-        absent_relay = next((one.name for one in relays if not one.linked), "")
+        relay = relay or next((one.label for one in relays if one.linked), "")
+        absent_relay = next((one.label for one in relays if not one.linked), "")
         advice = "" if self.reach.loopback else port_advice("tcp", self.reach.port)
         where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay, absent_relay, advice)
-        return judge_absence(member, self._name(member), self.overlay.dial_failure(member.node), where)
-
-    def _name(self, member: Member) -> str:
-        alike = sum(one.name == member.name for one in (self.replica.me, *self.replica.members()))
-        return title(member) if alike > 1 else member.name
+        check = judge_absence(member, member.unique_name, self.overlay.dial_failure(member.node), where)
+        for new in (self.replica.me, *self.replica.members()):
+            if new.state == "live" and may_replace(new, member):
+                remove = f"hivemesh machine remove {member.unique_name}"
+                return check._replace(mend=f"if {new.label} has replaced it: {remove}; else {check.mend}")
+        return check

@@ -27,7 +27,7 @@ from mesh.replica.keystore import Identity
 from mesh.replica.replica import Replica
 from node.base.config.addresses import Endpoint, parse_remote
 from node.base.operations.call import Call
-from node.base.peers.machine_names import GONE, find_gone, find_other, machine_labels, namesakes, title
+from node.base.peers.machine_names import GONE, find_gone, find_other, machine_labels, title
 from node.base.peers.rights import RightSettings, explain
 from node.machines.absences import Absences
 from node.machines.diagnosis import denial_hint
@@ -145,8 +145,8 @@ class MachineHandlers:
         if self.discovery is not None and self.discovery.state[0] != "on" and self.discovery.state[1] != "starting":
             found.append(f"discovery is off: {self.discovery.state[1]}")
         found += self._clock_warnings()
-        for alike in namesakes([self.replica.me, *self.replica.members()]).values():
-            found.append("machines with the same name: " + ", ".join(title(m) for m in alike))
+        if alike := [m for m in (self.replica.me, *self.replica.members()) if m.is_in and m.has_namesake]:
+            found.append("machines with the same name: " + ", ".join(m.label for m in alike))
         found += self.overlay.duplicates.warnings(self._title)
         for node in self.replica.equivocations.authors:
             found.append(
@@ -203,7 +203,7 @@ class MachineHandlers:
         ended = (m for m in self.replica.members() if m.state == "expired" and self._ended_s(m) + RENEW_GRACE_S < now_s)
         return [
             f"the certificate of {title(m)} expired at {self._expiry(m)}; "
-            f"to renew it: hivemesh machine key renew {m.name}"
+            f"to renew it: hivemesh machine key renew {m.unique_name}"
             for m in ended
         ]
 

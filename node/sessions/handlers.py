@@ -199,14 +199,14 @@ class SessionHandlers:
         heard = self.fleet.replica.heard.get(target.machine.node)
         if not self._is_here(target) and heard and heard.presence.revision < DIFF_REVISION:
             raise Refused(
-                f"{target.machine.name} runs a version that does not send a work tree's changes",
+                f"{target.machine.label} runs a version that does not send a work tree's changes",
                 reason="version",
                 hint="update hivemesh there",
             )
         parts = await self._ask(target, AskDiff(target.agent, target.session), DiffPart)
         texts = {kind: [part.text for part in parts if part.kind == kind] for kind in ("text", "note", "cut", "error")}
         if texts["error"]:
-            raise Usage(f"{target.machine.name} shows no changes: {one_line(texts['error'][0], 200)}")
+            raise Usage(f"{target.machine.label} shows no changes: {one_line(texts['error'][0], 200)}")
         return {
             "diff": "".join(texts["text"]),
             "cut": bool(texts["cut"]),
@@ -320,7 +320,7 @@ class SessionHandlers:
             "sessions", text, found, lambda one: one[0].session, chars_min=LOOKUP_CHARS_MIN, exact_wins=True
         )
         if not found:
-            if note := unheard_note([one.name for one in answers.unheard], "older sessions"):
+            if note := unheard_note([one.label for one in answers.unheard], "older sessions"):
                 unknown.hint = f"{note}; {unknown.hint}" if unknown.hint else note
             raise unknown
         known, machine = max(found, key=lambda one: one[0].last_ms)
@@ -356,7 +356,7 @@ class SessionHandlers:
             return [message for message in await self._answer(request) if isinstance(message, expected)]
         member = self.fleet.replica.member(target.machine.node)
         if member is None or not member.is_in:
-            raise Usage(f"{target.machine.name}, which has this session, is no longer in the mesh")
+            raise Usage(f"{target.machine.label}, which has this session, is no longer in the mesh")
         return await ask_machine(self.channels, member, request, expected)
 
     async def _answer(self, request: SessionRequest) -> Sequence[Struct]:

@@ -45,7 +45,7 @@ async def ask_machine(channels: Channels, member: Member, request: SessionReques
         async for message in conversation:
             is_too_large = conversation.received_bytes > TURNS_BYTES_MAX + CHANNEL_MESSAGE_BYTES_MAX
             if not isinstance(message, expected) or len(found) == PARTS_MAX or is_too_large:
-                raise PeerFault(f"{member.name} sent an invalid answer about the session")
+                raise PeerFault(f"{member.label} sent an invalid answer about the session")
             found.append(message)
     return found
 

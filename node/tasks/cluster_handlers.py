@@ -70,7 +70,7 @@ class ClusterHandlers:
             if member.is_in and name_key(member.name) == name:
                 raise Usage(f"a machine is called {name}", hint="give the cluster another name")
             if member.is_in and member.mine and member.node != self._context.me and name in member.clusters:
-                raise Usage(f"{member.name} has a cluster called {name}", hint="give this one another name")
+                raise Usage(f"{member.label} has a cluster called {name}", hint="give this one another name")
         if name not in self._context.clusters.named and len(self._context.clusters.named) >= CLUSTERS_MAX:
             raise Refused(
                 f"a machine is the gateway of at most {CLUSTERS_MAX} clusters",

@@ -146,7 +146,7 @@ def _check_choice(settings: RunSettings, me: Member, requester: Member, spec: Ta
     if spec.terminal and spec.terminal.options and not may(SPEAK, me, requester, RightSettings(settings.speakers)):
         return Deny(
             "not_named",
-            f"{requester.name} may not give options to an agent on {me.name}; to let it, type there: "
+            f"{requester.label} may not give options to an agent on {me.name}; to let it, type there: "
             f"{naming_command(requester)}",
         )
     return None

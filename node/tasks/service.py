@@ -295,7 +295,7 @@ class Tasks:
         worker = self._context.directory.member(task.worker)
         if worker is None or worker.mine:
             return {}
-        return {"detail": f"it was stopped on {worker.name}, a machine of {worker.owner_name}; {task.detail}"}
+        return {"detail": f"it was stopped on {worker.label}, a machine of {worker.owner_name}; {task.detail}"}
 
     @contextmanager
     def spending(self, key: Key) -> Iterator[Callable[[], dict[str, object]]]:

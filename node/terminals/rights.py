@@ -70,4 +70,6 @@ def refusal(act: str, terminal: Terminal, me: Member, sender: Member | None, acc
     ):
         return None
     what = f"{_WORDS[act]} {'an agent' if of_agent else 'this terminal'} on {me.name}"
-    return Refused(f"{sender.name} may not {what}; to let it, type there: {naming_command(sender)}", reason="not_named")
+    return Refused(
+        f"{sender.label} may not {what}; to let it, type there: {naming_command(sender)}", reason="not_named"
+    )

@@ -129,12 +129,12 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
     if host is None:
         return
     access = fleet.access.get(host.node)
-    away = f"{host.name} is not connected now" if row["stale"] else None
+    away = f"{host.label} is not connected now" if row["stale"] else None
     subject = terminal or outside_terminal(host.node, row["agent"], row["session"], row["project"] or "")
 
     def lacks(act: str) -> str | None:
         if access is None:
-            return f"{host.name} has no terminals; update hivemesh there"
+            return f"{host.label} has no terminals; update hivemesh there"
         refused = refusal(act, subject, host, fleet.me, access)
         return away or (None if refused is None else refused.message)
 
@@ -142,7 +142,8 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
     unnamed = (
         None
         if is_named
-        else f"{fleet.me.name} may not control agents on {host.name}; to let it, type there: {naming_command(fleet.me)}"
+        else f"{fleet.me.name} may not control agents on {host.label}; to let it, type there: "
+        f"{naming_command(fleet.me)}"
     )
     if not row["task"]:
         yield _action(

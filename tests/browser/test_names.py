@@ -36,4 +36,4 @@ def test_a_machine_has_its_suffix_only_beside_a_namesake(page: Page, machines: l
 
     namesake = network.node("second").up("--name", "mini")
     namesake.ask("join", laptop.ask("invite")["link"])
-    page.find("a.session", f"mini~{mini.ask('status')['node']['id'][:4]}")
+    page.find("a.session", f"mini~{mini.ask('status')['node']['id'][:4]} (live)")

@@ -25,3 +25,21 @@ def away_names(peers: Iterable[Mapping[str, Any]]) -> list[str]:
     """
     down = (one for one in peers if one["mine"] and one["state"] in ("stale", "gone"))
     return sorted(one["name"] for one in down if one.get("roles") != ["relay"])
+
+
+def machine_label(row: Mapping[str, Any], machines: Iterable[Mapping[str, Any]]) -> str:
+    """Name a row's machine as ``Member.label`` does, given the rows of all machines."""
+    states = {other["node"]: other["state"] for other in machines if other["name"] == row["name"]}
+    others = [state for node, state in states.items() if node != row.get("node") and state != "expelled"]
+    if len(states) < 2 or not others or not row.get("node"):
+        return str(row["name"])
+    return f"{row['name']}~{row['node'][:4]} ({states.get(row['node'], 'gone')})"
+
+
+def absent_labels(names: Sequence[str], machines: Sequence[Mapping[str, Any]]) -> list[str]:
+    """Tell silent machines from their namesakes. Replies have only names, so those that are down are meant first."""
+    labels = list(names)
+    for machine in sorted(machines, key=lambda machine: machine["state"] != "stale"):
+        if machine["name"] in labels and machine["state"] in ("stale", "gone"):
+            labels[labels.index(machine["name"])] = machine_label(machine, machines)
+    return labels

@@ -69,7 +69,7 @@ def remote_error(reason: str, message: str) -> MeshError:
 def check_reachable(member: Member) -> None:
     """Raise ``Unreachable`` if a machine is away."""
     if not is_reachable(member):
-        raise Unreachable(f"{member.name} is away", hint="see hivemesh machine list", node=member.node)
+        raise Unreachable(f"{member.label} is away", hint="see hivemesh machine list", node=member.node)
 
 
 @asynccontextmanager
@@ -144,7 +144,7 @@ async def open_request(
             ) as conversation:
                 yield conversation
     except trio.TooSlowError:
-        raise Silent(f"{member.name} did not answer in time") from None
+        raise Silent(f"{member.label} did not answer in time") from None
     except Unreachable as closed:
         if why_missing(closed) == "too_old":
             raise too_old(member.name, lack) from None

@@ -46,7 +46,7 @@ def machine_labels(members: Sequence[Member]) -> dict[NodeId, str]:
     present = [member for member in members if member.is_in]
     looks = Counter(_look(member.name) for member in present)
     fingerprints = {_fingerprint(member)[:PREFIX_CHARS_MIN] for member in present}
-    labels = {member.node: title(member) for member in members}
+    labels = {member.node: member.label if member.has_namesake else title(member) for member in members}
     for member in present:
         typed = member.name.replace("-", "").lower()
         is_reserved = typed == "here" or typed[:PREFIX_CHARS_MIN] in fingerprints
@@ -113,7 +113,7 @@ def find_gone(text: str, members: Sequence[Member]) -> Member:
     raise Refused(
         f"{title(present)} is {present.state}, not gone",
         reason="not_gone",
-        hint=f"to remove it from the mesh for good: hivemesh machine remove {present.name}",
+        hint=f"to remove it from the mesh for good: hivemesh machine remove {present.unique_name}",
     )
 
 
@@ -121,7 +121,7 @@ def _only_match(text: str, members: Sequence[Member]) -> Member | None:
     """Return the one machine that matches a text, or None; several are an error."""
     named = _matching(text, members)
     if len(named) > 1:
-        listed = ", ".join(title(m) for m in named[:CANDIDATES_MAX])
+        listed = ", ".join(f"{title(m)} ({m.state})" for m in named[:CANDIDATES_MAX])
         raise AmbiguousMachine(f"{len(named)} machines are called {text[:80]}", hint=f"use one of: {listed}")
     return named[0] if named else None
 
@@ -160,6 +160,7 @@ def _matching(text: str, present: Sequence[Member]) -> list[Member]:
     name, _, node_prefix = text.partition("~")
     named = [m for m in present if name_key(m.name) == name_key(name)] if name.strip() else []
     if node_prefix:
+        node_prefix = node_prefix.partition(" (")[0]  # A label can be given as it was shown, with its state.
         named = [m for m in named if base32(m.node).startswith(node_prefix.strip().lower())]
     else:
         # A machine chooses its own name. So a name that looks like another machine's fingerprint must not take
@@ -205,12 +206,3 @@ def may_replace(new: Member, older: Member) -> bool:
     """Tell whether an own machine has the name of an absent one, as after a new installation."""
     is_absent = older.is_in and older.state != "live" and older.node != new.node
     return is_absent and new.mine and older.mine and name_key(new.name) == name_key(older.name)
-
-
-def namesakes(members: Sequence[Member]) -> dict[str, list[Member]]:
-    """Return names that several machines share, ignoring case, width and hidden characters."""
-    by_name: dict[str, list[Member]] = {}
-    for member in members:
-        if member.is_in:
-            by_name.setdefault(name_key(member.name), []).append(member)
-    return {name: found for name, found in by_name.items() if len(found) > 1}

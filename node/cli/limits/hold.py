@@ -7,9 +7,10 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
-from node.base.operations.unheard import unheard_note
+from node.base.operations.unheard import absent_labels, unheard_note
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.names.labels import known_machines
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
@@ -87,10 +88,9 @@ def _print_holds(console: Console, found: Any, word: str) -> None:
     for hold in found["holds"]:
         console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
     if word == "status" and not found["holds"]:
-        unheard = unheard_note(
-            [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]], "holds"
-        )
-        console.text(shown(unheard) or _without_holds(found))
+        unheard = [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]]
+        note = unheard_note(absent_labels(unheard, known_machines(console)), "holds")
+        console.text(shown(note) or _without_holds(found))
     for one in found["paused"]:
         console.text(f"session {shown(one['session'][:13])} is paused by {shown(one['source'])}", indent=2)
     if found["waiting"]:

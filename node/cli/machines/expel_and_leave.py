@@ -8,8 +8,10 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
+from node.base.operations.unheard import machine_label
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
+from node.cli.names.labels import known_machines
 from node.cli.table import local_time, machine
 from node.cli.terminals.rename_kill_rm import confirm_terminals
 
@@ -39,7 +41,7 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
     name = shown(plan["name"])
     if not console.as_json:
         _show_plan(console, plan)
-    if not console.ask(f"Remove {name} for good?"):
+    if not console.ask(f"Remove {shown(machine_label(plan, known_machines(console)))} for good?"):
         raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
     return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
 

@@ -112,7 +112,7 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
     """Format a machine as a row below PEERS_HEADS."""
     return (
         row["state"],
-        machine(row),
+        machine(row).removesuffix(f" ({row['state']})"),
         _person(row),
         row["roles"],
         _link(row),

@@ -7,8 +7,10 @@ from typing import Any
 
 from mesh.base.errors import Refused
 from mesh.base.ports import READING_ROLES
+from node.base.operations.unheard import machine_label
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.names.labels import known_machines
 
 
 def declare_promote(parser: argparse.ArgumentParser) -> None:
@@ -33,7 +35,7 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         )
         if plan["mine"] and set(plan["roles"]).isdisjoint(READING_ROLES):
             console.warn(f"warning: {name} cannot read your sessions, lessons and spending now; as an admin it can")
-    if not console.ask(f"Promote {name}?"):
+    if not console.ask(f"Promote {shown(machine_label(plan, known_machines(console)))}?"):
         raise Refused(f"{name} was not promoted", reason="needs_yes", hint="to confirm, answer y or add --yes")
     found: Any = call(console.home, "mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
     return console.show(found, lambda *_: console.line(f"promoted {name}"))

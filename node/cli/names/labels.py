@@ -18,7 +18,7 @@ def labelled(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[s
     copies = [dict(row) for row in rows]
     if not console.on_terminal or not copies:
         return copies
-    labels = _machine_labels(console)
+    labels = {(member["node"], member["name"]): member.get("label") for member in known_machines(console)}
     own = [row for row in copies if row.get("project") and "shared_by" not in row]
     projects = usual_names(console, (row["project"] for row in own))
     for row in own:
@@ -28,13 +28,15 @@ def labelled(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[s
     return copies
 
 
-def _machine_labels(console: Console) -> dict[tuple[object, object], str | None]:
-    """Return each machine's label by its id and name; a node before 0.5.0 gives none."""
+def known_machines(console: Console) -> list[dict[str, Any]]:
+    """List the machines among which a terminal tells namesakes apart; none for a pipe. Before 0.5.0 without labels."""
+    if not console.on_terminal:
+        return []
     try:
         mesh: Any = call(console.home, "mesh.show", {"labels": True})
     except MeshError:
-        return {}
-    return {(member["node"], member["name"]): member.get("label") for member in mesh["members"]}
+        return []
+    return list(mesh["members"])
 
 
 def usual_names(console: Console, projects: Iterable[str]) -> dict[str, str]:

@@ -12,11 +12,12 @@ from typing import Any
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
 from node.base.agents.parts.prompts import LASTING_NAMES
+from node.base.operations.unheard import absent_labels
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, columns_of, counted, shown
 from node.cli.gate.insights import mention_new
 from node.cli.lists import Listing, fields, filters_of
-from node.cli.names.labels import labelled
+from node.cli.names.labels import known_machines, labelled
 from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.table import machine, print_table
@@ -177,7 +178,7 @@ def _print_hooks(console: Console) -> None:
     elif without or unknown:
         reached = len(machines) - len(unknown)
         parts = [f"{reached - len(without)} of {reached} machines have hooks"] * bool(without)
-        parts += [f"not reached: {', '.join(unknown)}"] * bool(unknown)
+        parts += [f"not reached: {', '.join(absent_labels(unknown, known_machines(console)))}"] * bool(unknown)
         parts += [f"none on {', '.join(without)}; to add them, type there: hivemesh init"] * bool(without)
         console.note("; ".join(parts))
 

@@ -65,7 +65,8 @@ def bar_line(
 def _machine(state: FleetState, row: Mapping[str, Any]) -> Line:
     if not row or row["node"] == state.me["id"]:
         return (*clipped([(state.me["name"], "cyan")], 16), (" here", "dim"))
-    name = clipped([(state.machine_name(row), "cyan")], 16)
+    label = state.machine_name(row)
+    name = clipped([(label, "cyan")], 24 if "~" in label else 16)
     peer = next((one for one in state.peers if one["node"] == row["node"]), {})
     if row.get("stale"):
         return (*name, (f" unreachable {age(row['age_s'])}", "red"))

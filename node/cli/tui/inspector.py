@@ -11,7 +11,7 @@ from itertools import accumulate, zip_longest
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
-from node.base.operations.unheard import away_names, unheard_note
+from node.base.operations.unheard import away_names
 from node.cli.console import age, counted, shown
 from node.cli.sessions.fleet_table import context_text, cost_text, on_screen, short_id, status_of, tokens_used
 from node.cli.sessions.git_text import git_branch, git_words
@@ -179,7 +179,7 @@ def overview_lines(
 ) -> list[Line]:
     """Format a group, or say what to do with an empty list, unless some machines are away."""
     if group is None:
-        empty = shown(unheard_note(away_names(state.peers), "sessions")) or (
+        empty = shown(state.unheard_note(away_names(state.peers), "sessions")) or (
             "No sessions yet.\n\nc opens a terminal with a shell or an agent.\nD hands a prompt to another machine, "
             "! a command.\ng starts a job from a goal.\nA pairs with another machine.\n\n"
             "Agents that you start elsewhere appear by themselves."

@@ -384,6 +384,7 @@ class FleetScreen(App[None], inherit_bindings=False):
         if kind != "terminal":
             self.page = pane
             pane.machine_name = self.state.machine_name
+            pane.unheard_note = self.state.unheard_note
             pane.with_usual_project = self.state.with_usual_project
         self._opened = opened
         self.sidebar.cursor = entry.key if entry else self.sidebar.cursor

@@ -43,7 +43,7 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
         return [
             spread(
                 [("▸ " if entry.hidden else "", ""), title, fold],
-                clipped([(entry.aside, "cyan")], columns // 2),
+                clipped([(entry.aside, "cyan")], columns * 2 // 3 if "~" in entry.aside else columns // 2),
                 columns,
             )
         ]
@@ -63,7 +63,7 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
             )
         ]
     left = [(f"{entry.number if is_numbered and entry.number else ' '} ", "dim"), glyph, (" " + entry.name, quiet)]
-    if entry.kind in ("item", "ready"):
+    if entry.kind in ("item", "ready") or (entry.kind == "task" and "~" in entry.aside):  # A suffix must not be cut.
         return [spread(left, [time], columns), spread([("    " + entry.aside, "cyan")], [], columns)]
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]

@@ -3,17 +3,17 @@
 from __future__ import annotations
 
 import asyncio
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Any
 
 from mesh.base.errors import MeshError
 from node.base.home.paths import Home
+from node.base.operations.unheard import absent_labels, machine_label, unheard_note
 from node.cli.client import NodeError, call
 from node.cli.names.targets import last_attempts
 from node.cli.outdated_node import too_old
-from node.cli.table import machine
 from node.cli.tui.client import RETRY_S, NodeClient
 
 POLL_S = 3.0
@@ -107,9 +107,15 @@ class FleetState:
         return "" if not projects else f"HELD {projects[0][:12]}" + f" +{len(projects) - 1}" * (len(projects) > 1)
 
     def machine_name(self, row: Mapping[str, Any]) -> str:
-        """Return the name of a row's machine, with its suffix only if another machine has the same name."""
-        namesakes = sum(one["name"] == row["name"] for one in (self.me, *self.peers))
-        return machine(row) if namesakes > 1 else str(row["name"])
+        """Return the name of a row's machine, with its suffix and state only if another machine has the same name."""
+        return machine_label(row, self._machines())
+
+    def unheard_note(self, names: Sequence[str], what: str) -> str:
+        """Say which machines did not answer, told from their namesakes."""
+        return unheard_note(absent_labels(names, self._machines()), what)
+
+    def _machines(self) -> list[Mapping[str, Any]]:
+        return [{"node": self.me["id"], "name": self.me["name"], "state": "live"}, *self.peers]
 
 
 def read_state(home: Home) -> FleetState:

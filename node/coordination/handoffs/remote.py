@@ -32,14 +32,14 @@ async def fetch(channels: Channels, member: Member, request: Fetch, bytes_max: i
         ) as conversation:
             async for piece in conversation:
                 if not isinstance(piece, Piece) or len(data) + len(piece.data) > bytes_max:
-                    raise PeerFault(f"{member.name} sent an invalid answer")
+                    raise PeerFault(f"{member.label} sent an invalid answer")
                 if piece.error:
-                    raise Refused(f"{member.name}: {one_line(piece.error, 200)}", reason="peer")
+                    raise Refused(f"{member.label}: {one_line(piece.error, 200)}", reason="peer")
                 if not piece.data:
                     return bytes(data)
                 data += piece.data
                 scope.relative_deadline = SILENCE_S
-    raise Unreachable(f"{member.name} does not answer")
+    raise Unreachable(f"{member.label} does not answer")
 
 
 async def serve(incoming: Incoming, answer: Callable[[Fetch], Awaitable[bytes]]) -> None:

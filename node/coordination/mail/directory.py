@@ -191,9 +191,9 @@ class MailDirectory:
         if refusal := self.refusal(member):
             return refusal.message
         return (
-            f"it is on its way to {member.name}"
+            f"it is on its way to {member.label}"
             if is_reachable(member)
-            else f"{member.name} cannot be reached; it gets the message when it is back"
+            else f"{member.label} cannot be reached; it gets the message when it is back"
         )
 
     def is_near(self, message: Message) -> bool:

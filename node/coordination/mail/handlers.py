@@ -215,7 +215,7 @@ class MailHandlers:
         member, message = await self._locate(call, reader)
         if member is not None:
             raise Refused(
-                f"this message is on {member.name}",
+                f"this message is on {member.label}",
                 reason="elsewhere",
                 hint=f"type there: hivemesh mail take {message.id}",
             )

@@ -111,11 +111,11 @@ class Transport:
                         await channel.send(data)
                 await channel.send(MAIL_MESSAGES.encode(wire.End()))
                 if not isinstance(await _receive(channel), wire.Stored):
-                    raise PeerFault(f"{member.name} did not confirm")
+                    raise PeerFault(f"{member.label} did not confirm")
             return await self.database.write(
                 lambda transaction: store.dequeue(transaction.connection, [serial for serial, _ in post])
             )
-        raise Unreachable(f"{member.name} did not confirm in time")
+        raise Unreachable(f"{member.label} did not confirm in time")
 
     def _encoded(self, message: Message) -> list[bytes]:
         try:
@@ -150,15 +150,15 @@ class Transport:
                 if why_missing(error) == "too_old":
                     raise without_mail(member.name) from None
                 raise Unreachable(
-                    f"{member.name}, which keeps this message, cannot be reached",
+                    f"{member.label}, which keeps this message, cannot be reached",
                     hint="try again when it is back; see hivemesh machine list",
                 ) from None
             if isinstance(reply, wire.Failed):
                 raise remote_error(reply.reason, reply.message)
             if not isinstance(reply, wire.End):
-                raise PeerFault(f"{member.name} sent an invalid reply")
+                raise PeerFault(f"{member.label} sent an invalid reply")
             return found
-        raise Silent(f"{member.name} did not answer in time", hint="try again")
+        raise Silent(f"{member.label} did not answer in time", hint="try again")
 
     async def serve(self, incoming: Incoming) -> None:
         """Serve one channel; the table of purposes admits only the owner's machines."""

@@ -42,9 +42,9 @@ async def ask_machine(channels: Channels, member: Member, request: RoleRequest) 
     ) as conversation:
         async for row in conversation:
             if isinstance(row, RoleRefusal):
-                raise remote_error(one_line(row.reason, 32) or "refused", f"{member.name}: {one_line(row.text, 600)}")
+                raise remote_error(one_line(row.reason, 32) or "refused", f"{member.label}: {one_line(row.text, 600)}")
             if not isinstance(row, BindingRow) or not is_role(row.role) or len(found) == BINDINGS_MAX:
-                raise PeerFault(f"{member.name} sent an invalid answer about roles")
+                raise PeerFault(f"{member.label} sent an invalid answer about roles")
             texts = (one_line(text, FOLDER_BYTES_MAX) for text in (row.agent, row.session, row.folder))
             found.append(Binding(row.role, one_line(row.project, 128), row.since_ms, *texts))
     return found

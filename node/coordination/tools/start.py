@@ -78,7 +78,7 @@ class Starter:
         member = find_machine(order.on, [replica.me, *replica.members()]) if order.on else None
         if member is not None and not member.mine:
             raise Refused(
-                f"{member.name} is another person's machine, and agents submit work only to their user's",
+                f"{member.label} is another person's machine, and agents submit work only to their user's",
                 reason="other_person",
                 hint="leave out on",
             )

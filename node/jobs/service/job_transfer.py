@@ -119,11 +119,11 @@ class Handover:
         """Start a job on another machine; returns it with ``notes`` for the person."""
         is_older = member.revision is not None and member.revision < ACCESS_REVISION
         if is_older and request.settings.is_auto:
-            message = f"{member.name} runs a version that would ignore --auto"
-            raise Refused(message, reason="version", hint=f"hivemesh machine update {member.name}")
+            message = f"{member.label} runs a version that would ignore --auto"
+            raise Refused(message, reason="version", hint=f"hivemesh machine update {member.unique_name}")
         id_, base, notes = await self.jobs.prepare(request)
         if request.plan is None or any(step.prompt for step in request.plan.steps):
-            there = f"the agents get your personal files and permissions of {member.name}, not those of this machine"
+            there = f"the agents get your personal files and permissions of {member.label}, not those of this machine"
             notes = (*notes, older_version_line(member.name) if is_older else there)
         brief, is_sent = request.brief(), False
         transfer = JobTransfer(id_, brief, msgspec.structs.replace(base, top="", objects=""))
@@ -146,7 +146,7 @@ class Handover:
         except (MeshError, trio.Cancelled) as error:
             if is_sent and isinstance(error, Unreachable):
                 raise Unreachable(
-                    f"{member.name} has not confirmed job {id_[:12]}, and may run it",
+                    f"{member.label} has not confirmed job {id_[:12]}, and may run it",
                     hint=f"hivemesh job show {id_[:12]}",
                 ) from None
             if not is_sent or isinstance(error, MeshError):
@@ -182,13 +182,13 @@ class Handover:
                 job = msgspec.convert(await receive_reply(channel, member.name), Job)
             except msgspec.MsgspecError:
                 raise Malformed(
-                    f"the job from {member.name} cannot be read; update hivemesh on both machines"
+                    f"the job from {member.label} cannot be read; update hivemesh on both machines"
                 ) from None
             # Only a base that this machine has sent counts, or the other could name any commit of the repository.
             if f"sent/{job.head}-{job.base}" in await refs.own("sent"):
                 base = updated_base(base, job)
             if (job.id, job.base, job.head or base.head) != (id_, base.commit, base.head) or not is_commit_id(job.line):
-                raise Malformed(f"{member.name} has sent another job")
+                raise Malformed(f"{member.label} has sent another job")
             await self._take_pack(receive_parts(channel), base, job.line, sent=base.commit)
         await refs.change([f"update {refs.prefix}line {job.line}", f"update {refs.prefix}base {job.base}"])
         await self._keep(job, msgspec.structs.replace(origin, base=base), member)
@@ -260,7 +260,7 @@ class Handover:
         # The yes to the job covered neither these files nor, perhaps, an agent.
         if self._is_asked(JobTransfer(id_, Brief("an update"), base), sender):
             raise Refused(
-                f"{self._context.directory.me.name} runs no new files of {sender.name} without asking",
+                f"{self._context.directory.me.name} runs no new files of {sender.label} without asking",
                 reason="policy",
                 hint=f"merge with git: hivemesh job accept {id_[:12]} --into NEW-BRANCH, then git merge NEW-BRANCH",
             )
@@ -300,7 +300,7 @@ class Handover:
                 raise Refused(verdict.detail, reason=verdict.reason)
             if verdict.caps != NO_CAPS:
                 raise Refused(
-                    f"the policy of {me.name} limits the tasks of {sender.name}, and a whole job would escape that",
+                    f"the policy of {me.name} limits the tasks of {sender.label}, and a whole job would escape that",
                     reason="policy",
                     hint="run it without --on",
                 )

@@ -143,11 +143,13 @@ async def open_call(
         raise Unreachable("it did not answer in time")
     except Unreachable as error:
         if why_missing(error) == "too_old":
-            raise NoJobs(f"{member.name} is too old for jobs", hint=f"hivemesh machine update {member.name}") from None
+            raise NoJobs(
+                f"{member.label} is too old for jobs", hint=f"hivemesh machine update {member.unique_name}"
+            ) from None
         if isinstance(error, _UnreachableFromThere):
             raise
         raise Unreachable(
-            f"{member.name}, the machine of this job, is unreachable: {error.message}",
+            f"{member.label}, the machine of this job, is unreachable: {error.message}",
             hint="try again when it is awake; see hivemesh machine list",
         ) from None
 

@@ -139,7 +139,7 @@ class SkillHandlers:
 
         async def take(message: Struct) -> None:
             if not isinstance(message, shape) or len(found) == count_max:
-                raise Malformed(f"{member.name} sent an invalid answer about its skills")
+                raise Malformed(f"{member.label} sent an invalid answer about its skills")
             found.append(message)
 
         await ask(self.channels, member, AskSkills(name), take)
@@ -165,13 +165,13 @@ class SkillHandlers:
         if holders:
             member, entry = holders[0]
             if entry.withheld:
-                raise Refused(f"{member.name} does not hand out {entry.name}: {entry.withheld}", reason="withheld")
+                raise Refused(f"{member.label} does not hand out {entry.name}: {entry.withheld}", reason="withheld")
             chunks = await self._ask(member, entry.name, OfferChunk, OFFER_BYTES_MAX // CHUNK_BYTES + 1)
             offer = await trio.to_thread.run_sync(
                 library.decode_skill_untrusted, b"".join(chunk.data for chunk in chunks)
             )
             if offer.name != entry.name:
-                raise Malformed(f"{member.name} sent something else than {entry.name}")
+                raise Malformed(f"{member.label} sent something else than {entry.name}")
         elif source is None and (typed := [one.offer for one in await self._repeats(set()) if one.offer.name in names]):
             offer = typed[0]
         else:

@@ -262,7 +262,7 @@ class Everywhere:
         for member in (one for one in others if one not in old):
             for gap in self._gaps_of(member) or ():
                 shown = gap_json(gap, member.name, is_here=False)
-                text = f"your rules do not hold for all agents on {member.name}: {shown['text']}"
+                text = f"your rules do not hold for all agents on {member.label}: {shown['text']}"
                 if shown["fix"]:
                     text += f"; to fix{', type there' if shown['fix_on'] else ''}: {shown['fix']}"
                 found.append(text)

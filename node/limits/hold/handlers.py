@@ -138,7 +138,7 @@ class HoldHandlers:
         for command, process in zip(report.background, report.processes, strict=False):
             if process.pid == pid:
                 hint = f"type there: kill -TERM {-pid if process.is_group else pid}"
-                raise Refused(f"{machine.name} did not end it; a version before 0.6.0 cannot", hint=hint)
+                raise Refused(f"{machine.label} did not end it; a version before 0.6.0 cannot", hint=hint)
             commands.append(BackgroundCommand(command=plain(command, COMMAND_BYTES_MAX), pid=process.pid))
         ended = [plain(command, COMMAND_BYTES_MAX) for command in report.ended]
         return BackgroundCommands(ended=ended, commands=commands)

@@ -83,7 +83,7 @@ async def end_commands(holds: Holds, ender: CommandEnder, machine: Member, order
         ) as conversation:
             reply = await conversation.receive()
         if not isinstance(reply, CommandsEnded):
-            raise PeerFault(f"{machine.name} sent an invalid reply")
+            raise PeerFault(f"{machine.label} sent an invalid reply")
     except MeshError as error:
         if why_missing(error) == "refused":
             return CommandsEnded(refused=f"{me.name} lacks the role member, which that needs")

@@ -106,15 +106,17 @@ class ReportHandler:
         for machine in (node.replica.me, *others):
             if (answer := heard.get(machine.node)) is None:
                 unheard.append(machine.name)
-                notes.append(f"{machine.name} was not heard: {reasons[machine.node]}")
+                notes.append(f"{machine.label} was not heard: {reasons[machine.node]}")
                 continue
             checked.append(machine.name)
             items += [(machine, one) for one in answer if isinstance(one, ReportItem)]
             for end in (one for one in answer if isinstance(one, ReportEnd)):
                 notes += (
-                    [f"{machine.name} has {end.omitted} older items; see there: hivemesh events"] if end.omitted else []
+                    [f"{machine.label} has {end.omitted} older items; see there: hivemesh events"]
+                    if end.omitted
+                    else []
                 )
-                notes += [f"{machine.name}: {end.trouble}"] if end.trouble else []
+                notes += [f"{machine.label}: {end.trouble}"] if end.trouble else []
         for sender, copy in await node.get(COPIES).waiting():
             what = f"changes in the copy of {copy.name}"
             items.append((sender, ReportItem(copy.since_ms, what, project=copy.project, task=copy.id, can_apply=True)))

@@ -293,7 +293,7 @@ class KeyRotationHandlers:
         keys = ", ".join(fingerprint_text(asked.said.new_key) for asked in self.rotating.asking(member.node))
         return (
             f"{title(member)} requests to replace its key with {keys}; if the machine shows the same key: "
-            f"hivemesh machine key approve {member.name}"
+            f"hivemesh machine key approve {member.unique_name}"
         )
 
     def _name(self, node: bytes) -> str:

@@ -299,15 +299,15 @@ def _checklist(member: Member, others: bool) -> list[str]:
     """List what the user should do after an expulsion; ``others``: machines that it had let in were expelled too."""
     again = "invite the other expelled machines again if they are yours: hivemesh invite"
     final = [
-        f"{member.name} is an admin machine and can expel this one too; only the root key prevents that: "
-        f"hivemesh machine key root sign expel {member.name} --out FILE; hivemesh machine key root apply FILE"
+        f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that: "
+        f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE"
     ]
     return [
         *(final if "admin" in member.roles else []),
         *([again] if others else []),
-        f"replace every API key, token and password that was on {member.name}: its disk keeps them",
-        f"no other machine answers the outsiders whose grants are on {member.name}; create new grants: "
+        f"replace every API key, token and password that was on {member.unique_name}: its disk keeps them",
+        f"no other machine answers the outsiders whose grants are on {member.unique_name}; create new grants: "
         "hivemesh share add --outsider PROJECT",
-        f"all tasks between {member.name} and your machines have ended; check them: hivemesh task list",
-        f"machines that are offline now keep accepting {member.name} until they connect to another member",
+        f"all tasks between {member.unique_name} and your machines have ended; check them: hivemesh task list",
+        f"machines that are offline now keep accepting {member.unique_name} until they connect to another member",
     ]

@@ -92,14 +92,14 @@ class PromoteHandlers:
             raise Refused(
                 f"{title(member)} is replacing its key",
                 reason="rotating",
-                hint=f"approve or reject the new key first: hivemesh machine key approve {member.name}",
+                hint=f"approve or reject the new key first: hivemesh machine key approve {member.unique_name}",
             )
         if "admin" not in member.roles and not self._root_path.exists():
             raise Refused(
                 "the root key is not on this machine",
                 reason="no_root_key",
                 hint=(
-                    f"use its 24 words: hivemesh machine key root sign admin {member.name} --out FILE; "
+                    f"use its 24 words: hivemesh machine key root sign admin {member.unique_name} --out FILE; "
                     "hivemesh machine key root apply FILE; then try again"
                 ),
             )
@@ -107,7 +107,7 @@ class PromoteHandlers:
             raise Refused(
                 f"{title(member)} runs a version that cannot get the group key later",
                 reason="version",
-                hint=f"hivemesh machine update {member.name}",
+                hint=f"hivemesh machine update {member.unique_name}",
             )
         owner_key = member.mine and self.identity.owner is not None
         already = "admin" in member.roles and (

@@ -111,7 +111,7 @@ class SpaceHandlers:
         replica, text = self._node.replica, call.optional_text("machine")
         member = find_machine(text, [replica.me, *replica.members()]) if text else None
         if member is not None and not member.mine:
-            raise Refused(f"{member.name} is another person's machine", reason="other_person")
+            raise Refused(f"{member.label} is another person's machine", reason="other_person")
         return member
 
     async def _ask_machines(self, call: Call, request: Request) -> tuple[list[tuple[Member, Report]], list[object]]:
@@ -133,7 +133,7 @@ class SpaceHandlers:
             report = await self._ask_other(member, replace(request, is_confirmed=False, identity=""))
             refusal = (
                 "its older version would also delete from other repositories of this name; type the command there, "
-                f"or first: hivemesh machine update {member.name}"
+                f"or first: hivemesh machine update {member.unique_name}"
             )
             return replace(report, end=replace(report.end, refusal=refusal))
         return await self._ask_other(member, request)
@@ -158,7 +158,7 @@ class SpaceHandlers:
                     rows.append(message)
                 elif isinstance(message, DeletedRow):
                     deleted.append(message)
-        raise PeerFault(f"the answer of {member.name} has too many rows")
+        raise PeerFault(f"the answer of {member.label} has too many rows")
 
     async def serve(self, incoming: Incoming) -> None:
         """Answer another of the owner's machines. One that may not delete here gets the list, with the refusal."""
@@ -168,7 +168,7 @@ class SpaceHandlers:
         sender = self._node.replica.member(incoming.channel.peer)
         refusal = self._why_not(sender)
         if isinstance(request, DeleteFile) and sender and (sender.revision or IDENTITY_REVISION) < IDENTITY_REVISION:
-            refusal = refusal or f"the version on {sender.name} does not say which repository is meant; update it"
+            refusal = refusal or f"the version on {sender.label} does not say which repository is meant; update it"
         if refusal and isinstance(request, FreeSpace):
             request = replace(request, before_ms=0)
         elif refusal and isinstance(request, DeleteFile):

@@ -68,6 +68,6 @@ class UpdateHandler:
                 )
             if not member.mine:
                 raise Refused(
-                    f"{member.name} is a machine of {member.owner_name}; only its owner can update it", reason="policy"
+                    f"{member.label} is a machine of {member.owner_name}; only its owner can update it", reason="policy"
                 )
         return list({member.node: member for member in named}.values())

@@ -74,7 +74,7 @@ class Sender:
     def warnings(self) -> list[str]:
         """Name the machines on which an update did not work, until they have that version or a week has passed."""
         return [
-            f"the update of {member.name} {'failed' if report.state == 'failed' else 'was taken back'}: "
+            f"the update of {member.label} {'failed' if report.state == 'failed' else 'was taken back'}: "
             f"{short_reason(report.reason)}"
             for node, (report, at_s) in self._reports.items()
             if report.state in ("taken_back", "failed") and trio.current_time() < at_s + WARNED_S

@@ -102,7 +102,7 @@ class FleetHandlers:
         shared, silent = await self.shared.sessions(is_asked)
         if silent:
             await call.event(
-                {"kind": "note", "text": unheard_note([machine.name for machine in silent], "shared sessions")}
+                {"kind": "note", "text": unheard_note([machine.label for machine in silent], "shared sessions")}
             )
         return self._select(call, wanted, shared)
 

@@ -103,7 +103,7 @@ class ConversationHandlers:
             if isinstance(message, (StillReading, LeftOut)):
                 return await call.event({"kind": "reading"})
             if not isinstance(message, TurnPart):
-                raise Malformed(f"{member.name} sent an invalid answer about the session")
+                raise Malformed(f"{member.label} sent an invalid answer about the session")
             left_bytes, left_parts = left_bytes - len(encode(message)), left_parts - 1
             if min(left_bytes, left_parts) < 0:
                 raise _Full

@@ -40,14 +40,14 @@ async def ask(channels: Channels, member: Member, request: Struct, take: Send) -
         while not isinstance(message := await _next(conversation, member), AnswerEnd):
             await take(message)
     if message.error:
-        raise Refused(f"{member.name}: {message.error}", reason="withheld")
+        raise Refused(f"{member.label}: {message.error}", reason="withheld")
 
 
 async def _next(conversation: Conversation, member: Member) -> Any:
     with trio.fail_after(SILENCE_S):
-        message = await conversation.receive(f"{member.name} broke off its answer")
+        message = await conversation.receive(f"{member.label} broke off its answer")
     if message is None:
-        raise Malformed(f"{member.name} sent an unknown message")
+        raise Malformed(f"{member.label} sent an unknown message")
     return message
 
 

@@ -154,14 +154,14 @@ class SayHandlers:
                         raise Refused(closed.message, reason="role") from None
         if data is None:
             raise Unreachable(
-                f"{member.name} did not answer, and may or may not have done it",
+                f"{member.label} did not answer, and may or may not have done it",
                 hint="look before you repeat it: hivemesh say list",
             )
         reply = wire.SAY_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
         if isinstance(reply, wire.SayRefused):
             raise remote_error(reply.reason, reply.message)
         if not isinstance(reply, wire.MessageStates) or not (reply.messages or isinstance(request, wire.ListQueued)):
-            raise PeerFault(f"{member.name} sent an invalid reply")
+            raise PeerFault(f"{member.label} sent an invalid reply")
         return reply
 
     async def _carry_out(self, sender: Member, request: Request) -> wire.MessageStates:
@@ -188,7 +188,7 @@ class SayHandlers:
         elif refused := delivery.refusal(sender.node):
             raise refused
         else:
-            entries = [await delivery.messages.drop(request.message, f"dropped from {sender.name}")]
+            entries = [await delivery.messages.drop(request.message, f"dropped from {sender.unique_name}")]
         return wire.MessageStates(tuple(map(self._state, entries)))
 
     def _state(self, entry: Entry) -> wire.MessageState:

@@ -130,7 +130,7 @@ class ShareClient:
         with trio.move_on_after(ANSWER_S):
             async with self._open(machine, request) as channel:
                 return read_reply(await _receive(channel, machine), machine, request)
-        raise Unreachable(f"{machine.name} did not answer in time")
+        raise Unreachable(f"{machine.label} did not answer in time")
 
     async def confirm(self, machines: Sequence[Member], change: AwaitShares) -> dict[NodeId, str]:
         """Wait until machines know of a change; returns ``confirmed``, ``pending`` or ``old_version`` for each."""
@@ -215,14 +215,14 @@ async def _receive(channel: Channel, machine: Member) -> object:
     try:
         return SHARE_MESSAGES.decode_untrusted(await channel.receive() or b"", bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
     except Malformed:
-        raise PeerFault(f"{machine.name} sent an invalid answer") from None
+        raise PeerFault(f"{machine.label} sent an invalid answer") from None
     except Unreachable as closed:
         if why_missing(closed) == "too_old":
             raise too_old(
                 machine.name, "that does not answer questions of other machines", "it needs an update"
             ) from None
         raise Unreachable(
-            f"the connection to {machine.name} ended before its answer", hint="see hivemesh machine list"
+            f"the connection to {machine.label} ended before its answer", hint="see hivemesh machine list"
         ) from None
 
 
@@ -230,7 +230,7 @@ async def _receive_list(channel: Channel, machine: Member) -> Rows:
     rows: Rows = []
     while (message := await _receive(channel, machine)) != Done():
         if not isinstance(message, SharedSession) or len(rows) == SESSIONS_MAX:
-            raise PeerFault(f"{machine.name} sent no valid list of sessions")
+            raise PeerFault(f"{machine.label} sent no valid list of sessions")
         rows.append(shared_row_untrusted(message, machine))
         await trio.lowlevel.checkpoint()
     return rows

@@ -99,12 +99,12 @@ async def with_agent_config(
     revision = revision_of(context, task.worker)
     if revision is not None and revision < ACCESS_REVISION:
         if attached:
-            message = f"{worker.name} runs a version that would ignore --with"
+            message = f"{worker.label} runs a version that would ignore --with"
             raise Refused(message, reason="version", hint="update hivemesh there")
         return _announcing(task, None), (older_version_line(worker.name),)
     config, line = await collect_config(context, agent_of(spec), _source_of(context, task, repository, commit))
     if revision is None:
-        line = "; ".join(filter(None, (line, f"left out if {worker.name} runs a version before 0.4.0: {_ALL}")))
+        line = "; ".join(filter(None, (line, f"left out if {worker.label} runs a version before 0.4.0: {_ALL}")))
     return await _store(context, task, replace(config, attached=tuple(attached))), (line,) if line else ()
 
 

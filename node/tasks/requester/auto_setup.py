@@ -96,7 +96,7 @@ async def decide_auto_setup(
     stored = stored_answer(context.store, snapshot.repository)
     member = context.directory.member(worker)
     if member is not None and member.revision is not None and member.revision < AUTO_SETUP_REVISION:
-        update = f"hivemesh machine update {member.name}" if member.mine else "update hivemesh there"
+        update = f"hivemesh machine update {member.unique_name}" if member.mine else "update hivemesh there"
         if choice.is_forced:
             raise Refused(too_old(member.name), reason="version", hint=f"leave out --auto-setup, or: {update}")
         return None, (f"{too_old(member.name)}, so the task runs without them; to change that: {update}",) * bool(

@@ -178,11 +178,11 @@ def applicable_options(
         wanted = replace(wanted, keep_dirty=False)
     given = CloneOptions(keep_dirty=wanted.keep_dirty)
     if worker.revision is not None and worker.revision < ACCESS_REVISION:
-        given, why = CloneOptions(), f"{worker.name} runs an older version"
+        given, why = CloneOptions(), f"{worker.label} runs an older version"
     elif by_agent:
         why = "an agent started it"
     elif not worker.mine:
-        why = f"{worker.name} is another person's"
+        why = f"{worker.label} is another person's"
     elif cluster:
         why = f"{cluster} is a cluster"
     elif ref:

@@ -255,7 +255,7 @@ def _check_owner(context: TaskContext, before: Task, follow_up: FollowUp) -> Non
     worker = context.directory.member(before.worker)
     if worker is not None and not worker.mine and "needs_yes" not in follow_up.confirmed:
         raise Refused(
-            f"{worker.name} belongs to {worker.owner_name}, and this would send your present files there.",
+            f"{worker.label} belongs to {worker.owner_name}, and this would send your present files there.",
             reason="needs_yes",
             hint="to confirm, add --yes",
         )

@@ -500,7 +500,7 @@ class TaskSubmitter:
             raise Usage(cause, hint=mend)
         if cluster and cluster not in (context.clusters.named if node == context.me else member.clusters):
             raise Usage(
-                f"{member.name} is not running as the gateway of {cluster}", hint="see hivemesh machine cluster list"
+                f"{member.label} is not running as the gateway of {cluster}", hint="see hivemesh machine cluster list"
             )
         if len(context.store.live(REQUESTED)) >= REQUESTED_MAX:
             raise Refused(

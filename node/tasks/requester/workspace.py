@@ -35,7 +35,7 @@ def with_workspace(
     is_old = worker.revision is not None and worker.revision < WORKSPACE_REVISION
     if is_old and option == "fresh":
         hint = "leave out --fresh, or update hivemesh there"
-        raise Refused(f"{worker.name} runs a version that does not know --fresh", reason="version", hint=hint)
+        raise Refused(f"{worker.label} runs a version that does not know --fresh", reason="version", hint=hint)
     if option != "fresh" and (is_old or spec.cluster or not worker.mine):
         why = "is a cluster" if spec.cluster else "runs an older version" if worker.mine else "is another person's"
         note = f"the task gets a new checkout: {spec.cluster or worker.name} {why}, and keeps no workspace"

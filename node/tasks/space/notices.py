@@ -180,7 +180,7 @@ async def receive_notice(context: TaskContext, incoming: Incoming) -> None:
 def received_lines(context: TaskContext, since_ms: int) -> list[str]:
     """Return a line for ``status`` about each worker that has deleted output since some time."""
     return [
-        f"{member.name} deleted saved output before its term, such as {name_largest(notice.deleted.paths)}; "
+        f"{member.label} deleted saved output before its term, such as {name_largest(notice.deleted.paths)}; "
         "all of it: hivemesh self disk --deleted"
         for _, member, notice in _saved(context, "from")
         if notice.deleted.at_ms > since_ms

@@ -141,9 +141,9 @@ def _who(requester: Member | None) -> str:
     if requester is None:
         return "a machine"
     return (
-        requester.name
+        requester.label
         if requester.mine
-        else f"{requester.name} of {requester.owner_name}~{suffix(requester.owner)}, ANOTHER PERSON,"
+        else f"{requester.label} of {requester.owner_name}~{suffix(requester.owner)}, ANOTHER PERSON,"
     )
 
 

@@ -73,7 +73,7 @@ async def open_remote(channels: Channels, member: Member, request: AskPicture | 
         Unreachable: There is no link to it.
     """
     if not is_reachable(member):
-        raise Unreachable(f"{member.name} cannot be reached", hint="see hivemesh machine list", node=member.node)
+        raise Unreachable(f"{member.label} cannot be reached", hint="see hivemesh machine list", node=member.node)
     encoded = SCREEN_MESSAGES.encode(request)
     async with open_with_retries(channels, member.node, member.name, PURPOSE_SCREEN, encoded) as channel:
         yield ChannelPort(channel)

@@ -154,7 +154,7 @@ class ReachHandlers:
         why = (
             "that session has ended"
             if ended
-            else f"that session runs on {machine.name} in a window that cannot be reached from here"
+            else f"that session runs on {machine.label} in a window that cannot be reached from here"
         )
         return way | {
             "words": words,

@@ -41,7 +41,7 @@ class ScreenHandlers:
         async with self._open(machine, AskPicture(terminal.id, history)) as port:
             picture = await receive_picture(port, machine.name, timeout_s=ANSWER_S)
         if picture is None:
-            raise PeerFault(f"{machine.name} sent no picture")
+            raise PeerFault(f"{machine.label} sent no picture")
         lines, state = picture[0], picture[1].state
         return {
             "terminal": terminal.id,

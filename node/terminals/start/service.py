@@ -168,7 +168,7 @@ class Starter:
         if machine.node == self.node.replica.me.node:
             return expected(kind, await self._carry_out(request, machine.node))
         if not machine.mine:
-            raise Refused(f"{machine.name} starts sessions only for the machines of its owner", reason="other_person")
+            raise Refused(f"{machine.label} starts sessions only for the machines of its owner", reason="other_person")
         async with open_request(
             self.node.channels,
             machine,

@@ -36,10 +36,20 @@ export const now = () => Date.now() + state.skewMs;
 export const waitingCount = () => (state.inbox ? state.inbox.length + state.ready.length : 0);
 export const may = (right) => Boolean(state.me?.rights.includes(right));
 
-/** A row's machine, with its suffix only if another machine has the same name. */
+/** A row's machine, with its suffix and state only if another machine has the same name. */
 export function machineName(row) {
-  const namesakes = [state.status?.node, ...(state.peers ?? [])].filter((machine) => machine && machine.name === row.name);
-  return namesakes.length > 1 && row.node ? `${row.name}~${row.node.slice(0, 4)}` : row.name;
+  const namesakes = [state.status?.node, ...(state.peers ?? [])].filter((machine) => machine && machine.name === row.name && (machine.state !== "expelled" || machine.node === row.node));
+  if (namesakes.length < 2 || !row.node) return row.name;
+  const word = row.node === state.status?.node.id ? "live" : namesakes.find((machine) => machine.node === row.node)?.state;
+  return `${row.name}~${row.node.slice(0, 4)} (${word ?? "gone"})`;
+}
+
+/** Tells silent machines from their namesakes. Replies have only names, so those that are down are meant. */
+export function absentLabels(names) {
+  const down = (state.peers ?? []).filter((peer) => names.includes(peer.name) && ["stale", "gone"].includes(peer.state));
+  const labels = [...names];
+  for (const peer of down) if (labels.includes(peer.name)) labels[labels.indexOf(peer.name)] = machineName(peer);
+  return labels;
 }
 
 /** A row's project, by the one name that stands for all clones of its repository. */

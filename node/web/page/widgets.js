@@ -4,7 +4,7 @@ import { withChangesMarked } from "./calls.js";
 import { h } from "./dom.js";
 import { words } from "./format.js";
 import { isArmed } from "./guard.js";
-import { drafts, redraw, state } from "./state.js";
+import { absentLabels, drafts, redraw, state } from "./state.js";
 
 const ICONS = {
   sessions: "M3 5h18v14H3zM7 10l3 2.5L7 15M13 15h4",
@@ -35,7 +35,7 @@ export const dot = (word) => h("span.dot", { class: tone(word), "aria-hidden": t
 export const badge = (word, colour = tone(word)) => h("span.badge", { class: colour }, words(word));
 export const empty = (title, ...text) => h("div.empty", h("p.strong", title), h("p", text));
 // In place of "none": a list that lacks the rows of some machines is never called empty.
-export const unheard = (names, what) => names.length > 0 && h("p.hint", `No answer from ${names.join(", ")}; ${what} there may be missing.`);
+export const unheard = (names, what) => names.length > 0 && h("p.hint", `No answer from ${absentLabels(names).join(", ")}; ${what} there may be missing.`);
 export const loading = () => h("p.empty", { "aria-busy": true }, "Loading…");
 export const problem = (error) => error && h("p.problem", { role: "alert" }, error.message, error.hint && h("span.hint", error.hint));
 export const button = (label, onclick, props) => h("button", { type: "button", onclick, ...props }, label);

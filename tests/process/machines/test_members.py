@@ -7,7 +7,11 @@ from collections.abc import Iterator
 
 import pytest
 
+from node.base.home.paths import find_home
+from node.cli.client import call
+from node.cli.machines.expel_and_leave import namesake_notes
 from tests.fakes.ports import free_port
+from tests.fakes.screens import Terminal
 from tests.features.machines.test_members import state, status
 from tests.process.nodes import Network, Node, open_network, until
 
@@ -142,3 +146,41 @@ def test_a_machine_leaves_in_order_and_stays_gone(network: Network) -> None:
         lambda: guest.peer(host) and guest.fault("connect", "host", address, code=5)["reason"] == "left",
     )
     assert {state(host, guest), state(late, guest)} == {"gone"}
+
+
+def test_a_machine_that_joins_under_the_name_of_an_absent_one_is_told_from_it(network: Network) -> None:
+    admin, old = network.mesh("admin", "third")
+    older = f"third~{old.id[:4]}"
+    old.end()
+    until("it is missed", lambda: admin.peers()[0]["state"] == "stale")
+    new = network.node("again")
+    new.up()
+    new.run("config", "set", "name", "third")
+
+    def typed(*words: str) -> str:
+        with Terminal(admin.words(*words), admin.environ, columns=80) as screen:
+            screen.say("\n")
+            screen.end()
+            return " ".join(screen.text.split()).replace(f" --home {admin.home}", "")
+
+    invite = admin.ask("invite")
+    new.ask("join", invite["link"])
+    until("it is live", lambda: "live" in [peer["state"] for peer in admin.peers()])
+    newer = f"third~{new.id[:4]}"
+    (note,) = namesake_notes(call(find_home(str(admin.home), {}), "invite.state", {"id": invite["id"]}))
+    assert f"{older}, last seen 2" in note
+    assert f"`hivemesh machine remove {older}`" in note
+    assert f"if {newer} (live) has replaced it: hivemesh machine remove {older};" in typed("machine", "list")
+    assert f"not reached: {older} (stale)" in typed("inbox")
+    assert f"no answer from {older} (stale)" in typed("job", "list")
+    assert f"Remove {newer} (live) for good?" in typed("machine", "remove", newer)
+    assert f"{older} (stale)" in typed("machine", "trust")
+    assert "(stale)" not in admin.run("machine", "trust").out
+    assert [peer["name"] for peer in admin.peers()] == ["third", "third"]
+    new.run("config", "set", "name", "fourth")
+    until("the new name is known", lambda: "fourth" in [peer["name"] for peer in admin.peers()])
+    assert "third~" not in typed("machine", "trust")
+    assert admin.run("machine", "remove", f"{older} (stale)", "--yes").out == "removed third\n"
+    new.run("config", "set", "name", "third")
+    until("it has the name again", lambda: "fourth" not in [peer["name"] for peer in admin.peers()])
+    assert not warned(admin, "the same name"), "a machine that is out is no namesake"

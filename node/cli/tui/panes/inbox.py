@@ -11,7 +11,7 @@ from itertools import islice
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault
-from node.base.operations.unheard import away_names, unheard_note
+from node.base.operations.unheard import away_names
 from node.cli.console import age, counted, shown
 from node.cli.table import Column, table_lines
 from node.cli.tasks.item_text import item_notes, ready_words
@@ -109,7 +109,9 @@ class InboxPane(ListPane):
                     self._unheard = (
                         ""
                         if event["inbox"]
-                        else unheard_note(away_names(await self.client.call("peers", {"members": True})), "prompts")
+                        else self.unheard_note(
+                            away_names(await self.client.call("peers", {"members": True})), "prompts"
+                        )
                     )
                     self.set_trouble("")
                     self._take(event["inbox"])

@@ -7,7 +7,6 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from node.base.operations.unheard import unheard_note
 from node.cli.console import counted
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
@@ -45,7 +44,7 @@ class JobsPane(Pane):
                     for job in map(self.with_usual_project, found["jobs"])
                 }
             self._is_whole = not found["unreachable"]
-            self.set_trouble(unheard_note(found["unreachable"], "jobs"))
+            self.set_trouble(self.unheard_note(found["unreachable"], "jobs"))
             self.draw()
             if self._wanted:
                 self.view.go_to(self._wanted)

@@ -9,7 +9,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
-from node.base.operations.unheard import away_names, unheard_note
+from node.base.operations.unheard import away_names
 from node.cli.coordination.role import address_of
 from node.cli.names.targets import split_machine, targets_of
 from node.cli.table import Column, local_time, table_lines
@@ -128,7 +128,7 @@ class MailPane(ListPane):
         """Read the tab's list again and again."""
         while True:
             self._rows, self._unheard = await self._read()
-            self.set_trouble(unheard_note(self._unheard, self._tab))
+            self.set_trouble(self.unheard_note(self._unheard, self._tab))
             self.draw()
             await asyncio.sleep(READ_S)
 

@@ -15,6 +15,7 @@ from textual.widget import Widget
 from textual.widgets import Static
 
 from mesh.base.errors import MeshError
+from node.base.operations.unheard import unheard_note
 from node.cli.console import counted, shown
 from node.cli.tui import keys, lines
 from node.cli.tui.client import RETRY_S, NodeClient
@@ -91,6 +92,7 @@ class Pane(Widget, can_focus=True):
         self._typed: Callable[[str], object] | None = None
         self._choices: Mapping[str, Callable[[], object]] = {}
         self._retry_s = RETRY_S
+        self.unheard_note = unheard_note
         self.machine_name: Callable[[Mapping[str, Any]], str] = lambda row: str(row["name"])
         self.with_usual_project: Callable[[dict[str, Any]], dict[str, Any]] = lambda row: row
 

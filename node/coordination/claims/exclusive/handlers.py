@@ -52,7 +52,7 @@ class ExclusiveHandlers:
             member = find_machine(name, [node.replica.me, *node.replica.members()])
             if member.node not in around.voters():
                 raise Refused(
-                    f"{member.name} cannot be a keeper",
+                    f"{member.label} cannot be a keeper",
                     reason="machine",
                     hint="name a machine of your own with the role member and this version",
                 )

@@ -511,3 +511,15 @@ async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines(
         await shows(app, "◉ (root)")
         await shows(app, "shop: 1 lesson,")
         assert "a count" not in text_of(app)
+
+
+@on_asyncio
+async def test_a_narrow_screen_tells_namesakes_apart():
+    state = state_of(
+        row("lead") | {"node": "axmf-id", "name": "mini"}, tasks=(task("true", node="axmf-id", name="mini"),)
+    )
+    state.peers.append(state.peers[0] | {"node": "axmf-id", "state": "stale"})
+    async with screen(state, size=(80, 24)) as app:
+        await shows(app, "Tasks")
+        sidebar = [line.partition("│")[0] for line in text_of(app).splitlines() if "│" in line]
+        assert sum("mini~axmf (stale)" in line for line in sidebar) == 2

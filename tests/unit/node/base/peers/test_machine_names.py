@@ -17,7 +17,6 @@ from node.base.peers.machine_names import (
     find_machine,
     find_other,
     machine_labels,
-    namesakes,
     title,
 )
 
@@ -86,7 +85,6 @@ def test_look_alikes_are_ambiguous_and_the_error_lists_them():
     for one in fleet:
         assert title(one) in caught.value.hint
     assert find_machine(f"b~{base32(fleet[1].node)[:6]}", fleet) is fleet[1]
-    assert len(namesakes(fleet)) == 1
 
 
 def test_a_name_that_reads_like_another_machines_fingerprint_never_wins_over_it():
@@ -135,7 +133,6 @@ def test_a_machine_that_left_is_not_found_but_one_that_is_offline_is():
     assert caught.value.message == f"{title(left)} left this mesh"
     again = member("mini")
     assert find_machine("mini", [left, again]) is again, "it came back with a new key"
-    assert namesakes([left, again]) == {}
 
 
 def test_where_another_machine_is_meant_this_one_is_told_apart_from_an_unknown_one():

@@ -135,7 +135,10 @@ def test_groups_orders_and_filters():
 def test_machines_of_one_name_get_their_suffix():
     state = state_of(row("a", machine="mini"), row("b", machine="mini", node="twin-id"))
     state.peers.append({**state.peers[0], "node": "twin-id"})
-    assert [line for line in listed(state) if line.startswith("shop")] == ["shop mini~mini", "shop mini~twin"]
+    assert [line for line in listed(state) if line.startswith("shop")] == [
+        "shop mini~mini (live)",
+        "shop mini~twin (live)",
+    ]
 
 
 def test_numbers_have_the_form_of_the_command_line_and_unknown_is_never_0():

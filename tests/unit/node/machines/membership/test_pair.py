@@ -95,7 +95,9 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         pairing=pairing,
         discovery=FakeDiscovery(sighting()),
         obstacles=lambda: made.obstacles,
-        replica=SimpleNamespace(members=lambda: made.members, describe_admins=lambda: "an admin machine"),
+        replica=SimpleNamespace(
+            members=lambda: made.members, me=SimpleNamespace(state="live"), describe_admins=lambda: "an admin machine"
+        ),
         dial_join=None,
     )
     made = SimpleNamespace(meeting=meeting, letting_in=letting_in, able=True, obstacles="", members=[], call=FakeCall())
@@ -312,6 +314,6 @@ async def test_only_so_many_are_shown_and_borrowed_names_are_marked():
 def test_a_machine_that_left_does_not_count_as_a_namesake(world):
     world.members += [
         SimpleNamespace(name="mini", node=bytes(16), is_in=False),
-        SimpleNamespace(name="tower", node=bytes(16), is_in=True),
+        SimpleNamespace(name="tower", node=bytes(16), is_in=True, state="stale"),
     ]
     assert sorted(PairHandlers(world.letting_in, 9847)._names(MINE)) == ["studio", "tower"]
