@@ -226,15 +226,14 @@ def test_every_record_kind_has_its_row_with_its_quota_size_and_life():
     assert {cells for cells in told if cells.isdigit()} == {str(number) for number in KINDS}
 
 
-def test_every_message_tag_has_its_row():
-    told = {cells[0]: cells[1] for cells in rows(sections(read("internals/protocol.md"))["5. Messages on a link"])}
+def test_every_message_tag_is_listed():
+    section = sections(read("internals/protocol.md"))["5. Messages on a link"]
+    told = dict(re.findall(r"[|,] (\d+) ([A-Z]\w+)", section))
     tags: dict[int, type] = {}
     for registry in (value for module in modules() for value in vars(module).values() if isinstance(value, Registry)):
         for number, kind in registry.tags.items():
             assert tags.setdefault(number, kind) is kind, f"two messages have the tag {number}"
-    assert {number for number in told if number.isdigit()} == {str(number) for number in tags}, (
-        "docs/internals/protocol.md, section 5, needs one row for each tag"
-    )
+    assert set(told) == {str(number) for number in tags}, "docs/internals/protocol.md, section 5, must list each tag"
     for number, kind in tags.items():
         assert told[str(number)].replace(" ", "").lower() == kind.__name__.lower()
 
