@@ -138,7 +138,7 @@ def old_options() -> Iterator[str]:
 def settings() -> Iterator[str]:
     for one in sorted(SETTINGS, key=lambda one: ("." in one.key, one.key)):
         yield f"### {one.key}"
-        applies = "Applies at once." if one.key in LIVE_KEYS else "Applies at the next start."
+        applies = "" if one.key in LIVE_KEYS else "Applies at the next start."
         yield paragraph(one.about, one.details)
         yield paragraph(_values(one), applies, "An invalid value prevents the start." * one.stops)
 
