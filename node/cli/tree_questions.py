@@ -18,8 +18,6 @@ if TYPE_CHECKING:
 
     _Result = TypeVar("_Result")
 
-QUESTION_LINES_MAX = 4
-QUESTION_COLUMNS = 80
 _AUTO = (
     "Let this clone's agents run commands, hooks and MCP servers in a sandbox without prompts from now on (--auto)? "
     "Your rules still hold."
@@ -96,10 +94,10 @@ def ask_until_started(start: Callable[[], _Result], args: dict[str, object], con
         except NodeError as refusal:
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
                 args.pop("ask_setup", None)  # The old answers are forgotten by now.
-                args |= _ask_for_clone(refusal.message, args["cwd"], console)
+                args |= _ask_for_clone(refusal.message, _file_arguments(args), console)
                 continue
             if refusal.reason == "ignored" and args.pop("may_offer", False):
-                where = {"cwd": args["cwd"], "with": args.get("with", [])}
+                where = _file_arguments(args)
                 offers: Any = call(console.home, "run.offers", where | {"later": True})
                 call(console.home, "run.answer", where | {"send": _ask_for_files(offers["paths"], console)})
                 continue
@@ -123,9 +121,15 @@ def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:
     return bool(args["as_me_answer"])
 
 
-def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, object]:
+def _file_arguments(args: dict[str, object]) -> dict[str, object]:
+    """Return the arguments that decide which files are offered. An agent's ``--with`` may lie outside the project."""
+    typed = args.get("with", []) if "argv" in args else []
+    return {"cwd": args["cwd"], "with": typed, "artifacts": args.get("artifacts", [])}
+
+
+def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> dict[str, object]:
     """Ask the first questions of a clone, and return the arguments that store the answers."""
-    offers: Any = call(console.home, "run.offers", {"cwd": cwd})
+    offers: Any = call(console.home, "run.offers", where)
     text = shown(message)
     if console.ask(f"{text[:1].upper()}{text[1:]}. Do that from now on?", default=True):
         answer = {
@@ -137,7 +141,7 @@ def _ask_for_clone(message: str, cwd: object, console: Console) -> dict[str, obj
         console.note("to be asked again, add --ask-setup")
         answer = {"must_not_install": True}
     if any(offer["kind"] in ("ignored", "secret") for offer in offers["paths"]):
-        call(console.home, "run.answer", {"cwd": cwd})
+        call(console.home, "run.answer", where)
     return answer
 
 
@@ -150,31 +154,31 @@ def _ask_for_ports(ports: list[int], console: Console) -> list[str]:
 
 
 def _ask_for_files(offers: list[Any], console: Console) -> list[str]:
-    """Ask about some offered paths, and return those that got a yes."""
+    """Ask once about each kind of offered path, and about each secret; return the paths that got a yes."""
     agreed = []
-    for group in group_offers(offers):
-        if console.ask(files_question(group)):
-            agreed += [offer["path"] for offer in group]
-    return agreed
+    for kind, question in _FILES.items():
+        of_kind = [offer for offer in offers if offer["kind"] == kind]
+        if len(of_kind) > 1 and kind != "secret":
+            agreed += _choose(of_kind, question, console)
+        else:
+            agreed += [offer for offer in of_kind if console.ask(question.format(_named(offer), "it"))]
+    return [offer["path"] for offer in agreed]
 
 
-def group_offers(offers: list[Any]) -> list[list[Any]]:
-    """Divide paths among questions. A yes sends only what its question names, and each secret has its own."""
-    from node.cli.text_width import wrapped
+def _choose(offers: list[Any], question: str, console: Console) -> list[Any]:
+    """List some paths, and let the person choose all, none or some of them."""
+    numbered = {str(number): offer for number, offer in enumerate(offers, 1)}
+    for number, offer in numbered.items():
+        console.warn(f"{number:>3}  {_named(offer)}", quotes=True)
+    question = f"{question.format(f'these {len(offers)} paths', 'them')} For only some, type their numbers."
+    while True:
+        words = console.read_answer(f"{question} [y/N]").lower().replace(",", " ").split()
+        if words in (["y"], ["yes"]):
+            return offers
+        if words in (["n"], ["no"]) or all(word in numbered for word in words):
+            return [offer for number, offer in numbered.items() if number in words]
+        question = f"Type y for all, n for none, or numbers up to {len(offers)}, such as 1 2."
 
-    groups: list[list[Any]] = []
-    for kind in _FILES:
-        group: list[Any] = []
-        for offer in (offer for offer in offers if offer["kind"] == kind):
-            lines = wrapped(f"{files_question([*group, offer])} [y/N] yes", QUESTION_COLUMNS)
-            if not group or kind == "secret" or len(lines) > QUESTION_LINES_MAX:
-                group = []
-                groups.append(group)
-            group.append(offer)
-    return groups
 
-
-def files_question(offers: list[Any]) -> str:
-    """Word the question about paths of one kind."""
-    names = ", ".join(f"{shown(shlex.quote(offer['path']))} ({size(offer['bytes'])}B)" for offer in offers)
-    return _FILES[offers[0]["kind"]].format(names, "it" if len(offers) == 1 else "them")
+def _named(offer: Any) -> str:
+    return f"{shown(shlex.quote(offer['path']))} ({size(offer['bytes'])}B)"

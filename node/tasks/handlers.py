@@ -117,7 +117,8 @@ class TaskHandlers:
     async def offers(self, call: Call) -> object:
         """List the files and ports that the question for a clone names."""
         cwd = Path(call.text("cwd", bytes_max=8192))
-        return await offers_json(self.tasks.context, cwd, _with_paths(call), is_first=not call.flag("later"))
+        artifacts = call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
+        return await offers_json(self.tasks.context, cwd, _with_paths(call), artifacts, is_first=not call.flag("later"))
 
     async def answer(self, call: Call) -> None:
         """Store which of the offered files a person has agreed to send."""
@@ -599,7 +600,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         keep_dirty=call.flag("keep_dirty"),
         umask=call.optional_integer("umask", low=0, high=0o777) or USUAL_UMASK,
         shard=(1, 1) if call.flag("split") else None,
-        compares=call.flag("compare") and agent is None,
+        compares=call.flag("compare"),
         may_offer=call.flag("may_offer") and agent is None,
         may_offer_auto=call.flag("may_offer") and agent is not None,
         is_typed=call.flag("typed") and agent is None and call.agent is None,

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+from collections import Counter, defaultdict
 from collections.abc import Collection, Sequence
 from pathlib import Path
 
@@ -17,7 +18,14 @@ from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import agreed_paths, store_file_answer, unasked, usable_paths
 from node.tasks.requester.extra_files import checked_names
-from node.tasks.requester.ignored_here import OfferedPath, choose_offers, find_unsent, list_ignored
+from node.tasks.requester.ignored_here import (
+    OfferedPath,
+    choose_offers,
+    find_unsent,
+    list_ignored,
+    looks_like_settings,
+    without_artifacts,
+)
 from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Files
@@ -31,22 +39,28 @@ AGREED_MAX = 24
 _SETTINGS_BYTES_MAX = 256 << 10
 
 
-async def offers_json(context: TaskContext, cwd: Path, typed: Sequence[str], *, is_first: bool) -> dict[str, object]:
+async def offers_json(
+    context: TaskContext, cwd: Path, typed: Sequence[str], artifacts: Sequence[str], *, is_first: bool
+) -> dict[str, object]:
     """List the unsent files and the local ports that commands in a folder may need; others need their flags.
 
     Args:
         context: Shared dependencies of the task code.
         cwd: The folder.
         typed: The command's paths of ``--with``.
+        artifacts: Its patterns of ``--artifact``.
         is_first: They are for the clone's question, and not for a later one about new ignored files.
     """
     repository = await find_repository(context.own_git, cwd)
     if repository is None:
         return {"paths": [], "ports": []}
     top = repository.top
-    sent = [] if is_first else checked_names(context, top, cwd, typed)
+    start = os.fsencode(await run_sync(lambda: os.path.relpath(cwd.resolve(), top)))
+    unsent = without_artifacts(
+        await _unsent(context, repository, checked_names(context, top, cwd, typed)), artifacts, start
+    )
     dependencies = await find_dependencies(context.own_git, top) if is_first else []
-    offers = await new_offers(context, repository, await _unsent(context, repository, sent), dependencies)
+    offers = await new_offers(context, repository, unsent, dependencies)
     paths = [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers]
     if not is_first:
         return {"paths": paths, "ports": []}
@@ -76,19 +90,41 @@ async def new_offers(
     candidates = {offer.path: offer for offer in choose_offers(unsent)}
     new = [*dependencies, *(candidates[path] for path in unasked(context.store, repository, candidates))]
     room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository))) if new else 0
-    return await run_sync(_fitting, context, repository.top, new, room) if room > 0 else []
+    groups = [group for group in _whole_builds(new, unsent) if len(group) <= room] if room > 0 else []
+    return await run_sync(_fitting, context, repository.top, groups, room) if groups else []
 
 
-def _fitting(context: TaskContext, top: Path, candidates: Sequence[OfferedPath], room: int) -> list[OfferedPath]:
-    secrets = [offer for offer in candidates if offer.kind == "secret"][:SECRETS_MAX]
+def _whole_builds(offers: Sequence[OfferedPath], unsent: Files) -> list[list[OfferedPath]]:
+    """Group the paths that are offered all or none, secrets first: folders of one name, and files of one type."""
+    builds = {root.removesuffix("/"): _build_of(root) for root in {file.root for file in unsent.values()}}
+    counts = Counter(builds.values())
+    groups = defaultdict[str, list[OfferedPath]](list)
+    for offer in offers:
+        if offer.kind != "secret":
+            groups[builds.get(offer.path, offer.path)].append(offer)
+    whole = [[offer] for offer in offers if offer.kind == "secret"][:SECRETS_MAX]
+    for build, group in groups.items():
+        # A few files of one type need not belong together, so a no to one does not rule out the next.
+        if counts[build] <= (len(group) if build.endswith("/") else OFFERS_MAX):
+            whole.append(group)
+    return whole
+
+
+def _build_of(root: str) -> str:
+    if root.endswith("/"):
+        return os.path.basename(root[:-1]) + "/"
+    suffix = os.path.splitext(root)[1]
+    return f"*{suffix}" if suffix and not looks_like_settings(root) else root
+
+
+def _fitting(context: TaskContext, top: Path, groups: Sequence[list[OfferedPath]], room: int) -> list[OfferedPath]:
     offers: list[OfferedPath] = []
-    left_bytes = EXTRA_BYTES_MAX
-    for offer in (*secrets, *(offer for offer in candidates if offer.kind != "secret")):
-        if len(offers) == room:
-            break
-        if offer.size_bytes <= left_bytes and _can_be_sent(context, top, offer.path):
-            offers.append(offer)
-            left_bytes -= offer.size_bytes
+    for group in groups:
+        more = [*offers, *group]
+        if len(more) > room or sum(offer.size_bytes for offer in more) > EXTRA_BYTES_MAX:
+            continue
+        if all(_can_be_sent(context, top, offer.path) for offer in group):
+            offers = more
     return offers
 
 

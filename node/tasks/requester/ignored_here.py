@@ -3,8 +3,9 @@
 from __future__ import annotations
 
 import os
+import re
 from collections import defaultdict
-from collections.abc import Collection
+from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -16,6 +17,7 @@ from node.base.git.command import Git, GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, SUBMODULE_DEPTH_MAX
 from node.base.git.untracked import is_script_of_secrets, looks_secret
 from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX
+from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.differences import Files
 from node.tasks.state.ignored_files import Hashes, find_ignored
 from node.tasks.state.left_output import parents
@@ -23,6 +25,10 @@ from node.tasks.state.left_output import parents
 OFFERED_BYTES_MAX = 100_000_000
 """Size of an ignored file or folder that a question offers; a larger one is named, and needs ``--with``."""
 _SUBMODULE = "160000 "
+_SETTINGS = re.compile(
+    r"(\b|_)(env|envrc|settings|conf|config|local|secrets?|lock|db|sqlite3?)(\b|_)|^\.\w+rc$", re.IGNORECASE
+)
+_SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
 
 Kind = Literal["ignored", "secret", "dependency"]
 
@@ -84,8 +90,35 @@ def has_secret_name(path: str) -> bool:
     return any(map(looks_secret, (path, *parents(path))))
 
 
+def looks_like_settings(path: str) -> bool:
+    """Check whether a path is named like settings, a lock file or a database."""
+    return _SETTINGS.search(os.path.basename(path.removesuffix("/"))) is not None
+
+
+def settings_first(path: str) -> tuple[bool, bool, int, str]:
+    """Return the key that sorts paths by how likely they change a result."""
+    return not looks_like_settings(path), not path.endswith(_SETTINGS_FORMATS), path.removesuffix("/").count("/"), path
+
+
+def artifact_test(unsent: Files, patterns: Sequence[str], start: bytes) -> Callable[[str], bool]:
+    """Return the test of whether ``--artifact``, given in a folder, matches a file or all of an ignored folder."""
+    if patterns:
+        with suppress(ValueError):  # The run names an invalid pattern.
+            matches = matcher(from_top(patterns, start))
+            others = {file.root for path, file in unsent.items() if not matches(path.removesuffix("/"))}
+            whole = {file.root for file in unsent.values()} - others
+            return lambda path: path in whole or matches(path.removesuffix("/"))
+    return lambda path: False
+
+
+def without_artifacts(unsent: Files, patterns: Sequence[str], start: bytes) -> Files:
+    """Leave out what the command is expected to write."""
+    is_artifact = artifact_test(unsent, patterns, start)
+    return {path: file for path, file in unsent.items() if not is_artifact(file.root)}
+
+
 def choose_offers(unsent: Files) -> list[OfferedPath]:
-    """Choose the small files and folders, those nearest to the top first. One that looks secret stands alone."""
+    """Choose the small files and folders, settings first. One that looks secret stands alone."""
     sizes = defaultdict[str, int](int)
     for path, file in unsent.items():
         if path.endswith("/"):  # It was not searched.
@@ -98,4 +131,4 @@ def choose_offers(unsent: Files) -> list[OfferedPath]:
         for path, size_bytes in sizes.items()
         if size_bytes <= OFFERED_BYTES_MAX and len(os.fsencode(path)) <= EXTRA_PATH_BYTES_MAX
     ]
-    return sorted(offers, key=lambda offer: (offer.path.count("/"), offer.path))
+    return sorted(offers, key=lambda offer: settings_first(offer.path))

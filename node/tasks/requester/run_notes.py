@@ -22,16 +22,26 @@ from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.ignored_here import (
+    artifact_test,
+    find_unsent,
+    list_ignored,
+    looks_like_settings,
+    settings_first,
+)
 from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typed_command
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
+from node.tasks.state.ignored_files import is_of_editor
 from node.tasks.state.task import Task
 
 NAMED_MAX = 12
-"""Paths in one note about ignored files; the others are counted, and ``--json`` lists them."""
+"""Paths in one note about ignored files; the others are counted, and ``-v`` lists them."""
+NOTES_MAX = 3
+_NAMES_CHARS = 100
+"""Room for the paths in these notes together, beyond the first few of each and what looks like settings."""
 LISTED_MAX = 1_000
 """Differences in a task's JSON; the others are counted."""
 _ADVISED_MAX = 3
@@ -42,6 +52,7 @@ _WORDS = {
     "only_there": "ignored, and only on {}",
     "changed_there": "as an earlier run left it on {}, until your copy changes",
     "changed_elsewhere": "without the changes that runs made in another workspace on {}",
+    "other": "ignored, and also not the same on {}",
 }
 _SENTENCE_END = re.compile(r"(?<=\.) ")
 
@@ -64,6 +75,8 @@ class RunNotes:
             self.memory.forget(task)
         if unsent is not None:
             self.memory.start_of(task.key).unsent = unsent
+            if task.spec.agent and self.call.flag("detach") and self.call.flag("in_words") and self._compares(task):
+                notes = [*notes, *self._sentences(task, self._compare(task, unsent))]
         return [note for note in notes if self.is_due(task, note)]
 
     def is_due(self, task: Task, note: str) -> bool:
@@ -146,7 +159,7 @@ class RunNotes:
         is_new = self._told(started[0]).is_new(tuple(differing.items()))
         if not is_new and all(task.state == "done" for task in started):
             return ""
-        return f"the parts did not start from the same ignored files: {_some(named)}"
+        return f"the parts did not start from the same ignored files: {', '.join(named)}"
 
     async def _packages(self, task: Task) -> tuple[list[OtherPackage] | None, str]:
         """Return the packages that differ, and the note about them."""
@@ -171,8 +184,8 @@ class RunNotes:
 
     def _compares(self, task: Task) -> bool:
         # An agent that may read a person's task need not be allowed to list that work tree.
-        is_own = self.call.agent is None or bool(task.agent_caller)
-        return self.call.flag("compare") and is_own and task.spec.agent is None and task.spec.step is None
+        is_own = self.call.agent is None or (bool(task.agent_caller) and task.spec.agent is None)
+        return self.call.flag("compare") and is_own and task.spec.step is None
 
     def _is_once(self, task: Task) -> bool:
         return self.call.flag("once") and task.spec.agent is None
@@ -191,7 +204,17 @@ class RunNotes:
         unsent = self.memory.start_of(task.key).unsent
         if unsent is None:  # It is a retry, or this node was restarted.
             unsent = await self._unsent_now(task)
-        return None if unsent is None else compare(unsent, task.ignored or IgnoredFiles(), task.text_id.encode())
+        return None if unsent is None else self._compare(task, unsent)
+
+    def _compare(self, task: Task, unsent: Files) -> list[Difference]:
+        is_artifact = artifact_test(unsent, task.spec.artifacts if self.call.flag("once") else (), task.spec.folder)
+        differences = []
+        for difference in compare(unsent, task.ignored or IgnoredFiles(), task.text_id.encode()):
+            # Version 0.5.0 lists more of the editors' files.
+            is_index = difference.kind == "only_there" and is_of_editor(difference.path)
+            if difference.kind.startswith("changed") or not (is_index or is_artifact(difference.path)):
+                differences.append(difference)
+        return differences
 
     async def _unsent_now(self, task: Task) -> Files | None:
         git, top = self.context.own_git, Path(os.fsdecode(task.origin))
@@ -205,18 +228,41 @@ class RunNotes:
     def _sentences(self, task: Task, differences: Sequence[Difference]) -> Iterator[str]:
         # Nobody is advised to give files to another person's machine, or to code that is not trusted.
         may_advise = self.context.is_mine(task.worker) and not (task.spec.access.isolated or task.spec.cluster)
-        for kind, words in _WORDS.items():
-            of_kind = [difference for difference in differences if difference.kind == kind]
-            if not of_kind:
-                continue
-            sentence = f"{words.format(self._name(task))}: {_some([_named(difference) for difference in of_kind])}"
+        is_brief = self.call.flag("once")
+        kinds = _by_kind(differences, NOTES_MAX if is_brief else len(_WORDS))
+        for kind, of_kind in kinds.items():
+            is_cut = is_brief and kind != "changed_elsewhere"
+            named = _first_few(of_kind, _NAMES_CHARS // len(kinds)) if is_cut else ", ".join(map(_named, of_kind))
+            sentence = f"{_WORDS[kind].format(self._name(task))}: {named}"
             if kind == "changed_elsewhere":
                 sentence += "; overlapping runs do not share files"
             elif kind in ("only_there", "changed_there"):
                 sentence += "; --fresh starts anew"
-            elif may_advise and self.call.agent is None:
+            elif kind != "other" and may_advise and self.call.agent is None:
                 sentence += f"; to send yours, add {_with_options(task, of_kind)}"
             yield sentence
+
+
+def _by_kind(differences: Sequence[Difference], notes_max: int) -> dict[str, list[Difference]]:
+    """Divide differences among notes, settings first. Changes that the run misses have a further one."""
+    ordered = sorted(differences, key=lambda difference: settings_first(difference.path))
+    present = list(dict.fromkeys(difference.kind for difference in ordered if difference.kind != "changed_elsewhere"))
+    joined = present[notes_max - 1 :] if len(present) > notes_max else []
+    kinds: dict[str, list[Difference]] = {}
+    for difference in ordered:
+        kinds.setdefault("other" if difference.kind in joined else difference.kind, []).append(difference)
+    return kinds
+
+
+def _first_few(differences: Sequence[Difference], chars: int) -> str:
+    names: list[str] = []
+    for difference in differences[:NAMED_MAX]:
+        chars -= len(_named(difference)) + 2
+        if chars < 0 and len(names) >= _ADVISED_MAX and not looks_like_settings(difference.path):
+            break
+        names.append(_named(difference))
+    more = len(differences) - len(names)
+    return ", ".join(names) + (f" and {more:,} more (-v lists them)" if more else "")
 
 
 def _without_told(task: Mapping[str, Any], told: Told) -> dict[str, Any]:
@@ -256,11 +302,6 @@ def _named_package(other: OtherPackage) -> str:
     if other.here and other.there:
         return f"{other.name} ({other.there}, here {other.here})"
     return f"{other.name} ({'missing' if other.here else 'only'} there)"
-
-
-def _some(names: Sequence[str]) -> str:
-    named = ", ".join(names[:NAMED_MAX])
-    return f"{named} and {len(names) - NAMED_MAX} more (--json lists them)" if len(names) > NAMED_MAX else named
 
 
 def _with_options(task: Task, differences: Sequence[Difference]) -> str:

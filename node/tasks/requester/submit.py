@@ -71,7 +71,7 @@ from node.tasks.requester.extra_files import (
     prepare_extra_files,
     split_attached,
 )
-from node.tasks.requester.ignored_here import find_unsent, list_ignored
+from node.tasks.requester.ignored_here import find_unsent, list_ignored, without_artifacts
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
@@ -372,7 +372,8 @@ class TaskSubmitter:
         draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
         if not draft.request.may_offer or not draft.unsent or (extra and extra.is_plain_folder):
             return
-        if self._would_send_offers(draft.request) and await new_offers(context, repository, draft.unsent):
+        unsent = without_artifacts(draft.unsent, task.spec.artifacts, task.spec.folder)
+        if self._would_send_offers(draft.request) and await new_offers(context, repository, unsent):
             raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:

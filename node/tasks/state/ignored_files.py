@@ -12,10 +12,12 @@ import re
 import stat
 import time
 from collections.abc import Callable, Iterable, Iterator
+from functools import cache
 from pathlib import Path
 
 from node.base.agents.catalog import TASK_AGENTS
 from node.base.agents.registry import get_agent
+from node.base.system.disk import read_start
 from node.hooks.undo.build_output import (
     TOOL_FOLDERS,
     is_named_like_output,
@@ -38,7 +40,13 @@ SETTLED_NS = 2_000_000_000
 """Age below which a file is read again by the next task: on some disks, a further change would not alter its time."""
 OF_EDITOR = re.compile(r"\..*\.sw[a-px]|4913|.*~|\.#.*|#.*#|.*___jb_(tmp|old)___|\.DS_Store")
 """Swap, lock and backup files, which change while a person only types."""
-_EDITORS_FOLDERS = (".idea", ".vscode")
+_EDITORS_FOLDERS = (".idea", ".vscode", ".vs", ".zed", ".history", ".metals", ".bloop", ".bsp", ".ropeproject")
+_INDEX = re.compile(
+    r"(^|/)(\.ipynb_checkpoints|\.clangd|\.aider\.[^/]*|\.dmypy\.json|\.yarn/install-state\.gz|\.nx/workspace-data|"
+    r"G(R?TAGS|PATH)|cscope\.(files|(in\.|po\.)?out)|Thumbs\.db|Session\.vim)(/|$)"
+)
+"""These stand here and not among the known caches, because undo must still save them."""
+_TAGS_STARTS = (b"!_TAG_", b"\x0c\n")
 
 Hashes = dict[tuple[int, ...], bytes]
 """Hashes of files by their states, so that an unchanged file is read once."""
@@ -67,6 +75,17 @@ def find_ignored(
     return search.files
 
 
+def is_of_editor(path: str) -> bool:
+    """Check whether an ignored path belongs to an editor, a tool's index or an agent, which gets its files anyway."""
+    return not _private_names().isdisjoint(path.split("/")) or _INDEX.search(path) is not None
+
+
+@cache
+def _private_names() -> set[str]:
+    agents = map(get_agent, TASK_AGENTS)
+    return {*_EDITORS_FOLDERS, *(name for agent in agents for name in (agent.folder, *agent.instruction_files))}
+
+
 def unread_file(root: str, state: os.stat_result) -> IgnoredFile:
     """Describe a file or folder without its content."""
     return IgnoredFile(root, state.st_size, b"", b"%d %d" % (state.st_size, state.st_mtime_ns), is_plain=False)
@@ -86,11 +105,10 @@ class _Search:
         self._is_sent = is_sent
         self._left_bytes = READ_BYTES_MAX
         self._settled_ns = time.time_ns() - SETTLED_NS
-        self._private = {*_EDITORS_FOLDERS, *(get_agent(name).folder for name in TASK_AGENTS)}
 
     def add(self, root: str) -> None:
         """Add one of git's entries."""
-        if not self._private.isdisjoint(root.split("/")):
+        if is_tool_file(root) or is_of_editor(root):
             return
         try:
             states = dict(self._walk(root.removesuffix("/")))
@@ -138,6 +156,10 @@ class _Search:
         """Check for a cache, a dependency, build output, or something that is no file."""
         place = f"{self._top}/{path}"
         name = os.path.basename(path)
+        if _INDEX.search(path):
+            return True
+        if name.lower() in ("tags", ".tags") and stat.S_ISREG(mode):
+            return (read_start(place, 6) or b"").startswith(_TAGS_STARTS)
         if stat.S_ISDIR(mode):
             return name.lower().endswith("cache") or is_output_folder(place, ignored=True)
         if OF_EDITOR.fullmatch(name):

@@ -93,7 +93,7 @@ def test_what_is_too_large_to_compare_or_to_list_is_still_named(fleet: Fleet):
     subprocess.run(["sh", "-c", generate], cwd=top, check=True)
     first = fleet.sh(top, f"{generate}; echo >model.bin; mkdir many; touch many/0")
     assert "many/, model.bin, sub/, src/m100_pb2.py" in first.err
-    assert "and 191 more" in first.err
+    assert "and 196 more (-v lists them)" in first.err
     unread = {"model.bin": "not_compared", "many/": "not_compared", "sub/": "not_sent"}
     assert fleet.differences(top) == unread
     write(top, {"src/m77_pb2.py": "78\n"})
@@ -124,10 +124,40 @@ def test_small_files_are_offered_by_one_rule_and_secrets_apart(fleet: Fleet):
     assert (ran.out, "only if --with names them: data/id_rsa" in ran.err) == ("rows.csv\n", True)
     assert fleet.sh(top, "ls data", "--with data").out == "id_rsa\nrows.csv\n"
     assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
-    write(top, {f"{number}.txt2": "" for number in range(20)})
+    write(top, {f"{number}.local.txt2": "" for number in range(20)})
     assert len(offers()) == OFFERS_MAX
     fleet.call("run.answer", top)
     assert offers() == {}, "the rest is named, and does not come as further questions"
+
+
+def test_indexes_artifacts_and_half_a_build_are_not_offered(fleet: Fleet):
+    built = [f"p{number}/lib/index.js" for number in range(OFFERS_MAX + 1)]
+    generated = [f"src/m{number}_pb2.py" for number in range(OFFERS_MAX + 1)]
+    of_tools = [".ipynb_checkpoints/a.ipynb", "CLAUDE.local.md", "GTAGS"]
+    files = dict.fromkeys([*built, *generated, *of_tools, "src/reports/a.xml", "src/reports/b.xml", "src/tags"], "1")
+    top = fleet.project("noise", files | {"tags": "!_TAG_FILE_FORMAT", "src/z_settings.py": "1"})
+    write(top, {f"p{number}/index.ts": "" for number in range(OFFERS_MAX + 1)})
+    offers = fleet.call("run.offers", top / "src", later=True, artifacts=["reports/*.xml"])["paths"]
+    assert [offer["path"] for offer in offers] == ["src/z_settings.py", "src/tags"]
+    brief = fleet.sh(top / "src", options="--artifact reports/*.xml").err
+    named, more = re.findall(r"not sent to mini: (src/z_settings.py.*) and (\d+) more", brief)[0]
+    assert len(named.split(", ")) + int(more) == len(built) + len(generated) + 2
+    assert "src/reports/ (2 files)" in fleet.sh(top).err
+    whole = fleet.sh(top, options="-v").err
+    assert [path for path in (*built, *generated, *of_tools) if path not in whole] == of_tools
+    fleet.sh(top, "mkdir .ipynb_checkpoints; echo only >.ipynb_checkpoints/a.ipynb")
+    assert "undo" in fleet.sh(top, options="--fresh").err, "what no note compares is still set aside"
+
+
+def test_the_notes_on_ignored_files_take_three_lines(fleet: Fleet):
+    top = fleet.project("three", dict.fromkeys(["aa", "bb", "cc", "z.env"], "1"), "dd")
+    os.truncate(top / "cc", HASHED_BYTES_MAX + 1)
+    fleet.sh(top, "touch bb cc dd z.env")
+    assert [line.partition(";")[0] for line in fleet.sh(top, "false", code=1).err.splitlines()[:-1]] == [
+        "ignored, and different on mini: z.env, bb",
+        "ignored, and not sent to mini: aa",
+        "ignored, and also not the same on mini: cc, dd",
+    ]
 
 
 def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fleet):

@@ -2,36 +2,38 @@
 
 from __future__ import annotations
 
+import io
 from pathlib import Path
 
 import pytest
-from hypothesis import given
-from hypothesis import strategies as st
 
 from mesh.base.codec import encode
 from mesh.base.errors import Refused
 from mesh.records.presence import REVISION
 from node.base.git.repository import find_repository
-from node.cli.text_width import wrapped
-from node.cli.tree_questions import files_question, group_offers
+from node.cli.console import Console
+from node.cli.tree_questions import _ask_for_files
 from node.tasks.requester.auto_setup import AutoSetupChoice
 from node.tasks.requester.clone_answer import CloneOptions, _id, is_unanswered, stored_options
 from node.tasks.requester.submit import RunRequest
 from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from tests.integration.node.tasks.requester.test_import_result import pair
 
-KINDS = st.sampled_from(["ignored", "dependency", "secret"])
 
-
-@given(st.dictionaries(st.text("abc/.", min_size=1, max_size=70), KINDS, max_size=12))
-def test_each_offered_path_is_named_in_one_question_of_four_lines(kinds: dict[str, str]):
-    groups = group_offers([{"path": path, "kind": kind, "bytes": 123_000} for path, kind in kinds.items()])
-    assert sorted(offer["path"] for group in groups for offer in group) == sorted(kinds)
-    for group in groups:
-        question = files_question(group)
-        assert len(wrapped(f"{question} [y/N] yes", 80)) <= 4
-        assert all(f" {offer['path']} (123kB)" in question for offer in group)
-        assert len(group) == 1 or all(offer["kind"] != "secret" for offer in group)
+@pytest.mark.parametrize(
+    ("typed", "chosen"),
+    [("Y\nn\n", range(12)), ("\n\n", []), ("", []), ("12, 1 1\n", [0, 11]), ("13\n0\ny 2\n-1\n2\n\n", [1])],
+)
+def test_one_question_shows_all_ordinary_files_and_takes_a_choice(typed: str, chosen, monkeypatch, capsys):
+    paths = [f"{'long/' * 12}{number}.cfg" for number in range(12)]
+    offers = [{"path": path, "kind": "ignored", "bytes": 1} for path in paths]
+    monkeypatch.setattr("sys.stdin", io.StringIO(typed))
+    monkeypatch.setattr(Console, "may_ask", lambda self: True)
+    agreed = _ask_for_files([{"path": ".env", "kind": "secret", "bytes": 1}, *offers], Console(None, {}))
+    assert agreed == [paths[number] for number in chosen]
+    screen = capsys.readouterr().err
+    assert screen.count("Git ignores") == 2
+    assert all(f" {number}  {path} (1B)" in screen for number, path in enumerate(paths, 1))
 
 
 async def test_auto_is_offered_once_and_not_after_an_answer_of_an_earlier_version(tmp_path: Path):
