@@ -46,7 +46,10 @@ def test_each_part_runs_once_on_one_snapshot_in_a_kept_workspace(fleet: list[Nod
     assert len(os.listdir(laptop.home / "tasks")) == folders + 5
     (failed,) = [task for task in tasks if task["state"] == "failed"]
     assert f"part 4/5 on {failed['name']}: exit code 1; hivemesh " in ran.err
-    assert ran.err.endswith(f"logs {failed['task'][:12]}\nhivemesh: 1 of 5 parts failed\n")
+    red_part, warning, verdict = ran.err.splitlines()[-3:]
+    assert red_part.endswith(f"logs {failed['task'][:12]}")
+    assert "later parts started from: built;" in warning
+    assert verdict == "hivemesh: 1 of 5 parts failed"
     (row,) = laptop.run("task", "list").out.splitlines()[1:]
     assert row.startswith(failed["task"][:12])
     assert "(4 of 5 parts done, 1 failed) sh -c" in row
