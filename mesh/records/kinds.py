@@ -122,6 +122,7 @@ HOLD = 57
 SPEND = 58
 QUOTA = 59
 KEEPER = 60
+INTRODUCTION = 61
 
 _TABLE = (
     KindRule(CERTIFICATE, "certificate", Category.CONTROL, {Role.ADMIN: _ANYONE}, True, None, 4096, 1024),
@@ -166,6 +167,7 @@ _TABLE = (
     KindRule(SPEND, "spend", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(QUOTA, "quota", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
     KindRule(KEEPER, "keeper", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
+    KindRule(INTRODUCTION, "introduction", Category.HIVE, dict.fromkeys(_EVERY_ROLE, _OWN), False, 7 * DAY_MS, 64, 512),
 )
 
 KINDS: dict[int, KindRule] = {rule.number: rule for rule in _TABLE}

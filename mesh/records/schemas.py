@@ -148,6 +148,7 @@ BODIES: dict[int, BodyCheck] = {
     kinds.SPEND: _sealed,
     kinds.QUOTA: _sealed,
     kinds.KEEPER: _sealed,
+    kinds.INTRODUCTION: _sealed,
     kinds.TERMINAL: _sealed,
     kinds.CHECKOUT: _sealed,
     kinds.TERMINAL_ACCESS: _sealed,

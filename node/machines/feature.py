@@ -6,19 +6,24 @@ import os
 from functools import partial
 
 from mesh.base.clock import read_clock
+from mesh.records.kinds import INTRODUCTION
 from mesh.replica.forgotten import ForgottenMachines
 from node import VERSION
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
+from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
 from node.hooks.gate.projects.clones import read_clones
+from node.inbox.feature import INBOX
 from node.machines.absences import Absences
 from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
+from node.machines.introductions import Introductions
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
 from node.machines.trust import TrustHandlers
 from node.tasks.feature import TASKS
+from node.terminals.feature import TERMINALS
 
 
 def _open(node: Node, nursery: Supervisor) -> MachineHandlers:
@@ -85,7 +90,20 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
 
 
 def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
-    return TrustHandlers(node.home, os.environ, node.replica, node.live)
+    decided: StateFile[frozenset[str]] = StateFile(
+        f"{node.home.gate_dir}/decided.json",
+        frozenset(),
+        lambda stored: frozenset(map(str, stored["machines"])),
+        lambda machines: {"machines": sorted(machines)},
+    )
+    return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, node.get(TERMINALS).fleet_access)
+
+
+def _open_introductions(node: Node, nursery: Supervisor) -> Introductions:
+    introductions = Introductions(node, node.get(MACHINE_TRUST), node.get(INBOX).questions)
+    node.live.on_reload(partial(node.replica.wake, {INTRODUCTION}))
+    nursery.keep_running(INTRODUCTIONS.name, introductions.run)
+    return introductions
 
 
 MACHINE_TRUST: Feature[TrustHandlers] = Feature(
@@ -94,7 +112,13 @@ MACHINE_TRUST: Feature[TrustHandlers] = Feature(
     operations=(
         Operation("trust.show", "show", agents="allowed"),
         Operation("trust.change", "change", agents="refused", command="machine trust"),
+        Operation("trust.gaps", "gaps", agents="refused", command="machine trust"),
     ),
+)
+INTRODUCTIONS: Feature[Introductions] = Feature(
+    "rights",
+    _open_introductions,
+    operations=(Operation("pair.introduce", "introduce", agents="refused", command="pair"),),
 )
 EVENTS: Feature[EventHandlers] = Feature(
     "events",

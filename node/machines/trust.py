@@ -2,20 +2,24 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 
-from mesh.base.errors import Refused, Usage
-from mesh.base.names import base32
+from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.names import NodeId, base32
 from mesh.base.ports import Directory, Member
 from node.base.config.live import LiveSettings
 from node.base.config.settings_form import read_form, save_form
 from node.base.home.paths import Home
 from node.base.operations.call import Call
-from node.base.peers.machine_names import find_other
-from node.base.peers.rights import INSTALL, RUN, SPEAK, RightSettings, may
+from node.base.operations.checks import Check
+from node.base.peers.machine_names import find_other, machine_labels
+from node.base.peers.rights import INSTALL, RUN, SPEAK, RightSettings, may, naming_command
+from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
+from node.terminals.rights import Access
 
 _FOR_ALL = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
 _BY_NAME = {"sessions": "sessions.answer_from", "approvals": "answer_from"}
@@ -23,12 +27,19 @@ _BY_NAME = {"sessions": "sessions.answer_from", "approvals": "answer_from"}
 
 @dataclass(frozen=True, slots=True)
 class TrustHandlers:
-    """Shows and changes the rights."""
+    """Shows and changes the rights.
+
+    Attributes:
+        decided: Ids of the machines about whose right ``sessions`` the person has decided; it gives no right.
+        fleet_access: Returns the published settings of the owner's machines, as far as they concern this one.
+    """
 
     home: Home
     environ: Mapping[str, str]
     directory: Directory
     live: LiveSettings
+    decided: StateFile[frozenset[str]]
+    fleet_access: Callable[[], Mapping[NodeId, Access]]
 
     async def show(self, call: Call) -> object:
         """List the settings that are in force, and the rights that follow for each machine or for the named one."""
@@ -48,10 +59,16 @@ class TrustHandlers:
 
     async def change(self, call: Call) -> object:
         """Change all the given rights or none, and then list them."""
+        words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
+        await self.apply(self._named(call), words)
+        return await self.show(call)
+
+    async def apply(self, named: Member | None, words: Mapping[str, str]) -> None:
+        """Change all the rights or none; ``words`` has the values of the options of ``machine trust``."""
         file_hash = read_form(self.home, self.environ).file_hash
         await self.live.reload()  # The lists are rewritten, so they must be those of the file.
-        me, now, named = self.directory.me, self.live.current, self._named(call)
-        words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
+        me = self.directory.me
+        now = self.live.current
         changes: dict[str, object] = {key: words[name] for name, key in _FOR_ALL.items() if name in words}
         if named is None:
             if words.keys() & _BY_NAME:
@@ -77,9 +94,57 @@ class TrustHandlers:
                 reason="overridden",
                 hint="restart it without that option: hivemesh down, then hivemesh up -d",
             )
+        if named is not None and words.get("sessions") == "no":
+            with suppress(OurFault):  # The right must end even if this file cannot be written.
+                await self.mark_decided(named.node)
         if changes:
             await self.live.edit(partial(save_form, self.home, changes, file_hash))
-        return await self.show(call)
+
+    async def mark_decided(self, node: NodeId) -> None:
+        """Store that the person is not to be asked about a machine again."""
+        await self.decided.change(lambda before: before | {base32(node)}, if_changed=True)
+
+    def own_members(self) -> list[Member]:
+        """List the machines that can get the right ``sessions`` here, and give it to this one."""
+        me = self.directory.me
+        if "member" not in me.roles or not me.is_in:
+            return []
+        return [member for member in self._others() if may(SPEAK, me, member).reason != "role"]
+
+    def undecided(self) -> list[Member]:
+        """List those that lack it here, without a no of the person."""
+        speakers = self.live.session_answerers()
+        lacking = (member for member in self.own_members() if member.node not in speakers)
+        return [member for member in lacking if base32(member.node) not in self.decided.state]
+
+    def withholding(self) -> list[Member]:
+        """List those that are not known to give it to this machine."""
+        me = self.directory.me.node
+        giving = {node for node, access in self.fleet_access().items() if me in access.answer_from}
+        return [member for member in self.own_members() if member.node not in giving]
+
+    async def gaps(self, call: Call) -> object:
+        """Return both lists as labels by id, and the command that gives this machine the right."""
+        return {
+            "undecided": self._labels(self.undecided()),
+            "withholding": self._labels(self.withholding()),
+            "command": naming_command(self.directory.me),
+        }
+
+    def checks(self) -> list[Check]:
+        """Return the rows of ``doctor``. They are no warnings, since a right may be missing on purpose."""
+        checks = []
+        if undecided := self.undecided():
+            text = f"{', '.join(self._labels(undecided).values())} may not answer or teach the agents here"
+            checks.append(Check("rights", "ok", text, naming_command(undecided[0])))
+        if withholding := self.withholding():
+            text = f"this machine may not answer or teach the agents on {', '.join(self._labels(withholding).values())}"
+            checks.append(Check("rights", "ok", text, f"type there: {naming_command(self.directory.me)}"))
+        return checks
+
+    def _labels(self, machines: Sequence[Member]) -> dict[str, str]:
+        labels = machine_labels([self.directory.me, *self.directory.members()])
+        return {base32(machine.node): labels[machine.node] for machine in machines}
 
     def _others(self) -> list[Member]:
         return [one for one in self.directory.members() if one.is_in]

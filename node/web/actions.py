@@ -9,7 +9,7 @@ from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
 from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
 from node.inbox.daily_raise import USED_UP
 from node.inbox.sources.questions import chosen
-from node.learning.lessons.wording import RULE, in_words
+from node.learning.lessons.wording import RULE, in_words, is_unused
 from node.tasks.state.task import FINAL
 from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, SPEND, START
 
@@ -164,6 +164,8 @@ def with_task_actions(row: Row) -> dict[str, Any]:
 def with_lesson_actions(row: Row) -> dict[str, Any]:
     """Add its words and its actions to a lesson."""
     row = in_words(row)
-    is_settled = row["state"] == "accepted" or (row["state"] == "mine" and row["listed_as"] != RULE)
+    is_settled = row["state"] == "accepted" or (
+        row["state"] == "mine" and row["listed_as"] != RULE and not is_unused(row)
+    )
     accept = [] if is_settled else [action("accept", "Accept", "confirm")]
     return {**row, "actions": [*accept, action("forget", "Forget", "confirm")]}

@@ -162,7 +162,7 @@ def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page
     name_answerers(mini)
     try:
         hook = session(mini).prompt(command="make deploy")
-        page.find(".request", "sessions.answer_from")
+        page.find(".request", "machine trust")
         assert not page.has(".request button", "Allow")
         page.click(".request button", "Deny")
         assert reply(hook)["behavior"] == "deny"

@@ -25,7 +25,12 @@ from tests.fakes.service_managers import ServiceManagers
 from tests.lan.lab import Lab, open_lab
 from tests.process.nodes import START_S, until
 
-HOSTS = {"laptop": ("ana", "192.168.1.20"), "mini": ("ana", "192.168.1.21"), "tower": ("ben", "192.168.1.22")}
+HOSTS = {
+    "laptop": ("ana", "192.168.1.20"),
+    "mini": ("ana", "192.168.1.21"),
+    "tower": ("ben", "192.168.1.22"),
+    "studio": ("ana", "192.168.1.23"),
+}
 """User and address of each machine."""
 SHOP = {
     "README.md": """# Demo shop

@@ -28,6 +28,7 @@ RUN: Right = "run"
 INSTALL: Right = "install"
 """To update HiveMesh."""
 RIGHTS = (READ, BRAKE, SPEAK, RUN, INSTALL)
+SPEAK_WARNING = "A yes holds for the machine's phones too. Whoever answers agents can make them run commands as you."
 
 _MEMBER = ("member",)
 _ROLES = {READ: READING_ROLES, BRAKE: READING_ROLES, SPEAK: _MEMBER, RUN: _MEMBER, INSTALL: _MEMBER}
@@ -106,7 +107,12 @@ class Answer:
 
 def naming_command(machine: Member) -> str:
     """Return the command that gives a machine the right to speak on the machine where it is typed."""
-    return f"hivemesh config add sessions.answer_from {shlex.quote(machine.name)}~{suffix(machine.node)}"
+    return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --sessions yes"
+
+
+def speak_question(guest: str, host: str) -> str:
+    """Return the question by which a person gives one machine the right to speak on another."""
+    return f"May {guest} answer and instruct the agents on {host}, and teach them lessons?"
 
 
 def roles_for(right: Right) -> tuple[str, ...]:

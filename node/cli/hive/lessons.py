@@ -8,7 +8,7 @@ import argparse
 from collections.abc import Callable
 from typing import Any
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import project_from
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
@@ -16,7 +16,7 @@ from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
 from node.hooks.gate.work_tree import TreeFinder, working_folder
-from node.learning.lessons.wording import RULE, is_mere_count, listed_as, use_of
+from node.learning.lessons.wording import RULE, is_mere_count, is_unused, listed_as, use_of
 
 HEADS = (
     Column("LESSON"),
@@ -108,7 +108,8 @@ def _id_arguments(
 def state_of(row: Any) -> str:
     """Name a lesson's state for a person, to whom it does not matter on which machine it was accepted."""
     names = {"archived": "archived", "retired": "retired", "in_use": "accepted"}
-    return next((name for field, name in names.items() if row.get(field)), str(row["state"]))
+    state = "not in use" if is_unused(row) else str(row["state"])
+    return next((name for field, name in names.items() if row.get(field)), state)
 
 
 def needs_review(row: Any) -> bool:
@@ -214,6 +215,10 @@ def _print_list(console: Console, found: Any, empty: str, is_brief: bool) -> Non
     if any(needs_review(row) for row in listed):
         console.flush()
         console.note("to use a suggested one: hivemesh lesson accept LESSON")
+    if any(is_unused(row) for row in listed):
+        console.flush()
+        console.note("to use one that is not in use here: hivemesh lesson accept LESSON")
+        console.note("to use all that you add on a machine: hivemesh machine trust MACHINE --sessions yes")
 
 
 def _status(arguments: argparse.Namespace, console: Console) -> int:
@@ -304,10 +309,17 @@ def _note_effect(console: Console, rows: Any) -> None:
     if any(row["category"] == "permission" for row in rows):
         console.note("in `rule mode auto` this answers prompts on this machine, except for dangerous calls")
     if any(row["text"] and row["class"] != "personal" for row in rows):
-        console.note(
-            "agents also get the text on each machine that lets this one control its sessions; "
-            "on any other, accept it there too"
-        )
+        _note_other_machines(console)
+
+
+def _note_other_machines(console: Console) -> None:
+    try:
+        gaps: Any = call(console.home, "trust.gaps")
+    except MeshError:  # The lesson is stored, also by a node that still runs an older version.
+        return
+    if names := ", ".join(gaps["withholding"].values()):
+        console.note(f"not used on {shown(names)}, unless you accept it there too")
+        console.note(f"to let this machine teach and answer those agents, type there: {shown(gaps['command'])}")
 
 
 def _print_content(console: Console, row: Any, prefix: str = "", *, to_confirm: bool = False) -> None:

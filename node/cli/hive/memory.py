@@ -50,7 +50,7 @@ def _print_list(console: Console, found: Any, project: str | None) -> None:
         _say(console, f"{one['name']} {_MACHINE_STATES.get(one['state'], 'did not answer')}")
         if one["state"] == "on" and not one["speak"]:
             _say(console, "  you must confirm its memory files, unless it may control sessions here:")
-            _say(console, f"  hivemesh config add sessions.answer_from {quote(one['name'])}")
+            _say(console, f"  hivemesh machine trust {quote(one['name'])} --sessions yes")
 
 
 def _print_project(console: Console, found: Any) -> None:

@@ -7,17 +7,18 @@ import os
 import select
 import sys
 import threading
-from collections.abc import Callable, Mapping
-from contextlib import suppress
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
+from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
 from node.cli.console import Console, shown
 from node.cli.machines.expel_and_leave import namesake_notes, offer_to_leave
 from node.cli.machines.offered_rights import change_here, choose, grant, offered_rights
 from node.cli.node.service import start_node
-from node.cli.setup.right_questions import settle_answer_from, settle_runs
+from node.cli.setup.right_questions import KEY, ask_about_machines, settle_answer_from, settle_runs
 
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""
@@ -47,10 +48,39 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
     if not console.as_json:
         console.flush()
         console.note(_admin_text(found))
-    if found["role"] == "joiner":
-        settle_runs(console)
-        settle_answer_from(console)
+    is_asking = console.may_ask() and console.is_typed() and not console.yes
+    if found["role"] == "issuer":
+        if is_asking:
+            with _after_pairing(console):
+                ask_about_machines(console, [found["node"]])
+        return 0
+    if is_asking:
+        with _after_pairing(console):
+            others = _introduce(console)
+            if KEY in load_settings(console.home, console.environ).stated:  # Otherwise they are asked about below.
+                ask_about_machines(console, others)
+    settle_runs(console)
+    settle_answer_from(console)
     return 0
+
+
+@contextmanager
+def _after_pairing(console: Console) -> Iterator[None]:
+    """Turn a failure into a warning, since the machines are paired."""
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    try:
+        yield
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}; to see or change rights: hivemesh machine trust")
+
+
+def _introduce(console: Console) -> list[str]:
+    """Have the person's machines besides the inviter ask about this one; returns their ids."""
+    others: Any = call(console.home, "pair.introduce", timeout_s=None)
+    if others:
+        console.warn("Your other machines ask in the inbox whether this one may answer their agents.")
+    return list(others)
 
 
 def pair_with_rights(console: Console, offered: str) -> str:
@@ -77,6 +107,9 @@ def pair_with_rights(console: Console, offered: str) -> str:
     with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
         call(console.home, "status")
     is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
+    if not is_issuer:
+        with suppress(KeyboardInterrupt), _after_pairing(console):
+            ask_about_machines(console, _introduce(console))
     outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
     return console.advice(f"{outcome}. {_admin_text(found)} To see or change rights: hivemesh machine trust")
 

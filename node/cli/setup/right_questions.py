@@ -2,11 +2,13 @@
 
 from __future__ import annotations
 
+from collections.abc import Collection
 from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
+from node.base.peers.rights import SPEAK_WARNING, speak_question
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
@@ -36,10 +38,10 @@ def settle_answer_from(console: Console) -> None:
     if console.yes or not console.may_ask():
         console.note(
             "to allow the prompts of sessions here from another machine: "
-            f"hivemesh config add {KEY} {shown(quote(machine(own[0])))}"
+            f"hivemesh machine trust {shown(quote(machine(own[0])))} --sessions yes"
         )
         return
-    console.warn("A machine that may answer the agent sessions here can make them run commands as you.")
+    console.warn(SPEAK_WARNING)
     own = labelled(console, own)
     agreed = {
         peer["node"] for peer in own if console.ask(f"May {shown(machine(peer))} allow their prompts and control them?")
@@ -51,6 +53,20 @@ def settle_answer_from(console: Console) -> None:
     question = "May all your machines, also later ones, open terminals here as you, without asking?"
     if named and "terminals.allow" not in stated and console.ask(question):
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
+
+
+def ask_about_machines(console: Console, ids: Collection[str]) -> None:
+    """Ask which of some machines get the right ``sessions`` here; those that have it or got a no are left out."""
+    gaps: Any = call(console.home, "trust.gaps")
+    labels = {node: shown(label) for node, label in gaps["undecided"].items() if node in ids}
+    if labels:
+        console.warn(SPEAK_WARNING)
+    for node, label in labels.items():
+        word = "yes" if console.ask(speak_question(label, "this machine")) else "no"
+        try:
+            call(console.home, "trust.change", {"machine": node, "sessions": word})
+        except MeshError as error:
+            console.warn(f"warning: nothing was changed for {label}: {shown(error.message)}")
 
 
 def _own_members(console: Console) -> list[dict[str, Any]]:

@@ -43,8 +43,9 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     if request.mode == PROBLEM:
         there = "" if here else f" on {machine.name}, type there"
         return named, f"to find the cause{there}: hivemesh doctor; to dismiss this{'' if named else there}: {deny}"
-    if request.mode == PROPOSAL and not here and not (body.cause and named):
-        return False, f"{deny}; to accept it on {machine.name}, type there: hivemesh allow {short}"
+    if request.mode == PROPOSAL and not here and not (named and (body.cause or request.takes_lasting)):
+        others = " or on a machine that may answer its agents" if request.takes_lasting else ""
+        return False, f"{deny}; to accept it on {machine.name}{others}, type there: hivemesh allow {short}"
     if request.withheld:
         return (
             False,

@@ -32,11 +32,13 @@ class Item:
         body: The whole texts, escaped, and the digest.
         request: The further fields, without secrets.
         redacted: Description and text for other machines; None if they may have the whole.
+        gives_right: It is a proposal that a machine may accept if it may give a lasting yes.
     """
 
     body: WaitingBody
     request: SessionRequest
     redacted: tuple[str, str] | None
+    gives_right: bool = False
 
     @property
     def cut_digest(self) -> bytes:

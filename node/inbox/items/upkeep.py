@@ -128,7 +128,7 @@ class Upkeep:
                 named = self._deciders() if item.request.mode == DECISION else self._answerers()
                 answerers = tuple(node[:4] for node in named[:ANSWERERS_MAX])
                 state, at_ms = published.get(request, (None, 0))
-                takes_lasting = item.request.mode in (DIALOG, PASS) and self._takes_lasting()
+                takes_lasting = (item.request.mode in (DIALOG, PASS) or item.gives_right) and self._takes_lasting()
                 present = (item.request, item.body.advice, answerers, takes_lasting)
                 if state != present or abs(self._items.now_ms() - at_ms) >= REFRESH_MS:
                     published[request] = None, 0  # If this fails, the next run publishes or withdraws it.

@@ -2,7 +2,7 @@
 
 A decision is answered with an option or in words, from any machine that may answer for tasks. A proposal is a change
 that takes effect only after a person on this machine has accepted its text; one about a limit can also be
-accepted on a machine that may speak here.
+accepted on a machine that may speak here, and one about a right on a machine that may also open a shell here.
 """
 
 from __future__ import annotations
@@ -27,7 +27,7 @@ from node.inbox.items.call_text import CallText
 from node.inbox.items.choices import Spans
 from node.inbox.items.item import Item, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems
-from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer
+from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer, lasting_refusal
 
 DECISIONS_MAX = 12
 """Open decisions of this machine, and as many further gates; the others open as these are answered."""
@@ -83,7 +83,7 @@ class Question:
 
 @dataclass(frozen=True, slots=True)
 class Proposal:
-    """A proposed change, which only a person on this machine can accept, unless it has a ``cause``.
+    """A proposed change, which only a person on this machine can accept, unless it has a ``cause`` or gives a right.
 
     Attributes:
         key: Its name; another text under the same name replaces it.
@@ -97,6 +97,7 @@ class Proposal:
         settle_remote: Takes the place of ``settle`` for an answer from another machine.
         yes_label: Says what a yes does, for its button.
         raises_limit: See :class:`node.base.messages.inbox.SessionRequest`.
+        gives_right: See :class:`node.inbox.items.item.Item`.
     """
 
     key: str
@@ -111,6 +112,7 @@ class Proposal:
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     yes_label: str = ""
     raises_limit: bool = False
+    gives_right: bool = False
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -182,6 +184,8 @@ class NodeQuestions:
             settle = partial(one.decide, answerer, allowed, answer.reason)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
+            if allowed and one.item.gives_right and (refusal := lasting_refusal(me, answerer, self._rights)):
+                raise refusal
             remote = one.settle_remote if answerer.node != me.node else None
             settle = partial(remote or one.settle, allowed)
         else:
@@ -246,7 +250,7 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
             PROPOSAL, "", question.project, yes_label=question.yes_label, raises_limit=question.raises_limit
         )
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
-        item = replace(item, body=replace(item.body, cause=question.cause))
+        item = replace(item, body=replace(item.body, cause=question.cause), gives_right=question.gives_right)
         guessable = item.request.withheld == "secret" and question.published
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]

@@ -131,7 +131,8 @@ class AnswerHandler:
                 ) from None
         if answer.reason and not speaks:
             notes.append(
-                f"the reason was not passed on, because {answerer.name} is not in sessions.answer_from of {me.name}"
+                f"the reason was not passed on, because {answerer.name} may not instruct the agents on {me.name}; "
+                f"to let it, type there: {naming_command(answerer)}"
             )
         if line and not written:
             notes.append(self._propose(one, line, answerer))

@@ -103,7 +103,7 @@ def check_session_answer(
     if refusal is not None and refusal.reason != "not_named":
         raise refusal
     _check_current(item, answer, me, now_ms)
-    if allowed and remote and request.mode == PROPOSAL and not item.body.cause:
+    if allowed and remote and request.mode == PROPOSAL and not (item.body.cause or item.gives_right):
         raise Refused(
             f"a proposal can be accepted only on {me.name}; type there: hivemesh allow {short}", reason="local_only"
         )

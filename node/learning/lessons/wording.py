@@ -27,6 +27,11 @@ def is_mere_count(row: Row) -> bool:
     return bool(row["category"] != "permission" or row["positive"] + row["negative"] < 2)
 
 
+def is_unused(row: Row) -> bool:
+    """Tell whether the agents here do not get an own lesson, as one from a machine without the right ``sessions``."""
+    return bool(row["state"] == "mine" and row["category"] == "lesson" and row.get("in_use") is False)
+
+
 def listed_as(row: Row) -> str | None:
     """Name the list in which screens show a row; None for a mere count, and for answers that suggest no rule."""
     if is_mere_count(row) or (row["state"] == "muted" and not row.get("retired")):

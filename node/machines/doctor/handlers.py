@@ -23,6 +23,7 @@ from node.machines.diagnosis import (
     unprotected,
 )
 from node.machines.doctor.proxy import check_proxies
+from node.machines.feature import MACHINE_TRUST
 from node.machines.handlers import MachineHandlers
 from node.machines.peer_clocks import measure_leads
 from node.sessions.feature import WATCHER
@@ -73,7 +74,7 @@ class DoctorHandler:
                 if why
                 else Check("work", "ok", f"other machines can delegate to {agent} here")
             )
-        checks += [*self._admins(), *self._root()]
+        checks += [*self.node.get(MACHINE_TRUST).checks(), *self._admins(), *self._root()]
         said = ("discovery is off", *_OF_HOOKS, *sandbox_warnings(self.node))
         checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
         return [check._asdict() for check in checks]

@@ -68,7 +68,7 @@ def test_an_unnamed_machine_may_only_deny_and_without_words(nodes: list[Node], s
     hook = session.prompt(command="make")
     item = session.item(between)
     command = refusal(between, item, "allow").message.partition("there: hivemesh ")[2]
-    assert command.startswith("config add sessions.answer_from between~")
+    assert command.startswith("machine trust between~")
     assert item["how"].endswith(command)
     assert not item["can_answer"]
     name_answerers(between, between)

@@ -202,7 +202,7 @@ def test_off_ends_the_pause_of_a_rule_from_a_machine_that_may_speak(fleet):
             assert one.call()[0] == "end_turn"
             if typed_at is laptop:
                 assert (
-                    "sessions.answer_from laptop"
+                    "machine trust laptop"
                     in laptop.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
                 )
                 assert one.call()[0] == "end_turn"

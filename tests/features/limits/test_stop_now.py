@@ -182,7 +182,7 @@ def test_without_the_right_it_pauses_and_says_so(fleet: Fleet, folder: Path) -> 
     wait_doing(fleet, session, "build")
     said = mini.run("stop", "--now", session.id)
     assert "still running: Bash sh loop.sh build" in said.out
-    assert "config add sessions.answer_from mini" in said.err
+    assert "machine trust mini" in said.err
     assert is_alive(folder, "build")
 
     with open_window(laptop.words("stop", session.id), laptop.environ) as window:
@@ -266,7 +266,7 @@ def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fl
     )
     pids = {entry["command"]: entry["pid"] for entry in listed}
     assert set(pids) == {"sh loop.sh server", "sh loop.sh database"}
-    with pytest.raises(MeshError, match=r"sessions\.answer_from"):
+    with pytest.raises(MeshError, match=r"machine trust"):
         operate(mini, "session.background", session=session.id, pid=pids["sh loop.sh database"])
     foreign = os.getsid(int((folder / "foreign").read_text()))
     assert operate(laptop, "session.background", session=session.id, pid=foreign)["ended"] == []

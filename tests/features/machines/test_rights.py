@@ -47,10 +47,7 @@ def test_only_a_machine_that_may_speak_lifts_a_rules_stop(fleet: Fleet) -> None:
         one = Spender(ana, repository(ana, "costly")).spend(2_000_000)
         until("it is stopped", lambda: items(ana, one.id[:8]))
         until("it is listed", lambda: any(row["session"] == one.id for row in operate(ben, "fleet", all=True)))
-        assert (
-            "config add sessions.answer_from ben"
-            in ben.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
-        )
+        assert "machine trust ben" in ben.fault("hold", "off", "--session", one.id[:8], "--yes", code=5)["message"]
         assert one.call()[0] == "end_turn"
 
 
@@ -77,7 +74,7 @@ def test_only_a_machine_that_may_speak_discards_a_job(fleet: Fleet) -> None:
     ana, ben = fleet.nodes
     job = start(ana, repository(ana, "job"), step("one", "echo x > x.txt"))
     reaches(ana, job, "ready")
-    assert "sessions.answer_from ben" in ben.fault("job", "discard", job, "--yes", code=5)["hint"]
+    assert "machine trust ben" in ben.fault("job", "discard", job, "--yes", code=5)["hint"]
     operate(ana, "config.set", key="sessions.answer_from", value="ben")
     assert ben.ask("job", "discard", job, "--yes")["state"] == "discarded"
     operate(ana, "config.set", key="sessions.answer_from", value="")

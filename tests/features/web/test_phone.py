@@ -140,11 +140,7 @@ def test_a_device_denies_and_allows_once_and_only_as_far_as_its_machine_may(worl
     name_answerers(world.mini)
     hook, item = session.prompt(command="make deploy"), session.item(world.laptop)
     shown = next(row for row in phone.ask("/api/inbox")[1] if row["id"] == item["id"])
-    assert (shown["can_answer"], "sessions.answer_from" in shown["how"], answer(phone, item, "allow")) == (
-        False,
-        True,
-        403,
-    )
+    assert (shown["can_answer"], "machine trust" in shown["how"], answer(phone, item, "allow")) == (False, True, 403)
     name_answerers(world.mini, world.laptop)
     assert (
         answer(phone, item, "allow", always=True)

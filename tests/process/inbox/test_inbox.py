@@ -93,7 +93,7 @@ def test_a_released_machine_answers_by_the_same_rules(tmp_path: Path) -> None:
         hook = session.prompt(command="make")
         item = session.item(old)
         assert f"in shop ({session.cwd})\n    $ make\n" in old.run("inbox").out
-        assert "config add sessions.answer_from old~" in old.run("allow", item["id"], code=5).err
+        assert "machine trust old~" in old.run("allow", item["id"], code=5).err
         old.run("deny", item["id"], "--reason", "run ./x")
         assert reply(hook)["message"] == DENIED
         name_answerers(laptop, old)
@@ -115,7 +115,7 @@ def test_join_asks_on_a_terminal_and_yes_names_nobody(tmp_path: Path) -> None:
             terminal.say("y\nn\nn\n")
             assert terminal.end() == 0
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
-        assert "config add sessions.answer_from" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
+        assert "machine trust" in mini.run("join", "--yes", tower.ask("invite")["link"]).err
         assert mini.ask("config", "get", "sessions.answer_from")["value"] == []
 
 

@@ -128,7 +128,7 @@ def test_a_machine_that_may_not_run_commands_gives_a_job_neither_a_plan_nor_a_pr
         job = laptop.ask("job", "run", str(plan), "--detach", cwd=fleet.shop)["job"]
         laptop.run("wait", job, code=5)
         plan.write_text('[[task]]\nname = "a"\nrun = "touch mine"\non = "laptop"\n')
-        assert "sessions.answer_from" in mini.run("job", "change", job, str(plan), code=5).err
+        assert "machine trust" in mini.run("job", "change", job, str(plan), code=5).err
 
         mini.run(
             "profile", "edit", "check", "touch mine", "--anyway", cwd=shutil.copytree(fleet.shop, mini.user / "clone")

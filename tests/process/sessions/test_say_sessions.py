@@ -158,7 +158,7 @@ def test_say_needs_the_right_on_the_sessions_machine_and_is_refused_to_agents(sc
     try:
         error = scene.laptop.fault("say", session, "x", code=5)
         assert error["reason"] == "not_named"
-        assert "hivemesh config add sessions.answer_from laptop" in error["message"]
+        assert "hivemesh machine trust laptop" in error["message"]
         scene.mini.run("say", session, "SAY from here")
         scene.agents.models.release("rights")
         terminal.wait_said("from here")

@@ -403,7 +403,7 @@ def test_only_a_named_machine_types_to_an_agent_and_a_viewer_loses_its_rights_at
         window.until("the viewer is told", lambda: b"read-only: laptop may not" in window.raw())
         window.send(b"x")
         refused = desk.laptop.fault("type", shell.id, "x", code=5)
-        assert (refused["reason"], "sessions.answer_from" in refused["message"]) == ("not_named", True)
+        assert (refused["reason"], "machine trust" in refused["message"]) == ("not_named", True)
         type_text(desk.tower, shell.id, "y", enter=False)
         window.wait("read 79")
         ask(desk.tower, "config.set", key="terminals.allow", value="off")

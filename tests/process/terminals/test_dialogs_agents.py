@@ -58,7 +58,7 @@ def test_the_question_of_trust_needs_you_and_is_answered_by_who_may_type(pair: l
     assert item["open"] == "hivemesh terminal attach laptop:api"
     until("the row needs a person", lambda: row_of(mini.node, terminal).get("status") == "needs_you")
     assert row_of(mini.node, terminal)["waiting_for"] == "Trust this folder?"
-    assert "config add sessions.answer_from" in mini.node.run("deny", item["id"], code=5).err
+    assert "machine trust" in mini.node.run("deny", item["id"], code=5).err
     laptop.node.run("config", "add", "sessions.answer_from", "mini")
     assert "one of its choices" in mini.node.run("allow", item["id"], code=2).err
     assert "1 to 2" in mini.node.run("inbox", "answer", item["id"], "3", code=5).err

@@ -137,7 +137,7 @@ def test_move_needs_the_right_on_both_machines(fleet: list[Machine]):
     for typed_on, target, named in ((mini, "laptop", "mini"), (box, "box", "box")):
         refused = refusal(typed_on, session, node=target)
         assert refused.reason == "not_named"
-        assert f"type there: hivemesh config add sessions.answer_from {named}~" in refused.message
+        assert f"type there: hivemesh machine trust {named}~" in refused.message
     assert [one.state("claude", session) for one in fleet] == ["", "", ""]
     assert laptop.node.fault("move", session, "box", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
 

@@ -182,7 +182,7 @@ def test_a_session_in_the_users_own_tmux_is_entered_from_another_machine(fleet: 
         "new-session", "sh", "-c", 'echo by hand; while read -r line; do echo "got $line"; done'
     )
     session = fleet.session("by hand", pid)
-    with pytest.raises(NodeError, match=r"sessions\.answer_from"):
+    with pytest.raises(NodeError, match=r"machine trust"):
         ask(fleet.laptop, "put", b"x", terminal=session, file_name="a", bytes=1)
     with named(fleet), window_of(fleet.laptop, "open", session[:8]) as window:
         window.wait("by hand")

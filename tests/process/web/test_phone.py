@@ -353,7 +353,7 @@ def test_chromium_pairs_by_tls_answers_from_a_new_tab_and_watches(world: World, 
         browser.call("/window", handle=browser.call("/window/new", type="tab")["handle"])
         browser.call("/url", url=url.partition("#")[0] + "#inbox")
         wait_text("make here")
-        wait_text("sessions.answer_from")
+        wait_text("machine trust")
         allow = (
             "[...document.querySelectorAll('button')].filter((one) => /^Allow/.test(one.textContent) && !one.disabled "
             "&& one.ariaDisabled != 'true')"

@@ -162,6 +162,7 @@ def bodies() -> dict[int, tuple[bytes, bytes]]:
             (kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER),
             (b"key", sealed),
         ),
+        kinds.INTRODUCTION: (mini.node, sealed),
     }
 
 

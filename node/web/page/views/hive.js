@@ -11,6 +11,7 @@ import { action, badge, button, detail, draft, empty, facts, heading, loading, m
 function stateOf(row) {
   if (row.retired) return "retired";
   if (row.in_use) return "accepted";
+  if (row.state === "mine" && row.category === "lesson" && row.in_use === false) return "not in use";
   return row.listed_as === "rule" && row.state === "mine" ? "suggested" : row.state;
 }
 

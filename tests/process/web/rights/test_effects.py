@@ -22,6 +22,7 @@ from node.hooks.mcp.tools import TASK_TOOLS
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Profile
 from tests.fakes.agents import needs
+from tests.features.machines.test_introductions import add
 from tests.process.nodes import ROOT, until
 from tests.process.terminals import ask, picture, row_of
 from tests.process.web.rights.call_all import call_all
@@ -311,6 +312,24 @@ def test_each_caller_tries_each_other_row(scene: Scene):
             for phone in ("relay-all", "home-all"):
                 scene.answer(phone, item, answer)
     scene.check()
+
+
+def test_no_phone_agent_or_colleague_gives_a_new_machine_its_right(scene: Scene):
+    third = add(scene.laptop, "third")
+    item = scene.item(kind="proposal", name="mini", can_answer=True)
+    for answer in answers_to(item):
+        if answer["answer"] != "deny":
+            for phone in scene.phones:
+                scene.answer(phone, item, answer)
+    calls = {"answer": {"id": item["id"], "digest": item["digest"], "answer": "allow"}}
+    call_all(str(scene.bens.home), calls)
+    CallingAgent(scene).call_all(calls)
+    scene.check()
+    scene.laptop.run("allow", item["id"])
+    assert scene.effects() == [f"{scene.mini.home / 'config.toml'} changed"], "a person may do that"
+    scene.mini.run("machine", "trust", "third", "--sessions", "no")
+    third.run("leave", "--yes")
+    third.end()
 
 
 def test_a_phone_that_has_logged_out_reads_nothing(scene: Scene):

@@ -47,6 +47,7 @@ ALLOWED: dict[str, set[tuple[Role, Subject]]] = {
     "terminal": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "checkout": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "hold": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
+    "introduction": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "keeper": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "spend": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
     "quota": {(V, SELF), (M, SELF), (W, SELF), (R, SELF), (A, SELF)},
@@ -80,6 +81,7 @@ NUMBERS = {
     "spend": 58,
     "quota": 59,
     "keeper": 60,
+    "introduction": 61,
     "unknown": 999,
 }
 CATEGORIES = {
@@ -107,6 +109,7 @@ CATEGORIES = {
         "spend",
         "quota",
         "keeper",
+        "introduction",
         "unknown",
     },
     Category.PRESENCE: {"presence"},
@@ -297,7 +300,7 @@ def test_every_kind_of_signed_thing_has_its_own_context():
 
 
 @pytest.mark.parametrize(
-    ("roles", "told_kb"), [(Role.VIEWER, 600), (Role.MEMBER, 2830), (Role.MEMBER | Role.ADMIN, 17608)]
+    ("roles", "told_kb"), [(Role.VIEWER, 649), (Role.MEMBER, 2879), (Role.MEMBER | Role.ADMIN, 17657)]
 )
 def test_storage_per_author_is_limited_and_refusals_are_reported(roles: Role, told_kb: int):
     """Over all categories, kinds that are unknown here included."""

@@ -49,6 +49,7 @@ LARGEST: dict[int, tuple[bytes, bytes]] = {
         for kind in (kinds.SESSION, kinds.WAITING, kinds.LESSON)
     },
     kinds.FORGOTTEN: (NODE, encode(ForgottenBody(1 << 48))),
+    kinds.INTRODUCTION: (NODE, encode(SealedBody(65535, bytes(SEAL_OVERHEAD_BYTES)))),
     kinds.LAST_LOOK: (b"look", encode(SealedBody(65535, bytes(8 + SEAL_OVERHEAD_BYTES)))),
     **dict.fromkeys(
         (kinds.TERMINAL, kinds.CHECKOUT, kinds.TERMINAL_ACCESS, kinds.HOLD, kinds.SPEND, kinds.QUOTA, kinds.KEEPER),
