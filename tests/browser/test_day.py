@@ -160,4 +160,7 @@ def find_yesterday(page: Page, fleet: Fleet) -> None:
     page.find(".detail h2", "Invoices")
     page.find(".turn.found", "one cent")
     page.find(".markdown strong", "rounded")
+    page.type(".search", " went missing")
+    page.find("p", "Not all words matched")
+    page.find("a.hit", "Why is the total one cent off?")
     assert not AXE.exists() or page.violations() == []

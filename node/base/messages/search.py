@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 from node.base.messages.sessions import TIME_MS_MAX, KnownSession
 
 QUERY_BYTES_MAX = 1_024
@@ -14,8 +14,20 @@ HITS_MAX = 200
 """Sessions that ``session search`` can be asked for; a higher limit is refused."""
 SNIPPET_BYTES_MAX = 800
 """Bytes of the excerpt in a hit; the rest is cut off."""
+RANKING_REVISION = 7
 
 _Time = Annotated[int, Range(0, TIME_MS_MAX)]
+_Number = Annotated[int, Range(0, 1 << 48)]
+_TERMS = Count(4 * QUERY_BYTES_MAX)
+
+
+@dataclass(frozen=True, slots=True)
+class Counts:
+    """What BM25 needs. ``terms`` has each term's occurrences in one session; in totals, the sessions that have it."""
+
+    sessions: _Number = 0
+    length: _Number = 0
+    terms: Annotated[tuple[_Number, ...], _TERMS] = ()
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +36,8 @@ class AskSearch:
 
     Attributes:
         project: Only sessions of this project are searched; None for all.
+        terms: If there are any, sessions are ranked by them for ``within_ms``, and the best come first.
+        repository: A ranking leaves out the sessions of other repositories, also from its totals.
     """
 
     text: Annotated[str, Size(1, QUERY_BYTES_MAX)]
@@ -31,11 +45,14 @@ class AskSearch:
     project: Annotated[str, Size(0, 256)] | None
     since_ms: _Time
     until_ms: _Time
+    terms: Annotated[tuple[Annotated[str, Size(1, 64)], ...], _TERMS] = field(default=(), metadata=LATER)
+    within_ms: _Time = field(default=TIME_MS_MAX, metadata=LATER)
+    repository: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
 class Hit:
-    """The newest message of a session that matches, without secrets.
+    """The newest message of a session that matches, or the best one of a ranked session, without secrets.
 
     Attributes:
         by_person: It is a prompt, and no reply.
@@ -45,6 +62,7 @@ class Hit:
     at_ms: _Time
     by_person: bool
     snippet: Annotated[str, Size(0, SNIPPET_BYTES_MAX)]
+    counts: Counts = field(default=Counts(), metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +78,7 @@ class SearchEnd:
     stopped_ms: _Time | None
     unreadable: Annotated[int, Range(0, 1 << 32)]
     loading: bool
+    totals: Counts = field(default=Counts(), metadata=LATER)
 
 
 SEARCH_MESSAGES = Registry({392: AskSearch, 393: Hit, 394: SearchEnd})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import sys
 from shlex import quote
 from typing import Any
 
@@ -29,21 +30,31 @@ def search(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _print_found(console: Console, found: Any) -> None:
-    for at, hit in enumerate(found["hits"]):
+    ranked = found.get("ranked", [])  # The running node may be older.
+    hits = found["hits"] or ranked
+    if ranked:
+        console.note("no prompt or reply has all these words; these sessions match best:")
+    for at, hit in enumerate(hits):
         facts = (hit["session"][:ID_CHARS], local_time(hit["at"]), hit["name"], hit["project"], hit["title"])
         head = shown("  ".join(filter(None, facts)))
+        said = shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}")
+        if ranked and not sys.stdout.isatty():  # To a script, an empty output means that there is no hit.
+            console.note(f"{head}\n{said}", quotes=True)
+            continue
         console.line("\n" * (at > 0) + painted(cut(head, console.columns or len(head) * 2), "1", console.coloured))
-        console.text(shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}"), indent=4)
+        console.text(said, indent=4)
     console.flush()
     if gaps := _gaps(found):
         for gap in gaps:
             console.warn(shown(gap))
     elif not found["words"]:
         console.note("nothing was searched for: secrets and personal data are left out of conversations")
-    elif not found["hits"]:
+    elif not hits:
         console.note("no prompt or reply has all these words")
-    if found["hits"]:
-        console.note(f"to read one: hivemesh session show {shown(quote(found['hits'][0]['session'][:ID_CHARS]))}")
+    for gap in found.get("unranked", []):
+        console.note(shown(gap["text"]))
+    if hits:
+        console.note(f"to read one: hivemesh session show {shown(quote(hits[0]['session'][:ID_CHARS]))}")
 
 
 def _gaps(found: Any) -> list[str]:

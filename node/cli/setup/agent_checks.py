@@ -12,9 +12,11 @@ import subprocess
 import tempfile
 from collections.abc import Mapping
 
+from node.base.agents.formats import sessions_of
 from node.base.agents.registry import get_agent, names_with, plugin_of
 from node.base.config.settings import Settings
 from node.base.operations.checks import Check
+from node.base.system.files import read_plain
 
 VERSION_S = 20.0
 """Longest wait for an agent's ``--version``; then it counts as broken."""
@@ -48,6 +50,7 @@ def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]
                     if readable
                     else Check(name, "fail", f"{folder} cannot be read", f"chmod u+rx {shlex.quote(folder)}", "folder")
                 )
+                checks += _check_retention(name, folder)
             elif key in settings.stated or environ.get(get_agent(name).folder_variable):
                 found = f"{folder} does not exist, so no sessions of {name} are shown"
                 checks.append(
@@ -56,6 +59,16 @@ def check_folders(settings: Settings, environ: Mapping[str, str]) -> list[Check]
             else:
                 checks.append(Check(name, "ok", f"not used here: {folder} does not exist"))
     return checks
+
+
+def _check_retention(name: str, folder: str) -> list[Check]:
+    """Say that an agent deletes old conversations, unless its user has chosen a period."""
+    key, days = sessions_of(name).retention or ("", 0)
+    is_used = os.path.isdir(os.path.join(folder, plugin_of(name).used_sign))
+    if not key or not is_used or key.encode() in (read_plain(f"{folder}/settings.json", 1 << 20, follow=True) or b""):
+        return []
+    fact = f"by default, {get_agent(name).title} deletes conversations after {days} days"
+    return [Check("retention", "ok", fact, f'to search older ones, set "{key}": 365 in {folder}/settings.json')]
 
 
 def check_agents(settings: Settings, environ: Mapping[str, str]) -> list[Check]:

@@ -31,7 +31,7 @@ CLOCK_MS = 2_000
 """Error of a start time that is tolerated for a process with a call's words, as after a correction of the clock."""
 SANDBOXES = ("bwrap", "sandbox-exec")
 """Programs below which agents run a command."""
-_SHELL_TOOLS = frozenset({"bash", "shell", "shell_command", "exec_command", "run_shell_command"})
+SHELL_TOOLS = frozenset({"bash", "shell", "shell_command", "exec_command", "run_shell_command"})
 """The inner name, and those in transcripts."""
 
 
@@ -111,7 +111,7 @@ def _shell_calls(key: Key, listing: Listing) -> list[HookCall]:
         calls = log.latest_calls()
     else:
         calls = open_calls(listing.evidence(key))
-    return [call for call in calls if call.tool.lower() in _SHELL_TOOLS]
+    return [call for call in calls if call.tool.lower() in SHELL_TOOLS]
 
 
 def find_commands(table: ProcessTable, session: SessionCalls) -> list[Command]:

@@ -1,1 +1,1 @@
-"""``session search``: each of the owner's machines reads its own transcripts on request; there is no index."""
+"""``session search``: each of the owner's machines reads its own transcripts on request; nothing is stored."""

@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable
-from dataclasses import dataclass
+import time
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
 from typing import Any
 
 from hive.redaction.redact import redact
@@ -17,6 +18,7 @@ from node.base.features import Node
 from node.base.messages.search import (
     HITS_MAX,
     QUERY_BYTES_MAX,
+    RANKING_REVISION,
     SEARCH_MESSAGES,
     SNIPPET_BYTES_MAX,
     AskSearch,
@@ -33,10 +35,14 @@ from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor
 from node.sessions.feature import SESSION_DETAILS
 from node.sessions.search.query import words_of
+from node.sessions.search.ranking import added, question_terms, score
 from node.sessions.search.scan import SEARCH_S, Found, Scanner
 from node.sessions.show.turns import redacted_prose
 
 HITS = 20
+RANKED = 5
+RANKING_S_MIN = 2.0
+"""A ranking gets the rest of the search's time, but at least this, since one silent machine uses up all of it."""
 ANSWER_S = SEARCH_S + 4
 """Time that another machine has for its part of a search; then it is named as not heard."""
 
@@ -58,15 +64,42 @@ class SearchHandlers:
         """Return the sessions in which the words were said last; to an agent only those of its own project."""
         request, machines = _request(call), self._machines(call)
         words = words_of(request.text)
+        end_s = time.monotonic() + SEARCH_S
         answers = await ask_all(
             machines if words else (), lambda one: self._ask(one, request), first=[self.replica.me.node]
         )
+        hits = _merged(answers.got, call, request.limit, lambda hit: hit.at_ms)
+        to_rank = [] if hits else [machine for machine, _ in answers.got]
         return {
-            "hits": _newest(answers.got, call, request.limit),
+            "hits": hits,
+            **await self._rank(to_rank, call, request, end_s),
             "words": words,
             "unheard": [one.member.name for one in answers.missing],
             "too_old": [one.member.name for one in answers.missing if one.why == "too_old"],
             "partial": [row for machine, one in answers.got for row in _left_out(machine, one.end)],
+        }
+
+    async def _rank(self, machines: list[Member], call: Call, request: AskSearch, end_s: float) -> dict[str, object]:
+        """Return the best sessions, scored by the totals of all machines, and what was left out."""
+        request = replace(
+            request,
+            limit=call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED,
+            terms=question_terms(request.text),
+            within_ms=int(1_000 * max(end_s - time.monotonic(), RANKING_S_MIN)),
+            repository=call.agent.repository if call.agent else "",
+        )
+        old = [machine for machine in machines if (machine.revision or RANKING_REVISION) < RANKING_REVISION]
+        able = [machine for machine in machines if request.terms and machine not in old]
+        answers = await ask_all(able, lambda machine: self._ask(machine, request), first=[self.replica.me.node])
+        totals = added([answer.end.totals for _, answer in answers.got])
+        gaps = [(machine, "too_old", "runs a version without ranking; update hivemesh there") for machine in old]
+        gaps += [(missing.member, "unheard", "did not send its best sessions") for missing in answers.missing]
+        for machine, answer in answers.got:
+            if answer.end.stopped_ms is not None:
+                gaps.append((machine, "time", "ran out of time while ranking; search again, or narrow the search"))
+        return {
+            "ranked": _merged(answers.got, call, request.limit, lambda hit: score(hit.counts, totals)),
+            "unranked": [{"name": who.name, "reason": why, "text": f"{who.name} {text}"} for who, why, text in gaps],
         }
 
     def _machines(self, call: Call) -> list[Member]:
@@ -111,7 +144,7 @@ def _request(call: Call) -> AskSearch:
     )
 
 
-def _newest(got: Iterable[tuple[Member, Found]], call: Call, limit: int) -> list[dict[str, Any]]:
+def _merged(got: Iterable[tuple[Member, Found]], call: Call, limit: int, rank: Callable[[Hit], float]) -> list[object]:
     """Merge the hits; a session that was moved is on two machines, and counts where it went on."""
     hits = [
         (hit, machine)
@@ -119,8 +152,8 @@ def _newest(got: Iterable[tuple[Member, Found]], call: Call, limit: int) -> list
         for hit in found.hits
         if call.may_read(hit.session.project, hit.session.repository)
     ]
-    rows: dict[tuple[str, str], dict[str, Any]] = {}
-    for hit, machine in sorted(hits, key=lambda one: (-one[0].at_ms, -one[0].session.last_ms)):
+    rows: dict[tuple[str, str], object] = {}
+    for hit, machine in sorted(hits, key=lambda one: (-rank(one[0]), -one[0].session.last_ms)):
         rows.setdefault((hit.session.agent, hit.session.session), _row(hit, machine))
     return list(rows.values())[:limit]
 

@@ -9,13 +9,14 @@ from __future__ import annotations
 import re
 import unicodedata
 from bisect import bisect_right
-from collections.abc import Callable, Iterable
+from collections.abc import Callable, Iterable, Iterator
 from dataclasses import dataclass, replace
 from itertools import dropwhile
 
 from hive.redaction.redact import PLACEHOLDERS, strip_hidden
 from node.base.agents.transcript import Kind, Row, one_line
 from node.base.messages.search import SNIPPET_BYTES_MAX
+from node.sessions.processes.commands import SHELL_TOOLS
 from node.sessions.show.turns import prose_in, redacted_prose, visible
 from node.sessions.transcripts.stored_text import title_of
 from node.sessions.transcripts.transcript_state import Redact
@@ -40,20 +41,21 @@ def _folded(text: str) -> str:
     return folded.replace("\N{LATIN SMALL LETTER DOTLESS I}", "i").replace("i\N{COMBINING DOT ABOVE}", "i")
 
 
-def _searched(text: str) -> str:
+def searchable(text: str) -> str:
+    """Fold a redacted text, and remove what redaction has put in."""
     return _folded(_INSERTED.sub(" ", text))
 
 
 def words_of(text: str) -> list[str]:
     """Return the words of a search; none of them is, or is part of, something that redaction has put in."""
     # Whether a leading combining mark is found depends on the character before it, which may be part of a secret.
-    words = ("".join(dropwhile(unicodedata.combining, word)) for word in _searched(visible(text)).split())
+    words = ("".join(dropwhile(unicodedata.combining, word)) for word in searchable(visible(text)).split())
     return [word for word in words if word]
 
 
 def line_filter(words: list[str]) -> Callable[[bytes], bool]:
     """Make a test of whether a line of JSON may have a text with all the words, which is cheaper than parsing it."""
-    pieces = [piece.encode() for word in words for piece in _ESCAPED.split(word) if piece]
+    pieces = sorted((piece.encode() for word in words for piece in _ESCAPED.split(word)), key=len, reverse=True)
 
     def may_match(line: bytes) -> bool:
         if all(map(line.lower().__contains__, pieces)) or b"\\u" in line:
@@ -82,13 +84,13 @@ def title_in(rows: Iterable[Row], redact: Redact) -> str | None:
 def snippet_of(redacted: str, words: list[str]) -> str | None:
     """Return an excerpt of a text that has all the words, from where they stand together if they do; else None."""
     line = " ".join(redacted.split())
-    searched = _searched(line)
+    searched = searchable(line)
     if not _has_all(searched, words):
         return None
     place = searched.find(" ".join(words))
     place = place if place >= 0 else searched.find(max(words, key=len))
     # Folding changes lengths, so the place in the text is that of the longest start which folds to no more.
-    at = bisect_right(range(len(line)), place, key=lambda end: len(_searched(line[:end]))) - 1
+    at = bisect_right(range(len(line)), place, key=lambda end: len(searchable(line[:end]))) - 1
     start = max(0, at - BEFORE_CHARS)
     start = line.find(" ", start - 1, at) + 1 or start if start else 0
     end = start + SNIPPET_CHARS
@@ -97,25 +99,43 @@ def snippet_of(redacted: str, words: list[str]) -> str | None:
 
 @dataclass(frozen=True, slots=True)
 class Message:
-    """A prompt or a reply, or an excerpt of one."""
+    """A prompt, a reply or a command, or an excerpt of one."""
 
     at_ms: int
     by_person: bool
     text: str
+    is_command: bool = False
+
+    def redacted(self, redact: Redact) -> str:
+        """Return the text as its turn shows it."""
+        return "$ " * self.is_command + redacted_prose(self.text, redact, is_command=self.is_command)
 
 
-def last_match(rows: Iterable[Row], words: list[str], period_ms: range, at_ms: int, redact: Redact) -> Message | None:
-    """Return a redacted excerpt of the last message of a conversation that has all the words and lies in a period.
-
-    ``at_ms`` is the time of a message for which neither its event nor an earlier one states any.
-    """
-    held: list[Message] = []
-    found = None
+def each_message(rows: Iterable[Row], at_ms: int, *, commands: bool = False) -> Iterator[Message]:
+    """Yield a conversation's messages; ``at_ms`` is their time until an event states one."""
     for row in rows:
         at_ms = at_ms if row.at_ms is None else row.at_ms
         for text in prose_in(row):
-            if at_ms in period_ms and _has_all(_folded(visible(text)), words):
-                held.append(Message(at_ms, row.kind is Kind.PROMPT, text))
+            yield Message(at_ms, row.kind is Kind.PROMPT, text)
+        for call in row.calls:
+            if commands and call.tool.lower() in SHELL_TOOLS:
+                yield Message(at_ms, False, call.subject, is_command=True)
+
+
+def excerpt(message: Message, terms: list[str], redact: Redact) -> Message:
+    """Cut a redacted message around the first of the terms that it has; a stem's last letter may not be the word's."""
+    text = message.redacted(redact)
+    snippets = (snippet_of(text, [start]) for term in [*terms, ""] for start in (term, term[:-1] or term))
+    return replace(message, text=next(filter(None, snippets), ""))
+
+
+def last_match(rows: Iterable[Row], words: list[str], period_ms: range, at_ms: int, redact: Redact) -> Message | None:
+    """Return a redacted excerpt of the last message of a conversation that has all the words and lies in a period."""
+    held: list[Message] = []
+    found = None
+    for message in each_message(rows, at_ms):
+        if message.at_ms in period_ms and _has_all(_folded(visible(message.text)), words):
+            held.append(message)
         if len(held) >= HELD_MAX:
             found, held = _last_redacted(held, words, redact) or found, []
     return _last_redacted(held, words, redact) or found
@@ -123,7 +143,7 @@ def last_match(rows: Iterable[Row], words: list[str], period_ms: range, at_ms: i
 
 def _last_redacted(messages: list[Message], words: list[str], redact: Redact) -> Message | None:
     for one in reversed(messages):
-        if (snippet := snippet_of(redacted_prose(one.text, redact), words)) is not None:
+        if (snippet := snippet_of(one.redacted(redact), words)) is not None:
             return replace(one, text=snippet)
     return None
 

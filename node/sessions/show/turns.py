@@ -363,9 +363,9 @@ def visible(text: str) -> str:
     return strip_hidden(_STYLE.sub("", encodable(text)))
 
 
-def redacted_prose(text: str, redact: Redact) -> str:
-    """Return a prompt or a reply as its turn shows it."""
-    return _clean(text, PROSE_BYTES_MAX, redact)
+def redacted_prose(text: str, redact: Redact, *, is_command: bool = False) -> str:
+    """Return a prompt, a reply or a command as its turn shows it."""
+    return _clean(text, ARGUMENT_BYTES_MAX if is_command else PROSE_BYTES_MAX, redact)
 
 
 def _clean(text: str, bytes_max: int, redact: Redact) -> str:

@@ -91,6 +91,22 @@ def test_words_and_options_choose_the_hits(world: World) -> None:
         world.laptop.fault("session", "search", *wrong, code=2)
 
 
+def test_without_a_hit_the_best_sessions_of_all_machines_are_shown_but_not_piped(world: World) -> None:
+    question = "When did we grep for a walrus among the pelicans?"
+    answer = world.laptop.ask("session", "search", question)
+    assert (answer["hits"], answer["unranked"], len(answer["ranked"])) == ([], [], 3)
+    assert (answer["ranked"][0]["session"], answer["ranked"][0]["snippet"]) == (OLD, "$ grep walrus")
+    done = world.laptop.run("session", "search", question)
+    assert done.out == ""
+    assert "match best" in done.err
+    assert "claude: $ grep walrus" in done.err
+    assert "\x1b" not in done.err
+    for text in ("pelicans", "???", KEY[-8:]):
+        assert world.laptop.ask("session", "search", "--", text)["ranked"] == []
+    longest = "".join(map(chr, range(0x4E00, 0x4E00 + 340)))
+    assert world.laptop.ask("session", "search", longest)["unranked"] == []
+
+
 def test_no_part_of_a_secret_is_found(world: World) -> None:
     for text in (KEY, KEY[:9], KEY[-8:], f"with {KEY[:4]}", "api-key"):
         assert sessions(world.laptop, "--", text) == [], text
@@ -114,7 +130,9 @@ def test_an_agent_finds_and_opens_only_its_own_project(world: World) -> None:
     agent = Agent(world.laptop, "garden-1", repository(world.laptop, "garden"), "pelicans in the garden")
     until("it finds its own", lambda: "garden-1" in agent.run("session search pelicans")[1])
     said = agent.run("session search pelicans --limit 1 --json")[1] + agent.run("session search pelicans")[1]
-    assert not any(words in said for words in ("new-1", OLD[:8], CODEX[:8]))
+    ranked = agent.run("session search walrus pelicans --json")[1]
+    assert "garden-1" in ranked
+    assert not any(words in said + ranked for words in ("new-1", OLD[:8], CODEX[:8]))
     for words in ("session search pelicans --project shop", f"session show {OLD}", f"session show {OLD} --turns"):
         code, said = agent.run(words)
         assert (code, "run it yourself" in said) == (5, True), said

@@ -63,3 +63,6 @@ def test_the_conversation_of_a_task_does_not_show_the_value_of_a_variable(scene:
     assert any("gooseberry" in path.read_text() for path in mini.home.glob("tasks/*/conversation"))
     shown = laptop.run("session", "show", task, "--turns", "--json").out
     assert ("Peel." in shown, "gooseberry" in shown) == (True, False)
+    # If the command counted, it would be quoted, since it is shorter than the prompt.
+    (ranked,) = laptop.ask("session", "search", "printenv gooseberry")["ranked"]
+    assert (ranked["role"], laptop.ask("session", "search", "gooseberry")["ranked"]) == ("user", [])

@@ -17,6 +17,8 @@ class _Sessions(SessionsPart):
     gate_ends_silently = True
     version_start = rb'"sessionId":"[^"]{1,128}","version":"'
     unsaved_option = "--no-session-persistence"
+    command_mark = b'"name":"Bash"'
+    retention = ("cleanupPeriodDays", 30)
     status_folder = "sessions"
     command_pattern = r"/shell-snapshots/|pwd -P >"
     takes_text_as_user = False

@@ -44,6 +44,7 @@ class _Sessions(SessionsPart):
     owner_of = staticmethod(transcript.owner_of)
     sidecar_of = staticmethod(transcript.sidecar_of)
     parse_sidecar = staticmethod(transcript.parse_sidecar_untrusted)
+    command_mark = b'_call"'
     lacks_prose = staticmethod(transcript.lacks_prose)
 
     def parse(self, line: bytes) -> Sequence[Row]:

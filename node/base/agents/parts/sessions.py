@@ -143,6 +143,10 @@ class SessionsPart:
     """The tokens of a reply are written only when its tool calls have ended."""
     knows_prices = False
     """The agent states the cost of each reply from its own list of prices, or none if it has no price."""
+    command_mark = b""
+    """Stands near the start of each line that has a shell command and lacks prose."""
+    retention: tuple[str, int] | None = None
+    """The key in its ``settings.json`` for the days after which it deletes a conversation, and the default."""
     unsaved_option = ""
     """Its option with which it writes no transcript, so that nothing is counted."""
     infers_answers = False

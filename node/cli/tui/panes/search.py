@@ -66,10 +66,12 @@ class SearchPane(Pane):
     def draw(self) -> None:
         """Show the hits."""
         text, found = self._state["text"], self._state["found"]
-        hits = found["hits"] if found else []
+        ranked = found.get("ranked", []) if found else []
+        hits = found["hits"] or ranked if found else []
         count = f"{'the first ' * (len(hits) >= HITS_MAX)}{counted(len(hits), 'hit')} for " * bool(found)
-        self.set_title("Find", count + text)
-        self.set_trouble(unheard_note(found["unheard"], "conversations") if found else "")
+        self.set_title("Find", ("not all words matched; best for " if ranked else count) + text)
+        gaps = [gap["text"] for gap in found["partial"] + found.get("unranked", [])] if found else []
+        self.set_trouble(unheard_note(found["unheard"], "conversations") or ". ".join(gaps) if found else "")
         if found:
             empty = "no conversation has these words"
         elif text:
@@ -87,7 +89,7 @@ class SearchPane(Pane):
     def commands(self) -> Iterator[Command]:
         """Open a hit, or ask again."""
         if isinstance(at := self.view.item, int) and self._state["found"]:
-            hit = self._state["found"]["hits"][at]
+            hit = (self._state["found"]["hits"] or self._state["found"]["ranked"])[at]
             session = {name: hit[name] for name in ("node", "name", "agent", "session", "title", "at")}
             show = ShowPane("conversation", session | {"search": self._state | {"chosen": at}})
             yield Command("enter", "", partial(self.post_message, show), "open")

@@ -19,6 +19,12 @@ function hitRow(hit, chosen) {
       h("span.dim.number", age(hit.at))));
 }
 
+function hitList({ hits, ranked }, chosen) {
+  const rows = [...hits, ...ranked].map((hit) => hitRow(hit, chosen));
+  if (!rows.length) return h("p.empty", "No conversation has these words.");
+  return [ranked.length > 0 && h("p.empty", "Not all words matched. These sessions match best."), h("ul", rows)];
+}
+
 // A search reads all transcripts of all machines, so it waits for a pause in typing.
 function hasRested(text) {
   if (typed.text !== text) {
@@ -31,9 +37,9 @@ function hasRested(text) {
 export function foundView(text, chosen) {
   const load = () => get(`${path("search")}?text=${encodeURIComponent(text.toWellFormed())}`);
   const { value, error, version } = hasRested(text) ? resource("found", load, { version: text }) : {};
-  const body = () => problem(error) ?? (value.hits.length ? h("ul", value.hits.map((hit) => hitRow(hit, chosen))) : h("p.empty", "No conversation has these words."));
+  const body = () => problem(error) ?? hitList(value, chosen);
   return [
     h("section.panel.list", h("h2.group", "In conversations"), version === text ? body() : loading()),
-    version === text && !error && [unheard(value.unheard, "conversations"), value.partial.map((one) => h("p.hint", `${one.text}.`))],
+    version === text && !error && [unheard(value.unheard, "conversations"), [...value.partial, ...value.unranked].map((one) => h("p.hint", `${one.text}.`))],
   ];
 }

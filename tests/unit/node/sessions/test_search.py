@@ -4,10 +4,13 @@ from __future__ import annotations
 
 import json
 import os
+import random
 from collections.abc import Iterator
+from contextlib import closing
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trio
@@ -16,13 +19,13 @@ from hypothesis import strategies as st
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
-from mesh.base.db import Database
+from mesh.base.db import Connection, Database
 from node.base.agents.formats import sessions_of
 from node.base.agents.transcript import Kind, Row
-from node.base.messages.search import AskSearch, SearchEnd
+from node.base.messages.search import AskSearch, Counts, SearchEnd
 from node.base.messages.sessions import PARTS_MAX, TIME_MS_MAX
 from node.sessions.conversations import Conversations
-from node.sessions.search import scan
+from node.sessions.search import ranking, scan
 from node.sessions.search.prose_lines import ProseLines
 from node.sessions.search.query import HELD_MAX, last_match, line_filter, snippet_of, words_of
 from node.sessions.search.scan import Found, Scanner
@@ -204,3 +207,103 @@ async def test_a_quick_search_takes_a_whole_step(scanner: Scanner):
     start_s = trio.current_time()
     await scanner.search(AskSearch("pelicans", 1, None, 0, TIME_MS_MAX))
     assert trio.current_time() - start_s >= scan.STEP_S
+
+
+async def rank(scanner: Scanner, text: str, **options: Any) -> Found:
+    while (await scanner.conversations.watcher.scan_once()).more:
+        pass
+    request = AskSearch(text, 20, None, 0, TIME_MS_MAX, ranking.question_terms(text))
+    return await scanner.search(replace(request, **options))
+
+
+def write_prompts(folder: Path, session: str, *texts: str) -> Path:
+    made = Claude(session)
+    for text in texts:
+        made.prompt(text)
+    return made.write(folder / "claude")
+
+
+@pytest.mark.parametrize(
+    ("question", "text"),
+    [
+        ("Why were the retries failing?", "one retry fails"),
+        ("which clock?", "use MockClock"),
+        ("Почему ошибки округления?", "ОШИБКА при округлении"),
+        ("为什么价格舍入有问题", "修复舍入错误"),
+        ("猫はどこですか", "黒猫がいる"),
+        ("가격을 어떻게 바꿨나요", "가격이 틀렸다"),
+        ("ทำไมราคาผิด", "ปัดเศษราคาขึ้น"),
+        ("कीमत क्यों बदली?", "नई कीमत।"),
+        ("لماذا تغير السعر؟", "السعر خطأ"),
+    ],
+)
+async def test_a_question_finds_its_session_in_any_script(scanner: Scanner, tmp_path: Path, question: str, text: str):
+    write_prompts(tmp_path, "right", "hello", "filler " * 60 + text)
+    write_prompts(tmp_path, "wrong", "why were the others, which 为什么 ですか काम")
+    (hit,) = (await rank(scanner, question)).hits
+    assert hit.snippet.endswith(text)
+
+
+async def test_sessions_are_in_the_order_of_sqlites_bm25(scanner: Scanner, tmp_path: Path):
+    chance = random.Random(1)
+    with closing(Connection(":memory:")) as index:
+        index.execute("CREATE VIRTUAL TABLE texts USING fts5(body)")
+        for number in range(20):
+            texts = ["sand"] * chance.randrange(1, 60)
+            if number < 8:  # Both words are equally rare, since SQLite weighs rarity a little differently.
+                texts += ["pelican"] * chance.randrange(1, 6) + ["walrus"] * chance.randrange(1, 6)
+            write_prompts(tmp_path, str(number), *texts)
+            index.execute("INSERT INTO texts(rowid, body) VALUES (?, ?)", (number, " ".join(texts)))
+        expected = [str(row[0]) for row in index.execute("SELECT rowid FROM texts('pelican OR walrus') ORDER BY rank")]
+    assert [hit.session.session for hit in (await rank(scanner, "pelican walrus")).hits] == expected
+
+
+async def test_no_count_of_a_ranking_depends_on_a_secret(scanner: Scanner, tmp_path: Path):
+    answers = []
+    for secret in ("hunter2secret", "other9-longer-value"):
+        made = Claude("s")
+        made.prompt(f"deploy with password={secret}")
+        made.call("Bash", {"command": f"deploy --password={secret}"})
+        made.call("Bash", {"command": "x " * 985 + f"https://ana:{secret}/past-the-cut@host/"})
+        made.write(tmp_path / "claude")
+        answers.append(await rank(scanner, "deploy hunter2secret secret"))
+    assert answers[0] == answers[1]
+    assert answers[0].hits[0].counts.terms == (2, 0, 0)
+
+
+async def test_the_commands_of_the_real_agents_are_ranked(scanner: Scanner, tmp_path: Path):
+    recorded(tmp_path)
+    hits = (await rank(scanner, "echo ls cat touch false")).hits
+    assert {hit.session.agent for hit in hits if hit.snippet.startswith("$ ")} == set(AGENTS)
+
+
+async def test_totals_have_only_the_chosen_project_repository_and_period(scanner: Scanner, tmp_path: Path):
+    for day, place in enumerate(("ours/shop", "theirs/shop", "ours/vault")):
+        folder = tmp_path / place
+        await trio.run_process(["git", "init", "-q", folder])
+        await trio.run_process(["git", "-C", folder, "remote", "add", "origin", f"https://example.com/{place}"])
+        made = Claude(f"day-{day}", cwd=str(folder), at_ms=START_MS - day * store.DAY_MS)
+        made.prompt("pelicans")
+        made.write(tmp_path / "claude")
+    ours = (await rank(scanner, "pelicans")).hits[0].session.repository
+    for options, count in (
+        ({"project": "shop"}, 2),
+        ({"project": "shop", "repository": ours}, 1),
+        ({"until_ms": START_MS - 1}, 2),
+        ({"since_ms": START_MS}, 1),
+    ):
+        answer = await rank(scanner, "pelicans", **options)
+        assert (len(answer.hits), answer.end.totals) == (count, Counts(count, count, (count,)))
+
+
+@pytest.mark.parametrize("bytes_max", [0, ranking.HASHES_BYTES_MAX])
+async def test_a_ranking_follows_a_transcript_whatever_is_remembered(
+    scanner: Scanner, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, bytes_max: int
+):
+    monkeypatch.setattr(ranking, "HASHES_BYTES_MAX", bytes_max)
+    for count in (1, 2):
+        path = write_prompts(tmp_path, "s", *["pelican"] * count)
+        assert [hit.counts.terms for hit in (await rank(scanner, "pelican")).hits] == [(count,)]
+    assert (await rank(scanner, "pelican", within_ms=0)).end.stopped_ms is not None
+    path.unlink()
+    assert await rank(scanner, "pelican") == Found([], WHOLE)

@@ -16,6 +16,7 @@ from tests.fakes.fleet_screen import (
     NOW_S,
     ago,
     app_of,
+    by_menu,
     item,
     on_asyncio,
     part,
@@ -291,3 +292,18 @@ async def test_the_preview_of_a_dialog_reaches_its_command(sentences: int):
     async with app.run_test(size=(80, 24)):
         await shows(app, "Would you like to run", "$ touch made", "n denies")
         assert ("more lines" in text_of(app)) == (sentences == 40)
+
+
+@on_asyncio
+async def test_a_search_without_a_hit_offers_the_best_sessions():
+    hit = {"node": "n", "name": "mini", "agent": "claude", "session": "s1", "title": "Prices", "project": "shop"}
+    best = hit | {"at": ago(90_000), "role": "assistant", "snippet": "$ grep round"}
+    answer = {"hits": [], "ranked": [best], "unheard": [], "partial": [], "unranked": [{"text": "box is too old"}]}
+    app = app_of(state_of())
+    app.client.answers["session.search"] = lambda _: answer
+    async with app.run_test(size=(80, 24)):
+        await press(app, *by_menu("find words"), *"round", "enter")
+        await shows(app, "not all words matched", "$ grep round", "box is too old")
+        print(text_of(app))
+        await press(app, "enter")
+        await until("it is opened", lambda: app.client.asked("session.turns"))

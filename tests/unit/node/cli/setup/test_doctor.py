@@ -67,6 +67,17 @@ def test_with_the_node_down_everything_local_is_checked(tmp_path):
     assert lines[at + 2] == f"    to fix: hivemesh --home {tmp_path}/h up -d"
 
 
+def test_the_deletion_of_old_conversations_is_named_until_a_period_is_set(tmp_path):
+    (tmp_path / "projects").mkdir()
+    environ = {"CLAUDE_CONFIG_DIR": str(tmp_path)}
+    said = call_here(tmp_path / "h", "doctor", environ=environ).out
+    assert "after 30 days" in said
+    assert "cleanupPeriodDays" in said
+    assert not (tmp_path / "settings.json").exists()
+    (tmp_path / "settings.json").write_text('{"cleanupPeriodDays": 365}')
+    assert "retention" not in checks_of(call_here(tmp_path / "h", "doctor", "--json", environ=environ))
+
+
 def test_on_a_narrow_terminal_no_advice_is_cut(tmp_path):
     environ = {**environ_of(tmp_path / "h"), "COLUMNS": "80", "CODEX_HOME": str(tmp_path / ("x" * 100))}
     ours, theirs = pty.openpty()
