@@ -26,6 +26,7 @@ _K1 = 1.2
 _B = 0.75
 _WORD = re.compile(r"(?:[^\W_]|[\u0300-\u036f\u0900-\u0963\u0971-\u0dff]){1,64}")
 """Letters and digits, with accents and the vowel signs of Indic scripts."""
+_AS_QUERY = 1
 _PORTER = Connection(":memory:").fts5_tokenizer("porter", ["ascii"])
 
 Hashed = dict[tuple[int, int], bytes]
@@ -35,7 +36,7 @@ Hashed = dict[tuple[int, int], bytes]
 @lru_cache(8_192)
 def _stem(word: str) -> str:
     """The stemmer knows only English; in other alphabets the start of a word stands for its stem."""
-    return str(_PORTER(word.encode(), 1, None)[0][-1]) if word.isascii() else word[:5]
+    return str(next(iter(_PORTER(word.encode(), _AS_QUERY, None)))[-1]) if word.isascii() else word[:5]
 
 
 def text_terms(redacted: str) -> list[str]:

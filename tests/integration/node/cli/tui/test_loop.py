@@ -304,6 +304,5 @@ async def test_a_search_without_a_hit_offers_the_best_sessions():
     async with app.run_test(size=(80, 24)):
         await press(app, *by_menu("find words"), *"round", "enter")
         await shows(app, "not all words matched", "$ grep round", "box is too old")
-        print(text_of(app))
         await press(app, "enter")
         await until("it is opened", lambda: app.client.asked("session.turns"))
