@@ -138,6 +138,14 @@ def test_an_agent_finds_and_opens_only_its_own_project(world: World) -> None:
         assert (code, "run it yourself" in said) == (5, True), said
 
 
+def test_a_session_that_only_hooks_report_is_found_and_ranked(world: World) -> None:
+    agent = Agent(world.laptop, "pond-1", repository(world.laptop, "pond"), "hello")
+    agent.hook("UserPromptSubmit", session_id="unsaved-1", prompt="count the herons")
+    until("it is found", lambda: sessions(world.laptop, "herons") == ["unsaved-1"])
+    ranked = world.laptop.ask("session", "search", "a grey heron", "--project", "pond")["ranked"]
+    assert [hit["snippet"] for hit in ranked] == ["count the herons"]
+
+
 def test_a_machine_that_is_away_is_named(world: World) -> None:
     world.mini.run("down")
     assert world.laptop.ask("session", "search", "twelve")["unheard"] == ["mini"]
