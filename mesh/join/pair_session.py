@@ -105,7 +105,7 @@ class PairSessions:
             yield
         except (Refused, Unreachable) as error:
             if len(self._tries(self._database.reader)) >= TRIES_MAX:
-                error.hint = f"pairing is now locked here for {TRIES_S // 60} minutes; then {error.hint or 'try again'}"
+                error.hint = f"pairing is locked for up to {TRIES_S // 60} minutes; then {error.hint or 'try again'}"
             raise
         finally:
             self._running = False

@@ -272,7 +272,7 @@ class InboxHandlers:
             async with trio.open_nursery() as nursery:
                 for member in whom_to_ask(others)[0]:
                     nursery.start_soon(ask, member)
-        return [{"name": member.name, "hooks": found.get(member.node)} for member in (me, *others)]
+        return [{"name": m.name, "label": m.label, "hooks": found.get(m.node)} for m in (me, *others)]
 
     def _may_take_for_choice(self, item: InboxItem, words: str) -> bool:
         """Return True for a number that goes to an agent on version 0.3.0, which ignores ``literal``."""

@@ -38,10 +38,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _expel(arguments: argparse.Namespace, console: Console) -> int:
     args: dict[str, object] = {"node": arguments.node, "keep": arguments.keep}
     plan: Any = call(console.home, "expel.plan", args)
-    name = shown(plan["name"])
+    name = shown(machine_label(plan, known_machines(console)))
     if not console.as_json:
-        _show_plan(console, plan)
-    if not console.ask(f"Remove {shown(machine_label(plan, known_machines(console)))} for good?"):
+        _show_plan(console, plan, name)
+    if not console.ask(f"Remove {name} for good?"):
         raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
     return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
 
@@ -116,11 +116,9 @@ def _print_left(console: Console, left: Any, members: int) -> None:
         )
 
 
-def _show_plan(console: Console, plan: dict[str, Any]) -> None:
-    name = shown(plan["name"])
+def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
     console.note(
-        f"{shown(plan['name'])} of {shown(plan['owner'])}, {counted(len(plan['keys']), 'key')}: "
-        f"{', '.join(map(shown, plan['keys']))}"
+        f"{name} of {shown(plan['owner'])}, {counted(len(plan['keys']), 'key')}: {', '.join(map(shown, plan['keys']))}"
     )
     console.note("all machines close their links to it, and it can never join again with these keys")
     if plan["tasks"]:
@@ -135,4 +133,4 @@ def _show_plan(console: Console, plan: dict[str, Any]) -> None:
     if not all(issued["kept"] for issued in plan["issued"]):
         # --keep replaces the default, so it must name the machines that would stay too.
         keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
-        console.note(f"to keep machines that are yours: hivemesh machine remove {name} {keep}")
+        console.note(f"to keep machines that are yours: hivemesh machine remove {quote(name)} {keep}")

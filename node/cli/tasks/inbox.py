@@ -12,12 +12,11 @@ from typing import Any
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
 from node.base.agents.parts.prompts import LASTING_NAMES
-from node.base.operations.unheard import absent_labels
 from node.cli.client import NodeError, call
 from node.cli.console import Console, age, columns_of, counted, shown
 from node.cli.gate.insights import mention_new
 from node.cli.lists import Listing, fields, filters_of
-from node.cli.names.labels import known_machines, labelled
+from node.cli.names.labels import labelled
 from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.table import machine, print_table
@@ -170,7 +169,8 @@ def _print_hooks(console: Console) -> None:
             "the running node lists only tasks until it is restarted; for sessions: hivemesh fleet --state needs_you"
         )
         return
-    without, unknown = ([shown(one["name"]) for one in machines if one["hooks"] is state] for state in (False, None))
+    key = "label" if machines and "label" in machines[0] else "name"  # A node before 0.6.0 gives no label.
+    without, unknown = ([shown(one[key]) for one in machines if one["hooks"] is state] for state in (False, None))
     if len(machines) == 1 and without:
         console.note(
             "this machine has no hooks, so prompts can be answered only in their sessions; to add them: hivemesh init"
@@ -178,7 +178,7 @@ def _print_hooks(console: Console) -> None:
     elif without or unknown:
         reached = len(machines) - len(unknown)
         parts = [f"{reached - len(without)} of {reached} machines have hooks"] * bool(without)
-        parts += [f"not reached: {', '.join(absent_labels(unknown, known_machines(console)))}"] * bool(unknown)
+        parts += [f"not reached: {', '.join(unknown)}"] * bool(unknown)
         parts += [f"none on {', '.join(without)}; to add them, type there: hivemesh init"] * bool(without)
         console.note("; ".join(parts))
 

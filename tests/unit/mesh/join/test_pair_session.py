@@ -3,7 +3,8 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager
 from pathlib import Path
 
 import pytest
@@ -299,3 +300,24 @@ async def test_a_malformed_pairing_result_ends_the_pairing(two: Two):
         with pytest.raises(PeerFault):
             await two.studio.meeting.agree(here, met, read_typed, two.studio.right)
     assert two.studio.tries == 1
+
+
+async def test_the_failure_that_locks_pairing_says_so(two: Two):
+    for _ in range(TRIES_MAX - 1):
+        await two.pair((wrong, other_screen))
+    meeting = two.studio.meeting
+    run = meeting.run
+    hints = []
+
+    @contextmanager
+    def watched() -> Iterator[None]:
+        try:
+            with run():
+                yield
+        except Refused as refusal:
+            hints.append(refusal.hint)
+            raise
+
+    meeting.run = watched  # type: ignore[method-assign]
+    await two.pair((wrong, other_screen))
+    assert hints[0].startswith("pairing is locked for up to 10 minutes; then run")

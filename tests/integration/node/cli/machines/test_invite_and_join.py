@@ -251,3 +251,16 @@ def test_a_person_is_told_whether_there_is_a_sandbox_and_no_is_the_default(tmp_p
         assert process.wait(10) == 0
         os.close(ours)
         assert daemon.asked[-1] == ("config.set", {"key": "runs", "value": runs})
+
+
+def test_the_inviter_says_that_its_code_is_spent_before_a_machine_has_joined(tmp_path):
+    made = {"id": "i", "code": "7K-Q4T9F-M", "code_expires_at": "t", "uses": 1, "roles": ["member"], "owner": "ana"}
+    state = {"tries_left": 3, "asks": None, "joined": [], "state": "used", "uses_left": 1}
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), {"invite": made, "invite.state": state}),
+        Terminal([*PROGRAM, "invite", "--code"], environ_of(tmp_path)) as screen,
+    ):
+        screen.until("is spent")
+        state["joined"] = ["mini"]
+        assert screen.end() == 0
+        assert screen.text.count("is spent") == 1
