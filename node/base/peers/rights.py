@@ -204,7 +204,7 @@ def _may_speak(me: Member, sender: Member, settings: RightSettings, shell_of: No
     ):
         return Answer("yes", f"terminals.allow = {settings.terminals}")
     message = (
-        f"{sender.name} may not answer or speak to the sessions of {me.name}; to let it, type there: "
+        f"{sender.label} may not answer or speak to the sessions of {me.name}; to let it, type there: "
         f"{naming_command(sender)}"
     )
     return Answer("no", "not in sessions.answer_from", "not_named", message)

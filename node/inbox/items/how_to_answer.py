@@ -41,20 +41,20 @@ def how_to_answer(body: WaitingBody, me: Member, machine: Member) -> tuple[bool,
     if request.mode not in (DIALOG, PASS, PROPOSAL, PROBLEM):
         return False, answer_there(request, machine.name)
     if request.mode == PROBLEM:
-        there = "" if here else f" on {machine.name}, type there"
+        there = "" if here else f" on {machine.label}, type there"
         return named, f"to find the cause{there}: hivemesh doctor; to dismiss this{'' if named else there}: {deny}"
     if request.mode == PROPOSAL and not here and not (named and (body.cause or request.takes_lasting)):
         others = " or on a machine that may answer its agents" if request.takes_lasting else ""
-        return False, f"{deny}; to accept it on {machine.name}{others}, type there: hivemesh allow {short}"
+        return False, f"{deny}; to accept it on {machine.label}{others}, type there: hivemesh allow {short}"
     if request.withheld:
         return (
             False,
-            f"{deny}; only {machine.name} can allow it: {WITHHELD.get(request.withheld, 'it is not shown in full')}",
+            f"{deny}; only {machine.label} can allow it: {WITHHELD.get(request.withheld, 'it is not shown in full')}",
         )
     if not named:
         return (
             False,
-            f"{deny}; for other answers {machine.name} must name this machine, type there: {naming_command(me)}",
+            f"{deny}; for other answers {machine.label} must name this machine, type there: {naming_command(me)}",
         )
     if not body.complete:
         return True, f"this is only the start; before you allow it, read all of it: hivemesh inbox {short}"
@@ -85,7 +85,7 @@ def _how_to_choose(
 ) -> tuple[bool, str]:
     short = base32(body.request)[:12]
     if not named:
-        way = f"on {machine.name}, type there: {request.opener}"
+        way = f"on {machine.label}, type there: {request.opener}"
         return False, f"{way}; to answer from here, type there: {naming_command(me)}"
     if request.withheld or not request.questions:
         return False, f"hivemesh deny {short} presses Escape; or enter it: {request.opener}"
@@ -98,11 +98,11 @@ def _how_to_choose(
 def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machine: Member) -> tuple[bool, str]:
     short, options = base32(body.request)[:12], request.options
     if not may_deny(request, me, machine):
-        return False, f"this machine may not answer for {machine.name}; type there: hivemesh inbox {short}"
+        return False, f"this machine may not answer for {machine.label}; type there: hivemesh inbox {short}"
     if request.withheld:
         return (
             False,
-            f"hivemesh deny {short}; for other answers go to {machine.name}: "
+            f"hivemesh deny {short}; for other answers go to {machine.label}: "
             f"{WITHHELD.get(request.withheld, 'it is not shown in full')}",
         )
     if not body.complete:

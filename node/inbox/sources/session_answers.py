@@ -76,7 +76,7 @@ class AnswerHandler:
         if one is not None and one.press is not None and _is_for_keys(one, answer):
             if not self._check(one, answer, answerer):  # Its denial is a key too.
                 raise Refused(
-                    f"{answerer.name} may not type there; to let it, type on {self._directory.me.name}: "
+                    f"{answerer.label} may not type there; to let it, type on {self._directory.me.name}: "
                     f"{naming_command(answerer)}",
                     reason="not_named",
                 )
@@ -131,7 +131,7 @@ class AnswerHandler:
                 ) from None
         if answer.reason and not speaks:
             notes.append(
-                f"the reason was not passed on, because {answerer.name} may not instruct the agents on {me.name}; "
+                f"the reason was not passed on, because {answerer.label} may not instruct the agents on {me.name}; "
                 f"to let it, type there: {naming_command(answerer)}"
             )
         if line and not written:
@@ -245,7 +245,7 @@ class AnswerHandler:
             request = SessionRequest(
                 PROPOSAL, asked.agent, asked.project, until_ms=self._items.now_ms() + LIFE_MS[PROPOSAL]
             )
-            text = CallText(f"would get this rule, proposed on {answerer.name},", "text", line)
+            text = CallText(f"would get this rule, proposed on {answerer.label},", "text", line)
             one = OpenItem(
                 self._items.make(PROPOSAL, answered.session[1], text, request),
                 answered.session,

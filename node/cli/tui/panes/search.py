@@ -6,7 +6,6 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any
 
-from node.base.operations.unheard import unheard_note
 from node.cli.console import counted
 from node.cli.table import local_time
 from node.cli.tui.client import NodeClient
@@ -71,7 +70,7 @@ class SearchPane(Pane):
         count = f"{'the first ' * (len(hits) >= HITS_MAX)}{counted(len(hits), 'hit')} for " * bool(found)
         self.set_title("Find", ("not all words matched; best for " if ranked else count) + text)
         gaps = [gap["text"] for gap in found["partial"] + found.get("unranked", [])] if found else []
-        self.set_trouble(unheard_note(found["unheard"], "conversations") or ". ".join(gaps) if found else "")
+        self.set_trouble(self.unheard_note(found["unheard"], "conversations") or ". ".join(gaps) if found else "")
         if found:
             empty = "no conversation has these words"
         elif text:
