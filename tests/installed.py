@@ -16,8 +16,8 @@ import sysconfig
 
 def check_help() -> int:
     """Ask for every help, in this process because there are hundreds; returns their number."""
+    from node.cli.commands.help.texts import all_texts
     from node.cli.entry import main
-    from node.cli.help.texts import all_texts
 
     lines = [(), *map(str.split, all_texts())]
     for words in lines:

@@ -137,13 +137,13 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
         console.json({"version": VERSION}) if console.as_json else console.line(f"hivemesh {VERSION}")
         return 0
     if not HELP_OPTIONS.isdisjoint(typed):
-        from node.cli.help.command import print_help
+        from node.cli.commands.help.command import print_help
 
         return print_help(typed, console)
     try:
         found = parse_line(given, as_operand=may_be_operand(given) and _exists(typed[0], typed[1], console))
     except Usage:
-        from node.cli.help.command import explain_line
+        from node.cli.commands.help.command import explain_line
 
         if explain_line(typed, console):
             return 0
@@ -154,7 +154,7 @@ def _dispatch(given: GlobalOptions, console: Console) -> int:
     except (Usage, NodeError) as error:
         # These take any word as an operand, so only the handler finds out that a sub-command was mistyped.
         if typed[0] in WITH_OPERAND and len(typed) == 2 and error.kind == Usage.kind:
-            from node.cli.help.command import nearest_command
+            from node.cli.commands.help.command import nearest_command
 
             error.hint = "; else ".join(filter(None, (nearest_command(typed), error.hint)))
         raise

@@ -68,8 +68,8 @@ class GlobalOptions:
 
 
 class ArgumentParser(argparse.ArgumentParser):
-    """An argument parser that reports a usage error in one line, like every other error. ``node.cli.help`` prints its
-    help.
+    """An argument parser that reports a usage error in one line, like every other error. ``node.cli.commands.help``
+    prints its help.
     """
 
     def __init__(self, prog: str, **inherited: Any) -> None:

@@ -1,4 +1,6 @@
-"""Options for a tree's setup, and the questions that ``run``, ``delegate`` and ``new`` ask before they send a tree."""
+"""Options for a tree's setup, and the questions that ``run``, ``delegate`` and ``terminal new`` ask before they send a
+tree.
+"""
 
 from __future__ import annotations
 

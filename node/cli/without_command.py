@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from mesh.base.errors import NotRunning, Refused
 from node.base.operations.caller import agents_behind_me
+from node.cli.commands.fleet.command import show_fleet
+from node.cli.commands.fleet.report import show_on_return
 from node.cli.console import Console
-from node.cli.limits.report import show_on_return
-from node.cli.sessions.fleet import show_fleet
 from node.cli.tui.command import has_full_screen, run_tui
 
 
@@ -14,11 +14,11 @@ def without_command(console: Console) -> int:
     """On a person's terminal, set a new machine up and open the full screen; elsewhere change nothing."""
     if not has_full_screen(console) or agents_behind_me():
         return _print_fleet(console)
-    from node.cli.node.service import start_node
+    from node.cli.commands.self.service import start_node
 
     problems = ""
     if not console.home.identity_dir.exists():
-        from node.cli.setup.first_start import offer_setup
+        from node.cli.commands.init.first_start import offer_setup
 
         problems = offer_setup(console)
     start_node(console)

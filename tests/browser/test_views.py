@@ -6,7 +6,7 @@ import re
 
 import pytest
 
-from node.cli.sessions.fleet_table import STATUSES
+from node.cli.shared.sessions.fleet_table import STATUSES
 from node.tasks.state.task import STATES
 from tests.browser.fleet import working_day
 from tests.browser.page import Page, needs_axe

@@ -5,7 +5,7 @@ from __future__ import annotations
 import json
 from pathlib import Path
 
-from node.cli.imports.anthrex_files import folder_name
+from node.cli.commands.self.imports.anthrex_files import folder_name
 
 CONFIG = """
 prefix = "C-a"

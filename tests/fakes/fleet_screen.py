@@ -17,7 +17,7 @@ from textual.pilot import Pilot
 
 from mesh.base.clock import rfc3339
 from node.cli.client import NodeGone
-from node.cli.terminals.prefix_key import parse_prefix
+from node.cli.commands.terminal.prefix_key import parse_prefix
 from node.cli.tui.app import FleetApp
 from node.cli.tui.client import NodeClient
 from node.cli.tui.options import Options

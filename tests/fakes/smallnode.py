@@ -23,7 +23,7 @@ from node.base.operations.caller import CallerGuard
 from node.base.operations.operation import Operation
 from node.base.operations.server import open_control_socket, run_control
 from node.cli.entry import main
-from node.cli.node import daemonize
+from node.cli.shared.node import daemonize
 
 
 async def run_node(

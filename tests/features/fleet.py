@@ -169,7 +169,7 @@ class LocalNode(Node):
         self.prepare_start()
         usual = ("--listen", listen or f"127.0.0.1:{free_port()}", "--no-discovery", "--api", "off")
         with pytest.MonkeyPatch.context() as patch:
-            patch.setattr("node.cli.node.up.run_in_foreground", start)
+            patch.setattr("node.cli.commands.up.run_in_foreground", start)
             self.facts = json.loads(self._call(("up", "--json", *usual, *options), "", self.user, START_S, {}).out)
         assert "fingerprint" in self.facts, self.facts
         return self

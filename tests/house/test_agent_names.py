@@ -18,7 +18,14 @@ from node.base.agents.registry import NAMES, get_agent
 ROOT = Path(__file__).parents[2]
 LINES_MAX = {"node": 15, "mesh": 4, "hive": 7, "query": 7}
 """What remains in ``node`` are mostly released names of settings, files, options and operations."""
-EXEMPT = ("base/agents/", "cli/demo/", "sessions/sample/", "cli/compat/", "cli/imports/")
+EXEMPT = (
+    "base/agents/",
+    "cli/commands/demo/",
+    "cli/commands/doctor/drill",
+    "sessions/sample/",
+    "cli/compat/",
+    "cli/commands/self/imports/",
+)
 """The folders, the demo, and other tools' command lines and files."""
 NAME = re.compile(f"(?i)(?<![a-z\\]])({'|'.join(get_agent(name).program for name in NAMES)})(code)?(?![a-z])")
 

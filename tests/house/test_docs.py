@@ -24,9 +24,9 @@ from node.base.command_names import GLOBAL_OPTIONS, shown_spelling
 from node.base.config.settings import SETTINGS
 from node.cli.client import NodeError
 from node.cli.commands import COMMANDS, command_parser
-from node.cli.help.pages import find_page
-from node.cli.help.screens import help_text
-from node.cli.help.texts import all_texts, find_command
+from node.cli.commands.help.pages import find_page
+from node.cli.commands.help.screens import help_text
+from node.cli.commands.help.texts import all_texts, find_command
 from node.cli.parser import ArgumentParser, shown_options
 from tests.reference.pages import BLOCKS, generated, quantity
 from tests.released.installation import RELEASED, V0_3_0, version_of
@@ -123,7 +123,7 @@ FIELDS = [
     ("machine list", "node.machines.handlers", "_peer"),
     ("machine trust", "node.machines.trust", "show"),
     ("machine trust", "node.machines.trust", "_rights"),
-    ("self uninstall", "node.cli.setup.uninstall", "_plan"),
+    ("self uninstall", "node.cli.commands.self.uninstall", "_plan"),
     ("self disk", "node.machines.space.handlers", "_as_json"),
     ("machine forget", "node.machines.handlers", "peers_forget"),
     ("machine key list", "node.machines.handlers", "mesh_show"),
@@ -133,7 +133,7 @@ FIELDS = [
     ("machine key approve", "node.machines.membership.key_rotation", "_shown"),
     ("machine key approve", "node.machines.membership.key_rotation", "approve"),
     ("invite", "node.machines.membership.invites", "invite"),
-    ("invite --ssh", "node.cli.machines.invite_ssh", "add"),
+    ("invite --ssh", "node.cli.commands.machine.invite_ssh", "add"),
     ("invite list", "node.machines.membership.invites", "_open_json"),
     ("join", "node.machines.membership.invites", "settle"),
     ("machine pair", "node.machines.membership.pair", "_let_in"),
@@ -142,13 +142,13 @@ FIELDS = [
     ("machine discover", "node.machines.handlers", "discover"),
     ("machine connect", "node.machines.handlers", "connect"),
     ("up", "node.app", "facts"),
-    ("down", "node.cli.node.up", "_down"),
-    ("self service", "node.cli.node.service", "_facts"),
+    ("down", "node.cli.commands.up", "_down"),
+    ("self service", "node.cli.commands.self.service", "_facts"),
     ("session show", "node.sessions.show.detail", "describe"),
     ("session show", "node.sessions.show.detail", "_model"),
     ("session show", "node.sessions.show.detail", "_file"),
     ("inbox, allow, deny", "node.inbox.handlers", "_answer"),
-    ("run, delegate, logs", "node.cli.tasks.follow", "output_lines"),
+    ("run, delegate, logs", "node.cli.commands.run.follow", "output_lines"),
     ("lesson status", "hive.knowledge.curator", "status"),
     ("A lesson", "hive.knowledge.lessons", "shown"),
     ("lesson show", "hive.knowledge.curator", "show"),
@@ -156,9 +156,9 @@ FIELDS = [
     ("share add --outsider", "query.access.grants", "_public"),
     ("share list --outsider", "query.access.grants", "as_json"),
     ("share index ask", "query.search.answer", "cited"),
-    ("demo", "node.cli.node.demo", "_demo"),
-    ("config list", "node.cli.node.config", "_show"),
-    ("config set", "node.cli.node.config", "_change"),
+    ("demo", "node.cli.commands.demo.command", "_demo"),
+    ("config list", "node.cli.commands.config.command", "_show"),
+    ("config set", "node.cli.commands.config.command", "_change"),
     ("config reload", "node.machines.node_handlers", "config_reload"),
 ]
 """Which function shapes which answer, by its heading in reference/json.md or the first words of its list item."""

@@ -20,6 +20,20 @@ FOLDER_ROOMS = {
     "sim": {"hive", "mesh"},
 }
 """The folders of ``tests/`` that do not mirror the source."""
+COMMAND_ROOMS = {
+    **dict.fromkeys(("run", "delegate", "say", "diff", "apply", "logs", "wait"), "tasks"),
+    **dict.fromkeys(("allow", "deny", "rule"), "inbox"),
+    **dict.fromkeys(("invite", "join", "doctor", "self"), "machines"),
+    **dict.fromkeys(("mail", "claim"), "coordination"),
+    **dict.fromkeys(("spend", "stop"), "limits"),
+    "dashboard": "web",
+    "fleet": "sessions",
+    "lesson": "learning",
+    "open": "terminals",
+    "share": "query",
+    "undo": "hooks",
+}
+"""The commands that are not named like their room."""
 
 
 def rooms_of(path: str) -> set[str]:
@@ -33,8 +47,10 @@ def rooms_of(path: str) -> set[str]:
         return set(ROOMS)
     if path.startswith("node/base/git/"):
         return {"base", "tasks"}
+    if path.startswith(("node/cli/commands/", "node/cli/shared/")):
+        name = rest[2].removesuffix(".py")
+        return ROOMS.intersection({"cli", name, f"{name}s", COMMAND_ROOMS.get(name)})
     if top == "node":
-        # The commands of a room are in a folder of that name below node/cli.
         return ROOMS.intersection(rest[:2]) or {"base"}
     if top == "tests":
         return ROOMS.intersection(re.split(r"[/_.]", path)) | FOLDER_ROOMS.get(rest[0], set())

@@ -23,7 +23,7 @@ from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
-from node.cli.help.texts import arguments_at, load_texts
+from node.cli.commands.help.texts import arguments_at, load_texts
 from node.cli.parser import shown_options
 from node.cli.tui import keys
 from node.hooks.gate import danger

@@ -27,7 +27,14 @@ from unittest.mock import patch
 DISK_BYTES = 4_000_000_000
 WAIT_S = 120
 """Reached only if something is wrong, however busy the machine is."""
-_NOT_PRELOADED = ("node.__main__", "node.cli.tui.", "node.cli.query.", "node.cli.demo", "node.web.", "node.machines.")
+_NOT_PRELOADED = (
+    "node.__main__",
+    "node.cli.tui.",
+    "node.cli.commands.share.",
+    "node.cli.commands.demo",
+    "node.web.",
+    "node.machines.",
+)
 _NOT_FORKED = ("undo", "apply", "--json")
 """First words of the frequent commands, for which a fork would be most of the cost."""
 

@@ -13,7 +13,7 @@ class Check(NamedTuple):
         state: ``ok``, ``warn`` (a part of the product does not work) or ``fail``.
         found: The result in one line.
         mend: How to fix it, or empty; with ``ok``, what to do later.
-        trouble: Key in ``node.cli.setup.troubles.TROUBLES``; None with ``ok``, and for a rare warning.
+        trouble: Key in ``node.cli.commands.doctor.troubles.TROUBLES``; None with ``ok``, and for a rare warning.
     """
 
     check: str

@@ -95,7 +95,7 @@ def config_settings(console: Console, *, is_silent: bool = False) -> dict[str, s
     """
     if not (path := console.environ.get("ANTHREX_CONFIG")):
         return {}
-    from node.cli.imports.anthrex_files import PROTECTED, keys_in, models_of, settings_of
+    from node.cli.commands.self.imports.anthrex_files import PROTECTED, keys_in, models_of, settings_of
 
     warn = (lambda _: None) if is_silent else console.warn
     try:

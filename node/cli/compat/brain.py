@@ -36,7 +36,7 @@ def model_lines(console: Console, *, answers: bool) -> tuple[list[NewLine], list
     """
     from node.base.config.model_endpoint import Endpoint, api_base
     from node.base.config.settings import load_settings
-    from node.cli.agents.choose_model import choose_model
+    from node.cli.commands.init.choose_model import choose_model
     from node.learning.model.state import read_state
 
     settings, state, lines = load_settings(console.home, console.environ), read_state(console.home.gate_dir), []

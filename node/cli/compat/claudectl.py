@@ -13,7 +13,7 @@ from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.compat.row import HELP_FLAGS, Finish, Option, Row, with_node
 from node.cli.console import Console, shown
-from node.cli.node.api_token import hide_token
+from node.cli.shared.node.api_token import hide_token
 from node.hooks.gate.rules.claudectl_import import convert_untrusted, status_of, webhook_lines
 
 _KILL = "--kill-on-budget"
@@ -132,7 +132,7 @@ def _serve(rest: list[str], values: dict[str, str], console: Console) -> list[st
         raise SystemExit(0)
     if not console.ask("The node runs already. Restart it here with these options? Tasks and terminals go on."):
         raise SystemExit(1)
-    from node.cli.node.daemonize import stop_node
+    from node.cli.shared.node.daemonize import stop_node
 
     console.note("runs: hivemesh down")
     stop_node(console.home)

@@ -6,7 +6,7 @@ from collections.abc import Callable, Mapping, Sequence
 from typing import NamedTuple
 
 from node.cli.console import Console
-from node.cli.node.autostart import ensure_node
+from node.cli.shared.node.autostart import ensure_node
 
 Option = str | Callable[[str], list[str]] | None
 """New form of an option: words in which ``{}`` is its value, a function of the value, or None if ``finish`` gets the

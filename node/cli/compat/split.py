@@ -196,7 +196,7 @@ def _lacks_index(old: list[str], console: Console) -> bool:
     is_server = old[:2] == ["query", "serve"] or old == ["query", "stdio"]
     if not (is_server or old[:2] == ["access", "grant"]) or not {*HELP_FLAGS, "--no-index"}.isdisjoint(old):
         return False
-    from node.cli.query.stdio import current_project
+    from node.cli.commands.share.index.stdio import current_project
     from query.search.index import index_path
 
     try:

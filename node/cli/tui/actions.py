@@ -125,8 +125,8 @@ class Actions(TaskActions, StopActions):
         await self._app.open_pane("diff", entry)
 
     async def _do_record(self, entry: Entry) -> None:
-        from node.cli.record.command import period_of, record_session, recorded_text
-        from node.cli.record.output import check_target, free_name
+        from node.cli.commands.session.record.command import period_of, record_session, recorded_text
+        from node.cli.commands.session.record.output import check_target, free_name
 
         async def record(path: str, since: str, *, replaces: bool = False) -> None:
             try:

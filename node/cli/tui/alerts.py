@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
-from node.cli.sessions.fleet_table import on_screen
+from node.cli.shared.sessions.fleet_table import on_screen
 from node.cli.tui.options import Options
 from node.cli.tui.state import FleetState, Row
 

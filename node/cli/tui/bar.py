@@ -6,7 +6,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.cli.console import age, counted
-from node.cli.sessions.git_text import git_branch, git_marks
+from node.cli.shared.sessions.git_text import git_branch, git_marks
 from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
 from node.cli.tui.state import FleetState
 

@@ -1,4 +1,4 @@
-"""``tui``: shows the whole fleet on one screen."""
+"""``fleet tui``: shows the whole fleet on one screen."""
 
 from __future__ import annotations
 
@@ -13,10 +13,10 @@ from typing import TYPE_CHECKING, Any
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
 from node.cli.client import NodeError, call
+from node.cli.commands.fleet.command import FOCUSES
+from node.cli.commands.fleet.report import show_on_return
 from node.cli.console import Console, age, shown, size
-from node.cli.limits.report import show_on_return
-from node.cli.sessions.fleet import FOCUSES
-from node.cli.sessions.fleet_table import STATUSES
+from node.cli.shared.sessions.fleet_table import STATUSES
 
 if TYPE_CHECKING:
     from node.cli.tui.recorder import Recorder
@@ -62,7 +62,7 @@ def _tui(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.duration is not None:
             raise Usage("--duration is the length of a recording; add --record demo.gif")
         return run_tui(console, arguments.id, arguments.keys, filters=filters)
-    from node.cli.record.output import animation_encoder, confirm_target, write_file
+    from node.cli.commands.session.record.output import animation_encoder, confirm_target, write_file
     from node.cli.tui.recorder import FRAMES_MAX, Recorder
 
     encode_animation, recorder = (
@@ -176,8 +176,8 @@ def run_tui(
         with suppress(OSError):
             os.write(2, _RESTORE_TITLE)
     if (app.wants_pairing or app.wants_phone) and not recorder:
-        from node.cli.machines.pair import pair_with_rights
-        from node.cli.operate.phone import pair_for_screen
+        from node.cli.commands.dashboard.phone import pair_for_screen
+        from node.cli.commands.machine.pair import pair_with_rights
 
         console.yes = False  # It must not answer the questions about rights.
         outcome = pair_for_screen(console) if app.wants_phone else pair_with_rights(console, app.offered)

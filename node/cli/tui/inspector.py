@@ -12,12 +12,12 @@ from typing import Any
 
 from mesh.base.printable import escaped_exactly
 from node.base.operations.unheard import away_names
+from node.cli.commands.inbox.item_text import has_choices, item_notes
 from node.cli.console import age, counted, shown
-from node.cli.sessions.fleet_table import context_text, cost_text, on_screen, short_id, status_of, tokens_used
-from node.cli.sessions.git_text import git_branch, git_words
-from node.cli.sessions.health_text import health_fields
-from node.cli.tasks import task_report
-from node.cli.tasks.item_text import has_choices, item_notes
+from node.cli.shared.sessions.fleet_table import context_text, cost_text, on_screen, short_id, status_of, tokens_used
+from node.cli.shared.sessions.git_text import git_branch, git_words
+from node.cli.shared.sessions.health_text import health_fields
+from node.cli.shared.tasks import task_report
 from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.request import Marked, action_lines, mark_style, marked_lines
 from node.cli.tui.sidebar import glyph_of

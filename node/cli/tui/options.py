@@ -10,7 +10,7 @@ from pathlib import Path
 from typing import Any
 
 from node.base.config.file import read_colour, read_keys
-from node.cli.terminals.prefix_key import Prefix, parse_prefix
+from node.cli.commands.terminal.prefix_key import Prefix, parse_prefix
 
 DEFAULTS: Mapping[str, Any] = {
     "terminals.prefix": "",

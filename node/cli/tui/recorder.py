@@ -13,8 +13,17 @@ from rich.style import Style
 from textual.app import App
 from textual.pilot import Pilot
 
-from node.cli.record.frames import BACKGROUND, FOREGROUND, GREY, LAST_FRAME_MS, Animation, Frame, Line, Span
-from node.cli.record.mask import masked
+from node.cli.commands.session.record.frames import (
+    BACKGROUND,
+    FOREGROUND,
+    GREY,
+    LAST_FRAME_MS,
+    Animation,
+    Frame,
+    Line,
+    Span,
+)
+from node.cli.commands.session.record.mask import masked
 from node.cli.text_width import width_of
 
 LOOK_S = 0.2

@@ -5,7 +5,7 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
-from node.cli.tasks.item_text import hanging, text_lines
+from node.cli.commands.inbox.item_text import hanging, text_lines
 from node.cli.tui.lines import diff_style
 
 Item = Mapping[str, Any]

@@ -5,9 +5,9 @@ from __future__ import annotations
 from collections.abc import Callable, Iterator
 from functools import partial
 
+from node.cli.commands.fleet.command import FOCUSES
 from node.cli.console import counted
-from node.cli.sessions.fleet import FOCUSES
-from node.cli.sessions.fleet_table import STATUSES
+from node.cli.shared.sessions.fleet_table import STATUSES
 from node.cli.tui.keys import DIGITS, PREFIXED, Command
 from node.cli.tui.screen import FleetScreen
 from node.cli.tui.tree import GROUPS, SORTS, Entry, actions_of, in_words

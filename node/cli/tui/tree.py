@@ -10,8 +10,8 @@ from typing import Any, Literal
 
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
-from node.cli.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of
-from node.cli.tasks.task_report import details, first_line, what
+from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of
+from node.cli.shared.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
 

@@ -4,8 +4,8 @@ from pathlib import Path
 
 import pytest
 
+from node.cli.commands.lesson import list_add_remove as lessons
 from node.cli.console import Console
-from node.cli.hive import lessons
 from tests.fakes.commands import call_here
 from tests.features.fleet import open_fleet, open_network
 from tests.features.learning.test_cures import ERROR, proposed

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from node.cli.imports.anthrex_files import (
+from node.cli.commands.self.imports.anthrex_files import (
     models_of,
     profile_of,
     read_keys_untrusted,
@@ -20,8 +20,12 @@ def _keys(data: bytes) -> None:
 
 
 ANTHREX_TARGETS: dict[str, Target] = {
-    "node.cli.imports.anthrex_files.read_keys_untrusted": Target(_keys, (CONFIG.encode(), PROFILE.encode())),
-    "node.cli.imports.anthrex_files.read_lessons_untrusted": Target(read_lessons_untrusted, (LESSONS.encode(),)),
+    "node.cli.commands.self.imports.anthrex_files.read_keys_untrusted": Target(
+        _keys, (CONFIG.encode(), PROFILE.encode())
+    ),
+    "node.cli.commands.self.imports.anthrex_files.read_lessons_untrusted": Target(
+        read_lessons_untrusted, (LESSONS.encode(),)
+    ),
     "node.jobs.plan.edits.apply_edits_untrusted": Target(
         lambda data: apply_edits_untrusted(data, "edits.toml", {"task": [{"name": "one"}]}), (EDITS.encode(),)
     ),

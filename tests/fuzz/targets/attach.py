@@ -6,7 +6,7 @@ import re
 from contextlib import suppress
 
 from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, Enter, Keys, Output
-from node.cli.terminals.output_filter import OutputFilter, styled_text_untrusted
+from node.cli.commands.terminal.output_filter import OutputFilter, styled_text_untrusted
 from node.terminals.attach.copies import last_copy_untrusted
 from node.terminals.attach.scrollback import Scrollback, parse_capture_untrusted
 from node.terminals.tmux import TmuxFailed
@@ -42,8 +42,8 @@ def read_history(data: bytes) -> None:
 
 
 ATTACH: dict[str, Target] = {
-    "node.cli.terminals.output_filter.OutputFilter.take_untrusted": Target(filter_output, _OUTPUT),
-    "node.cli.terminals.output_filter.styled_text_untrusted": Target(filter_scrollback, _OUTPUT),
+    "node.cli.commands.terminal.output_filter.OutputFilter.take_untrusted": Target(filter_output, _OUTPUT),
+    "node.cli.commands.terminal.output_filter.styled_text_untrusted": Target(filter_scrollback, _OUTPUT),
     "node.terminals.attach.copies.last_copy_untrusted": Target(last_copy_untrusted, _OUTPUT),
     "node.terminals.attach.scrollback.parse_capture_untrusted": Target(
         read_history, (b"3 2 9 1\nab\n\x1b[1mc \n\nab\x1b[1mc \n\n",)

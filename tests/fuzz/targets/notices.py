@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 
 from hive.knowledge.by_hand import evidence_of
 from mesh.base.errors import OurFault, Usage
-from node.cli.imports.claudectl_files import lessons_untrusted
+from node.cli.commands.self.imports.claudectl_files import lessons_untrusted
 from node.hooks.gate.rules.claudectl_file import parse_lines_untrusted
 from node.hooks.gate.rules.claudectl_import import convert_untrusted
 from node.inbox.notices.notices import sent_untrusted
@@ -100,7 +100,7 @@ NOTICES = {
         (b'{"rules":[{"action":"approve","match_command":["cargo"]}],"hooks.on_idle":{"run":"echo \'{cwd}\'"}}',),
         near=st.dictionaries(_KEYS, _VALUES, max_size=3).map(lambda keys: json.dumps(keys).encode()),
     ),
-    "node.cli.imports.claudectl_files.lessons_untrusted": Target(
+    "node.cli.commands.self.imports.claudectl_files.lessons_untrusted": Target(
         take_lessons,
         (
             b'{"patterns":[{"tool":"Bash","command_pattern":"cargo '

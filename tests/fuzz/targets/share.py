@@ -17,7 +17,7 @@ from node.base.messages.share import (
     IndexAnswer,
     SharedSession,
 )
-from node.cli.sessions.fleet_table import pipe_lines, screen_lines
+from node.cli.shared.sessions.fleet_table import pipe_lines, screen_lines
 from node.sessions.share.answer import answer_untrusted
 from node.sessions.share.levels import shared_row_untrusted
 from node.sessions.status.summary import SessionBody, SubagentBody

@@ -6,7 +6,7 @@ import json
 
 from node.base.operations.call import parse_request_untrusted
 from node.base.system.fast_json import dumps
-from node.cli.coordination.slash import parse_arguments_untrusted
+from node.cli.commands.slash import parse_arguments_untrusted
 from node.hooks.mcp.protocol import Request, ToolCall, parse_answer_untrusted, parse_message_untrusted
 from node.hooks.mcp.tools import OPERATIONS
 from tests.fakes.mcp_client import call_line
@@ -40,7 +40,7 @@ TOOL_TARGETS = {
         lambda data: dumps(parse_answer_untrusted(Request(1, is_current=True), data)),
         (b'{"result":{"role":"impl"}}', b'{"event":{}}', b'{"error":{"kind":"usage","message":"no","exit":2}}'),
     ),
-    "node.cli.coordination.slash.parse_arguments_untrusted": Target(
+    "node.cli.commands.slash.parse_arguments_untrusted": Target(
         lambda data: parse_arguments_untrusted(data.decode(errors="replace")), (b"--project 'a b' $(x)\n",)
     ),
 }

@@ -8,7 +8,7 @@ from pathlib import Path
 import trio
 
 from node.base.system.process_terminal import tty_of
-from node.cli.setup.agent_checks import check_window
+from node.cli.commands.doctor.agent_checks import check_window
 from node.terminals.reach.focus import focus
 from tests.fakes.commands import call_here
 from tests.fakes.windows import PLAIN, open_window

@@ -12,7 +12,7 @@ import pytest
 
 from node.base.agents.pricing import PRICES, parse_prices_untrusted
 from node.base.config.file import read_keys, write_key
-from node.cli.imports.claudectl_files import UNITS_MAX, lessons_untrusted
+from node.cli.commands.self.imports.claudectl_files import UNITS_MAX, lessons_untrusted
 from tests.fakes.commands import call_here
 from tests.fakes.old_lines import README_RULES
 from tests.fakes.screens import Terminal
@@ -236,7 +236,7 @@ def test_of_items_that_contradict_each_other_the_first_counts(tmp_path: Path):
 def test_a_pipe_a_device_a_broken_link_or_an_endless_table_is_named_and_not_waited_for(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ):
-    monkeypatch.setattr("node.cli.imports.claudectl.ROLES_MS", 20)
+    monkeypatch.setattr("node.cli.commands.self.imports.claudectl.ROLES_MS", 20)
     write(tmp_path, {".config/claudectl/keep": "", ".claudectl/brain/keep": ""})
     os.mkfifo(tmp_path / ".config/claudectl/config.toml")
     (tmp_path / ".claudectl/policy.toml").symlink_to("/dev/zero")

@@ -1,5 +1,5 @@
-"""``init`` and the hook rows of ``doctor`` (``node.cli.setup.hook_checks``), on homes whose node is down or has never
-run.
+"""``init`` and the hook rows of ``doctor`` (``node.cli.shared.agents.hook_checks``), on homes whose node is down or has
+never run.
 """
 
 from __future__ import annotations

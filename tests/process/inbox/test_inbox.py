@@ -13,7 +13,7 @@ import pytest
 
 from node.base.agents.say_label import DENIED
 from node.base.home.paths import find_home
-from node.cli.setup.right_questions import settle_answer_from
+from node.cli.shared.right_questions import settle_answer_from
 from tests.fakes.screens import Terminal
 from tests.features.inbox.test_inbox import ALLOWED, refusal, rows, start_nodes
 from tests.process.nodes import Node, open_network, repository, until

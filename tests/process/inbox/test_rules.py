@@ -1,5 +1,5 @@
 """Rules, notices and the old programs' command lines on real nodes (``node.inbox.notices.rule_handlers``,
-``node.cli.agents.notify``).
+``node.cli.commands.rule.test_notices``).
 """
 
 from __future__ import annotations

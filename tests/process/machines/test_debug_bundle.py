@@ -187,4 +187,4 @@ def test_a_failed_task_a_hung_node_and_a_damaged_database_can_be_told_from_the_b
             "damaged",
             "failed: …/tasks.db is damaged",
         )
-        assert any(line.startswith("node/cli/node/daemonize.py:") for line in found["stacks"])
+        assert any(line.startswith("node/cli/shared/node/daemonize.py:") for line in found["stacks"])

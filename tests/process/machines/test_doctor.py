@@ -17,7 +17,7 @@ from pathlib import Path
 import pytest
 
 from node.base.agents.registry import get_agent
-from node.cli.setup.troubles import TROUBLES
+from node.cli.commands.doctor.troubles import TROUBLES
 from tests.fakes.agents import needs, open_agents
 from tests.fakes.ports import free_port
 from tests.fakes.service_managers import ServiceManagers

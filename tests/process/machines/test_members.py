@@ -9,7 +9,7 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.cli.client import call
-from node.cli.machines.expel_and_leave import namesake_notes
+from node.cli.commands.machine.remove_leave import namesake_notes
 from tests.fakes.ports import free_port
 from tests.fakes.screens import Terminal
 from tests.features.machines.test_members import state, status

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.query.link_checks import answers
+from node.cli.commands.share.link_checks import answers
 from query.server.address import read_address
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, open_network, until

@@ -1,9 +1,9 @@
 """Tests of ``attach`` and ``type``: ``laptop`` enters the terminals of ``tower`` through a relay, in the windows of a
 private tmux.
 
-They drive node.cli.terminals.attach_view, node.cli.terminals.attach_picture, node.cli.terminals.node_link,
-node.cli.terminals.local_terminal and node.cli.terminals.type_text against node.terminals.attach.server,
-node.terminals.attach.viewer and node.terminals.attach.tmux_client.
+They drive node.cli.commands.terminal.attach_view, node.cli.commands.terminal.attach_picture,
+node.cli.commands.terminal.node_link, node.cli.commands.terminal.local_terminal and node.cli.commands.terminal.type
+against node.terminals.attach.server, node.terminals.attach.viewer and node.terminals.attach.tmux_client.
 """
 
 from __future__ import annotations

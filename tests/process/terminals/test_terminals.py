@@ -14,7 +14,7 @@ import pytest
 from mesh.base.errors import Refused
 from node.base.home.paths import find_home
 from node.cli.client import NodeError
-from node.cli.setup.machine_checks import check_tmux
+from node.cli.commands.doctor.machine_checks import check_tmux
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.terminals.host.server import TmuxServer
 from node.terminals.tmux import install_hint

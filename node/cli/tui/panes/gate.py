@@ -11,10 +11,10 @@ from typing import Any
 
 from mesh.base.printable import escaped_exactly
 from node.base.journal.store import DecisionFilter
+from node.cli.commands.rule.log import decision_cells, subject_of
+from node.cli.commands.rule.mode import MODES
+from node.cli.commands.rule.review import STILL_HOLDS, decision_facts, decision_head, verdict_keys
 from node.cli.console import counted
-from node.cli.gate.decisions import decision_cells, subject_of
-from node.cli.gate.mode import MODES
-from node.cli.gate.review import STILL_HOLDS, decision_facts, decision_head, verdict_keys
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command

@@ -12,9 +12,9 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault
 from node.base.operations.unheard import away_names
+from node.cli.commands.inbox.item_text import item_notes, ready_words
 from node.cli.console import age, counted, shown
 from node.cli.table import Column, table_lines
-from node.cli.tasks.item_text import item_notes, ready_words
 from node.cli.tui.answers import Answers, identity
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command

@@ -17,8 +17,8 @@ from textual.app import SuspendNotSupported
 
 from mesh.base.errors import MeshError
 from node.cli.client import NodeError
+from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.console import Console
-from node.cli.jobs.accept_text import accept_warnings
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.messages import ShowPane
@@ -220,7 +220,7 @@ class JobPane(ListPane):
 
     def _edit(self) -> None:
         """Leave the screen to the user's editor, as ``job edit`` does."""
-        from node.cli.jobs.job_orders import edit_document
+        from node.cli.commands.job.orders import edit_document
 
         failure, console = "", Console(None, os.environ, quiet=True)
         console.home = self.client.home

@@ -7,8 +7,8 @@ from contextlib import contextmanager
 from typing import Any
 
 from mesh.base.errors import OurFault
+from node.cli.commands.job.text import cost_and_budget
 from node.cli.console import age, counted, dollars
-from node.cli.jobs.job_text import cost_and_budget
 from node.cli.table import cut
 from node.cli.text_width import width_of
 from node.cli.tui.panes.line_view import BOLD, DIM, GREEN, RED, Line

@@ -7,7 +7,7 @@ from functools import partial
 
 from textual.app import ComposeResult
 
-from node.cli.hive.lessons import needs_review
+from node.cli.commands.lesson.list_add_remove import needs_review
 from node.cli.tui.client import NodeClient
 from node.cli.tui.graph import Node
 from node.cli.tui.graph_view import GraphView

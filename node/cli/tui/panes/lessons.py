@@ -9,9 +9,9 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.cli.commands.lesson.list_add_remove import needs_review, state_of
 from node.cli.console import counted
 from node.cli.folder import current_folder
-from node.cli.hive.lessons import needs_review, state_of
 from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command

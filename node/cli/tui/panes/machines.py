@@ -8,8 +8,8 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.cli.commands.machine.command import PEERS_HEADS, peer_cells
 from node.cli.console import age
-from node.cli.machines.peers_and_mesh import PEERS_HEADS, peer_cells
 from node.cli.table import local_time, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line

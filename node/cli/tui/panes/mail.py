@@ -10,7 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped_exactly
 from node.base.operations.unheard import away_names
-from node.cli.coordination.role import address_of
+from node.cli.commands.mail.role import address_of
 from node.cli.names.targets import split_machine, targets_of
 from node.cli.table import Column, local_time, table_lines
 from node.cli.tui.client import NodeClient

@@ -9,9 +9,9 @@ from functools import partial
 from typing import Any
 
 from node.cli.client import NodeError
+from node.cli.commands.job.profile import proof_text, status_text, value_text
+from node.cli.commands.lesson.list_add_remove import needs_review
 from node.cli.folder import current_folder
-from node.cli.hive.lessons import needs_review
-from node.cli.jobs.profile import proof_text, status_text, value_text
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.messages import ShowPane

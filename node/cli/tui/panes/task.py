@@ -14,7 +14,7 @@ from rich.ansi import AnsiDecoder
 from node.base.agents.event_stream import EventParser
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.cli.console import shown
-from node.cli.tasks.task_report import answer_text, result, state
+from node.cli.shared.tasks.task_report import answer_text, result, state
 from node.cli.terminal_safe import TerminalFilter
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command

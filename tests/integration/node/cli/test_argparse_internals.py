@@ -11,8 +11,8 @@ import sys
 import pytest
 
 from node.cli.commands import COMMANDS, command_parser
+from node.cli.commands.self.suggestions import suggest
 from node.cli.compat.commands import _own_options
-from node.cli.suggestions import suggest
 from tests.fakes.commands import ROOT, call_here
 from tests.installed import check_help
 

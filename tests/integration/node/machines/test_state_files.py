@@ -27,7 +27,7 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard
 from node.base.storage.checksummed import write_object
 from node.base.storage.replaced_files import erase_in_replaced
-from node.cli.setup.node_checks import check_databases
+from node.cli.commands.doctor.node_checks import check_databases
 from node.coordination.claims.exclusive import store as keeper_store
 from node.coordination.mail import store as mail_store
 from node.hooks.gate.compiled import ANY_ROLE, read_role

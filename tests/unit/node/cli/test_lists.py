@@ -10,10 +10,10 @@ from mesh.base.errors import Usage
 from node.base.messages import mail as mail_messages
 from node.base.messages.tasks import STATES as TASK_STATES
 from node.cli.commands import parse_line
-from node.cli.coordination import mail
-from node.cli.hive.lessons import LESSONS
+from node.cli.commands.lesson.list_add_remove import LESSONS
+from node.cli.commands.mail import command as mail
+from node.cli.commands.task import TASKS
 from node.cli.parser import GlobalOptions, shown_options
-from node.cli.tasks.tasks import TASKS
 from node.coordination.mail.message import State as MailState
 from node.jobs.state.job import JobState
 

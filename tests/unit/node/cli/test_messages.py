@@ -9,7 +9,7 @@ import trio
 
 from node.base.home.paths import find_home
 from node.cli.client import ANSWER_S
-from node.cli.node import status
+from node.cli.commands import status
 from tests.fakes.answers import INVITE, MANY, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon

@@ -63,7 +63,7 @@ def test_every_row_has_a_line_that_is_run():
     [*WITH_JOBS.items(), *TRANSLATED.items(), *((old, new) for old, (new, _) in WITH_SESSIONS.items() if new)],
 )
 def test_a_line_of_jobs_becomes_one_that_parses(tmp_path, old, new, monkeypatch):
-    monkeypatch.setattr("node.cli.node.autostart.start_node", lambda *_: None)
+    monkeypatch.setattr("node.cli.shared.node.autostart.start_node", lambda *_: None)
     words = translate(shlex.split(old), Console(str(tmp_path), {}, quiet=True), command_parser)
     assert words == shlex.split(new)
     command_parser(words[0]).parse_args(words[1:])

@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from mesh.base.codec import decode_untrusted, encode
 from node.base.messages.inbox import ANSWERERS_MAX, DIALOG, Lasting, SessionRequest
 from node.base.messages.tasks import WaitingBody
-from node.cli.tasks.item_text import quoted_text
+from node.cli.commands.inbox.item_text import quoted_text
 from node.cli.text_width import width_of
 from node.inbox.items.call_text import CallText, call_text_untrusted, with_answers
 from node.inbox.items.item import make_item, shown_reason

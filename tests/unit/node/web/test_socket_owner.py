@@ -11,7 +11,7 @@ import pytest
 
 from mesh.base.errors import Refused
 from node.base.system.port_owner import port_holder, shows_sockets
-from node.cli.operate.dashboard import check_listener
+from node.cli.commands.dashboard.command import check_listener
 from node.web.socket_owner import Peer, find_peer
 
 CLIENT, SERVER = ("127.0.0.1", 0x1111), ("127.0.0.1", 0x2222)

@@ -12,7 +12,7 @@ import pytest
 from textual import events
 
 from node.cli.client import NodeError
-from node.cli.terminals.prefix_key import parse_prefix
+from node.cli.commands.terminal.prefix_key import parse_prefix
 from node.cli.tui import answers
 from node.cli.tui import app as app_module
 from node.cli.tui import keys as key_map

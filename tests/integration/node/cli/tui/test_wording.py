@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import re
 
-from node.cli.sessions.fleet_table import STATUSES
+from node.cli.shared.sessions.fleet_table import STATUSES
 from node.cli.tui import keys
 from node.cli.tui.inspector import inspector_lines, overview_lines
 from node.cli.tui.sidebar import entry_lines

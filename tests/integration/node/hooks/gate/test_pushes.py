@@ -1,6 +1,6 @@
 """Routine on a side branch does not ask (``node.hooks.gate.pushes``)."""
 
-from node.cli.agents.rules import TEMPLATE
+from node.cli.commands.rule.command import TEMPLATE
 
 LEASE = "git push --force-with-lease"
 

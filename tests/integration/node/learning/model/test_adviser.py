@@ -16,7 +16,7 @@ import trio
 from mesh.base.errors import OurFault, PeerFault, Refused, Usage
 from node.base.config.model_endpoint import Endpoint, api_base, read_key
 from node.base.config.settings import parse_setting
-from node.cli.agents.choose_model import choose_model
+from node.cli.commands.init.choose_model import choose_model
 from node.hooks.gate.call import input_for
 from node.learning.gate.prompt import Prompt
 from node.learning.model import adviser, chat, client

@@ -98,6 +98,6 @@ def test_what_every_command_loads_stays_light():
         "asyncio",
         "subprocess",
     ]
-    script = f"import sys, node.cli.entry, node.cli.node.status; print([m for m in {heavy!r} if m in sys.modules])"
+    script = f"import sys, node.cli.entry, node.cli.commands.status; print([m for m in {heavy!r} if m in sys.modules])"
     done = subprocess.run([sys.executable, "-c", script], capture_output=True, text=True, check=True)
     assert done.stdout.strip() == "[]"

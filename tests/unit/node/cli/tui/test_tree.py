@@ -13,7 +13,7 @@ from hypothesis import strategies as st
 from mesh.base.errors import Usage
 from mesh.base.printable import escaped
 from node.base.config.settings import setting_of
-from node.cli.sessions.fleet_table import STATUSES, STOPPING, pipe_lines
+from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, pipe_lines
 from node.cli.tui import keys
 from node.cli.tui.alerts import Alerts
 from node.cli.tui.bar import bar_line

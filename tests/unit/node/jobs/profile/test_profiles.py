@@ -13,7 +13,7 @@ import trio.testing
 from mesh.base.errors import Refused
 from node.base.git.repository import Repository
 from node.base.messages.auto_setup import Install
-from node.cli.jobs.job_text import is_detecting, next_steps
+from node.cli.commands.job.text import is_detecting, next_steps
 from node.jobs.plan.profile import Profile
 from node.jobs.profile.profiles import Profiles
 from node.jobs.profile.proof import Prover

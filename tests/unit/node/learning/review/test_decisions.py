@@ -10,9 +10,9 @@ import pytest
 from markdown_it import MarkdownIt
 
 from node.base.journal.store import DecisionFilter, Entry, find_decisions
-from node.cli.gate.decisions import _line, markdown_lines
-from node.cli.gate.review import _keys
-from node.cli.gate.stats import scorecard
+from node.cli.commands.rule.log import _line, markdown_lines
+from node.cli.commands.rule.review import _keys
+from node.cli.commands.rule.stats import scorecard
 from node.learning.review.decisions import decisions_in, folded
 from node.learning.review.insights import WEEK_MS, SessionUse, accuracy_gaps, context_blowouts, cost_trend
 from node.learning.review.stats import GROUPS_MAX, accuracy, impact, learning, times

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from mesh.base.errors import Usage
-from node.cli.setup.weekly_cap import cap_line
+from node.cli.commands.init.weekly_cap import cap_line
 from node.hooks import count_before_limit
 from node.hooks.gate.check import meet
 from node.hooks.gate.pauses import LIMITS, PAUSES, pause_outcome, prompt_refusal

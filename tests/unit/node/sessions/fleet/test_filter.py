@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from mesh.base.clock import rfc3339
-from node.cli.sessions import fleet
+from node.cli.commands.fleet import command as fleet
 from node.sessions.callers import project_of_sessions
 from node.sessions.fleet.filter import FOCUSES, FleetFilter, names_and_status
 from tests.fakes.answers import SESSION

@@ -7,8 +7,8 @@ from types import SimpleNamespace
 
 from mesh.base.codec import encode
 from node.base.messages.share import SESSIONS_MAX, SharedSession
-from node.cli.query.share import SEEN
-from node.cli.sessions.fleet_table import screen_lines
+from node.cli.commands.share.command import SEEN
+from node.cli.shared.sessions.fleet_table import screen_lines
 from node.sessions.fleet.handlers import row_for
 from node.sessions.share.levels import LEVELS, shared_row_untrusted, shared_sessions
 from node.sessions.status.health_checks import Finding

@@ -20,7 +20,7 @@ from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from node.base.agents.calls import tool_call
 from node.base.agents.transcript import Kind, Row, ToolResult
 from node.base.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
-from node.cli.sessions.turns import turn_lines
+from node.cli.commands.session.turns import turn_lines
 from node.hooks.event import HookEvent
 from node.sessions.conversations import Conversations
 from node.sessions.handlers import SessionHandlers

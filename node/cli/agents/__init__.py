@@ -1,1 +1,0 @@
-"""Commands around coding agents: the hook, rules, notices and the journal."""

@@ -1,0 +1,351 @@
+"""``diff`` and ``apply``: show what a session, terminal, task or job changed, and add it to a work tree."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import sys
+from collections.abc import Mapping, Sequence
+from contextlib import suppress
+from typing import Any
+
+from mesh.base.errors import OurFault, Refused, Usage
+from node.base.system.packages import install_advice
+from node.cli.client import NodeError, call, stream
+from node.cli.console import Console, counted, shown
+from node.cli.diff_text import print_diff
+from node.cli.foreground import run_in_foreground
+from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
+from node.cli.names.targets import Target
+from node.cli.set_aside import print_losses, print_set_aside
+from node.cli.shared.tasks.left_output import output_lines
+from node.cli.shared.tasks.task_id import add_task_id, task_id
+
+SHOWN_MAX = 20
+"""Files that `apply` lists; of the others it prints the number."""
+DIFF_S = 600.0
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    add_task_id(parser)
+    if name == "diff":
+        parser.set_defaults(act=_diff)
+        return
+    parser.add_argument(
+        "--artifact",
+        metavar="GLOB",
+        action="append",
+        default=[],
+        help="write these files instead, even ignored ones, from the task's result or workspace; repeatable",
+    )
+    parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
+    parser.add_argument("--undo", action="store_true", help="remove the changes again")
+    parser.add_argument(
+        "--yes-executes",
+        action="store_true",
+        help="also change files that run or configure programs, such as hooks, CI and build files",
+    )
+    parser.add_argument(
+        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.set_defaults(act=_apply)
+
+
+def _here() -> dict[str, object]:
+    with suppress(FileNotFoundError):
+        return {"cwd": os.getcwd()}
+    return {}
+
+
+def _diff(arguments: argparse.Namespace, console: Console) -> int:
+    named = task_id(arguments, console)
+    if target := resolve(console, named, tasks_first=True):
+        if target.kind == "job":
+            return run_instead(arguments, console, ("job", "diff"), target.whole_name)
+        if target.kind == "item":
+            raise misfit(target, "changes no files", f"hivemesh show {target.short_name}")
+        check_known_here(target, "diff")
+        if target.kind != "task" and target.session and not target.facts.get("tree"):
+            return _diff_of_session(console, target.session)
+        named = target.id
+        _note_left(console, target)
+    found: Any = call(console.home, "diff", {"task": named, **_here()}, timeout_s=DIFF_S)
+    if console.as_json:
+        console.json(found)
+        return 0
+    colour = [] if console.coloured else ["--no-color"]
+    words = [
+        "git",
+        f"--git-dir={found['repository']}",
+        "diff",
+        *colour,
+        "--no-ext-diff",
+        "--no-textconv",
+        found["from"],
+        found["to"],
+    ]
+    # In a git hook or alias, GIT_* variables name another repository.
+    environ = {
+        name: value
+        for name, value in console.environ.items()
+        if not name.startswith("GIT_") or name.startswith(("GIT_PAGER", "GIT_CONFIG_"))
+    }
+    sys.stdout.flush()
+    try:
+        code = run_in_foreground(words, environ)
+    except OSError as error:
+        raise OurFault(
+            f"git cannot be started: {error.strerror}", hint=install_advice("git") + "; or use --json"
+        ) from None
+    # If the reader closes the pipe, as ``head`` does, git ends with SIGPIPE.
+    return 0 if code in (0, -13, 141) else 1
+
+
+def _note_left(console: Console, target: Target) -> None:
+    """Name the ignored files that an agent wrote, since its changes may not work without them."""
+    if target.facts.get("agent") and target.facts.get("left") and not console.as_json:
+        lines = output_lines({**target.facts, "output_set_aside": (), "lost_in_home": None})
+        console.note(f"ignored by git, and {'; '.join(lines)}")
+
+
+def _diff_of_session(console: Console, session: str) -> int:
+    """Print the uncommitted changes in a session's work tree, and name its commits."""
+    found: Any = call(console.home, "session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
+    if console.as_json:
+        console.json(found)
+        return 0
+    for commit in found.get("commits", ()):
+        console.note(shown(f"committed {commit['commit'][:12]} {commit['subject']}"), quotes=True)
+    if found["diff"]:
+        print_diff(console, found["diff"])
+        console.flush()
+    else:
+        console.note("its work tree has no uncommitted changes")
+    for note in found["notes"]:
+        console.note(shown(note), quotes=True)
+    if found["cut"]:
+        console.warn("the diff is cut off; all of it, in the session's folder: git diff HEAD")
+    return 0
+
+
+def _apply_other(arguments: argparse.Namespace, console: Console, target: Target) -> int:
+    """Apply a job's work, or say why a thing has nothing to apply."""
+    if target.kind == "item":
+        raise misfit(target, "changes no files", f"hivemesh show {target.short_name}")
+    if target.kind == "session":
+        raise misfit(
+            target,
+            f"changes its work tree on {target.machine} directly",
+            f"to take it to another machine with its changes: hivemesh session move {target.short_name} MACHINE",
+        )
+    job = target.id[:12]
+    if target.step:
+        raise misfit(target, "is applied with the rest of its job", f"hivemesh apply {job}")
+    if arguments.undo:
+        raise misfit(target, "has no --undo", "to see what can be put back: hivemesh undo")
+    if arguments.branch is not None:
+        raise misfit(target, "gets a branch when it is accepted", f"hivemesh job accept {job} --into BRANCH")
+    options = ["--yes-executes"] * arguments.yes_executes + ["--ignore-claims"] * arguments.ignore_claims
+    return run_instead(arguments, console, ("job", "apply", *options), target.id)
+
+
+def _apply(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.artifact and (arguments.undo or arguments.branch is not None):
+        raise Usage(
+            "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
+        )
+    named = task_id(arguments, console, applied=arguments.undo)
+    if target := resolve(console, named, tasks_first=True):
+        if arguments.artifact and target.kind != "task":
+            raise misfit(target, "has no artifacts", "leave out --artifact")
+        if target.kind not in ("task", "terminal"):
+            return _apply_other(arguments, console, target)
+        check_known_here(target, "apply")
+        if not target.facts and (sender := target.row.get("apply_on")):
+            raise misfit(
+                target, f"works on a copy; its changes go to {sender}", f"type there: hivemesh apply {target.id[:12]}"
+            )
+        named = target.id
+        if not (arguments.artifact or arguments.undo):
+            _note_left(console, target)
+    args = {
+        "task": named,
+        "undo": arguments.undo,
+        "yes": console.yes,
+        "yes_executes": arguments.yes_executes,
+        **_here(),
+    }
+    if arguments.ignore_claims:
+        args["ignore_claims"] = True
+    if arguments.branch is not None:
+        args["branch"] = arguments.branch
+    if arguments.artifact:
+        return _fetch(console, args, arguments.artifact)
+    return console.show(_apply_changes(console, args), _print_applied)
+
+
+def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
+    """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
+    asks = console.may_ask() and not console.yes and console.is_typed()
+    applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
+    code = console.show(applied, _print_artifacts)
+    if (kept := applied.get("kept")) and console.ask(f"Yours is newer, and was kept: {_some(kept)}. Replace it?"):
+        _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
+    return code
+
+
+def _some(paths: Sequence[str]) -> str:
+    more = f" and {len(paths) - SHOWN_MAX} more" if len(paths) > SHOWN_MAX else ""
+    return ", ".join(map(shown, paths[:SHOWN_MAX])) + more
+
+
+def apply_after_run(console: Console, task: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
+    """Apply the changes and artifacts of a task that has just succeeded; standard output stays the command's own.
+
+    Returns:
+        The answers of ``apply`` for both, or None where there was nothing to do.
+    """
+    args, result = {"task": task["task"], "yes": console.yes, **_here()}, task["result"] or {}
+    applied: dict[str, Any] = {"changes": None, "artifacts": None}
+    words = ["hivemesh", "apply", task["task"][:12]]
+    try:
+        if task["result"] is None or result["files_changed"]:
+            applied["changes"] = _apply_changes(console, args)
+            _note_applied(console, applied["changes"])
+        if result.get("artifacts"):
+            words += [word for one in patterns for word in ("--artifact", one)]
+            applied["artifacts"] = _apply_artifacts(console, args | {"after_run": True}, patterns)
+            _note_applied(console, applied["artifacts"])
+    except NodeError:
+        console.note(f"the task is done, but this failed: {shown(shlex.join(words))}")
+        raise
+    return applied
+
+
+def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
+    if not console.as_json:
+        _list_files(console, found)
+        _print_losses(console, found)
+        _warn_of_artifacts(console, found)
+        console.note(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
+
+
+def _print_losses(console: Console, found: Mapping[str, Any]) -> None:
+    """Name what was deleted and saved. An edit of an uncommitted file is no loss, since ``--undo`` takes it back."""
+    if "undone" in found and not found.get("deleted"):  # Artifacts have no --undo, and so not that field.
+        found = {**found, "set_aside": None}
+    print_losses(console, found, found["files"][:SHOWN_MAX])
+
+
+def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> Any:
+    with stream(console.home, "apply.artifacts", {**args, "artifacts": list(patterns)}) as conversation:
+        for event, _ in conversation.events():
+            console.show_event(event)
+        return conversation.result
+
+
+def _print_artifacts(console: Console, found: Any) -> None:
+    _list_files(console, found)
+    print_set_aside(console, found)
+    _warn_of_artifacts(console, found)
+    if found["files"]:
+        console.text(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
+    elif not found.get("kept"):
+        console.line("this work tree already has these files")
+
+
+def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
+    for note in found.get("notes", ()):
+        console.warn(shown(note))
+    if count := found.get("left_out"):
+        kinds = "links, .git, unreadable folders and an agent's secret files"
+        console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
+    if older := found.get("older"):
+        console.warn(f"warning: older than this task, which did not write it: {_some(older)}")
+    newer = "warning: written there after this task, so it may be another run's version"
+    for field, remark in (("newer", newer), ("foreign", "built for another system")):
+        if paths := found.get(field):
+            more = f" and {len(paths) - 1} more" if paths[1:] else ""
+            console.warn(f"{remark}: {shown(paths[0])}{more}")
+
+
+def _apply_changes(console: Console, args: dict[str, Any]) -> Any:
+    while True:
+        plan: dict[str, Any] = {}
+        try:
+            return _ask(console, args, plan)
+        except NodeError as refusal:
+            if refusal.reason != "needs_yes" or not _confirm(console, refusal, plan):
+                raise
+            args["seen"] = plan["tree"]
+
+
+def _print_applied(console: Console, found: Any) -> None:
+    if "branch" in found:
+        if later := found.get("runs_later"):
+            console.note(
+                f"check these files first, because programs run them later without asking: {_some(later)}", quotes=True
+            )
+        console.text(f"created branch {shown(found['branch'])}; to add its changes to yours: {shown(found['command'])}")
+    else:
+        _list_files(console, found)
+        _print_losses(console, found)
+        _summarize(console, found)
+    if earlier := found.get("earlier"):
+        commands = "; ".join(f"hivemesh apply {shown(one)[:12]}" for one in earlier)
+        console.warn(f"that adds only this task's own changes; for those of the tasks that it continued: {commands}")
+
+
+def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> bool:
+    """List the changes and ask for a confirmation; False if there is no terminal to ask on.
+
+    Raises:
+        Refused: The user answered no.
+    """
+    if not console.as_json:
+        _list_files(console, plan)
+    if not console.may_ask():
+        return False
+    if not console.ask(f"{shown(refusal.message)} Apply it?"):
+        raise Refused("nothing was changed", reason="needs_yes")
+    return True
+
+
+def _ask(console: Console, args: Mapping[str, object], plan: dict[str, Any]) -> Any:
+    """Call ``apply`` on the node, and store its planned changes in ``plan``."""
+    with stream(console.home, "apply", args) as conversation:
+        for event, _ in conversation.events():
+            plan.update(event)
+        return conversation.result
+
+
+def _list_files(console: Console, plan: Mapping[str, Any]) -> None:
+    files = plan["files"]
+    for one in files[:SHOWN_MAX]:
+        console.note(f"  {shown(one['change'])} {shown(one['path'])}", quotes=True)
+    if len(files) > SHOWN_MAX:
+        console.note(f"  and {len(files) - SHOWN_MAX} more")
+
+
+def _summarize(console: Console, found: Mapping[str, Any]) -> None:
+    count = counted(len(found["files"]), "file")
+    if found["undone"]:
+        console.line(f"undone: {count} in {shown(found['top'])}")
+    elif not found["files"]:
+        console.line("this work tree already has all changes of the task")
+    else:
+        console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged")
+        if kept := found["not_deleted"]:
+            names = _some(kept)
+            console.note(
+                f"deleted by the task, but left out of your sparse checkout, so not deleted here: {names}", quotes=True
+            )
+            console.note(f"a branch has these deletions too: hivemesh apply {shown(found['task'])[:12]} --branch NAME")
+        if commits := found.get("commits"):
+            console.note(
+                f"it made {counted(commits, 'commit')}; to keep {'it' if commits == 1 else 'them'}: "
+                f"hivemesh apply {shown(found['task'])[:12]} --branch NAME"
+            )
+        console.note(f"to undo: hivemesh apply {shown(found['task'])[:12]} --undo")

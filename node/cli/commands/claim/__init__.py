@@ -1,0 +1,1 @@
+"""``claim``: reserves files against other agents."""

@@ -1,0 +1,1 @@
+"""``config``: reads and changes settings."""

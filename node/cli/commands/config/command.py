@@ -1,0 +1,217 @@
+"""``config``: shows and changes the settings."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+import time
+from typing import Any
+
+from mesh.base.errors import MeshError
+from node.base.config.live import LIVE_KEYS
+from node.base.config.lost_settings import lost_warnings
+from node.base.config.setting import check_value, read_typed
+from node.base.config.settings import CHANGES, load_settings, parse_setting, setting_of, unset_setting, value_of
+from node.base.config.settings_form import read_form, save_form, without_secrets
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
+from node.base.storage.disk_budget import NEVER, total_bytes
+from node.cli.client import call
+from node.cli.console import Console, counted, shown, size
+from node.cli.shared.node.offline_change import open_change
+from node.cli.table import Column, print_table
+from node.tasks.space.limits import LIMIT_KEYS, SpaceLimits
+
+HEADS = (Column("KEY"), Column("VALUE", 0, 12), Column("FROM", 2), Column("ABOUT", 1, 20))
+_MEASURE_S = 600.0
+_OF_THE_HOOK = ("rules", "danger")
+"""Settings that take effect without a node."""
+_READ_AT_USE = ("tui.", "bell.", "models.", "query.")
+"""Groups of settings that are read from the file when they are needed, whatever the node has."""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``config``."""
+    inner = parser.add_subparsers(required=True)
+    inner.add_parser("show").set_defaults(act=_show)
+    get = inner.add_parser("get")
+    get.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
+    get.set_defaults(act=_get)
+    for how in ("set", "add", "remove"):
+        change = inner.add_parser(how)
+        change.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
+        change.add_argument(
+            "value",
+            metavar="VALUE",
+            help="the new value; lists with commas, switches as on or off" if how == "set" else "one value",
+        )
+        if how == "set":
+            change.add_argument(
+                "--if-hash",
+                metavar="HASH",
+                help="only if the file is unchanged since `config list --json` gave this file_hash",
+            )
+        change.set_defaults(act=_change, how=how, if_hash=None)
+    unset = inner.add_parser("unset")
+    unset.add_argument("key", metavar="KEY", help="a setting, such as tasks.slots")
+    unset.set_defaults(act=_unset)
+    inner.add_parser("reload").set_defaults(act=_reload)
+    token = inner.add_parser("claude-token")
+    token.add_argument("--remove", action="store_true", help="delete the stored token")
+    token.set_defaults(act=_agent_token)
+
+
+def _show(arguments: argparse.Namespace, console: Console) -> int:
+    found, warnings, _ = read_form(console.home, console.environ)
+    rows: list[dict[str, Any]] = [row | {"value": without_secrets(row["key"], row["value"])} for row in found]
+    for warning in warnings:
+        console.warn(f"warning: {shown(warning)}")
+    return console.show(rows, _print_settings)
+
+
+def _print_settings(console: Console, rows: list[dict[str, Any]]) -> None:
+    cells = [
+        (
+            row["key"],
+            None if row["value"] is None else _text(row["value"]),
+            "BAD" if row["bad"] else "set" if row["set"] else "default",
+            row["bad"] or row["about"],
+        )
+        for row in rows
+    ]
+    print_table(console, HEADS, cells, empty="")
+    console.note(f"file: {shown(console.home.config_file)}")
+
+
+def _get(arguments: argparse.Namespace, console: Console) -> int:
+    setting_of(arguments.key)
+    value = without_secrets(arguments.key, value_of(load_settings(console.home, console.environ), arguments.key))
+    console.show({"key": arguments.key, "value": value}, lambda *_: console.line(_text(value)))
+    console.flush()
+    if not arguments.key.startswith(_READ_AT_USE):
+        _note_value_in_effect(console, arguments.key, value)
+    return 0
+
+
+def _note_value_in_effect(console: Console, key: str, value: object) -> None:
+    try:
+        found: Any = call(console.home, "config.get", {"key": key})
+    except MeshError:  # No node runs, or one of an earlier version.
+        return
+    if found["value"] == value:
+        return
+    if found["overridden"]:
+        why = "an option of `up` set it for this run"
+    else:
+        why = "to apply the file: " + (
+            "hivemesh config reload" if key in LIVE_KEYS else "hivemesh down && hivemesh up -d"
+        )
+    console.note(f"in effect: {_text(found['value']) or 'nothing'}; {why}")
+
+
+def _unset(arguments: argparse.Namespace, console: Console) -> int:
+    key = setting_of(arguments.key).key
+    if key in ("rules", "policy"):
+        console.confirm_deletion(f"Delete all lines of the setting {key}?")
+    if key in LIMIT_KEYS:
+        _confirm_limit(console, key, setting_of(key).default)
+    if lock_holder(console.home) is not None:
+        found = call(console.home, "config.unset", {"key": key})
+    else:
+        refuse_agents_here("config unset", console.home)
+        with open_change(console) as outcome:
+            default = unset_setting(console.home, key)
+        found = {"key": key, "value": default, "applied": key in _OF_THE_HOOK and outcome["applied"]}
+    return console.show(found, _print_changed, arguments, key)
+
+
+def _change(arguments: argparse.Namespace, console: Console) -> int:
+    key, value, how = arguments.key, arguments.value, arguments.how
+    changes, file_hash = {key: read_typed(setting_of(key), value)}, arguments.if_hash
+    if key in LIMIT_KEYS and how == "set":
+        _confirm_limit(console, key, parse_setting(key, value))
+    if lock_holder(console.home) is not None:
+        args = dict(key=key, value=value, how=how) if file_hash is None else dict(changes=changes, file_hash=file_hash)
+        found = call(console.home, "config.set", args, on_event=console.show_event)
+        found = found[0] if isinstance(found, list) else found
+    else:
+        # Before a home is created: an invalid value must leave nothing behind. A rule may hold commas, and be removed
+        # when invalid.
+        if key != "rules" or how == "set":
+            parse_setting(key, value)
+        elif how == "add":
+            check_value(setting_of(key), [value])
+        refuse_agents_here("config set", console.home)
+        with open_change(console) as outcome:
+            changed = (
+                CHANGES[how](console.home, key, value)
+                if file_hash is None
+                else save_form(console.home, changes, file_hash)[key]
+            )
+        found = {"key": key, "value": changed, "applied": key in _OF_THE_HOOK and outcome["applied"]}
+    assert isinstance(found, dict)
+    found["value"] = without_secrets(key, found["value"])
+    return console.show(found, _print_changed, arguments, key)
+
+
+def _confirm_limit(console: Console, key: str, value: Any) -> None:
+    """Ask a person before a new limit deletes only copies."""
+    if console.yes or not console.may_ask() or not console.is_typed():
+        return
+    try:
+        losses: Any = call(console.home, "space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
+    except MeshError:  # No node runs, or one of an earlier version.
+        from node.hooks.undo.stored_items import list_stored
+
+        if key == "tasks.keep_d" and value < load_settings(console.home, console.environ).tasks_keep_d:
+            console.confirm_deletion(
+                "Older tasks go with their artifacts, which only a running node can count. Set it?"
+            )
+        limits = SpaceLimits(NEVER, NEVER, NEVER, NEVER, NEVER).with_setting(key, value)
+        items = limits.losses(list_stored(console.home.undo_dir), time.time_ns() // 1_000_000)
+        losses = {"count": len(items), "bytes": total_bytes(items)}
+    if losses["count"]:
+        amount = counted(value, "day") if key == "tasks.keep_d" else f"{size(value)}B"
+        copies = "1 copy" if losses["count"] == 1 else f"{losses['count']} copies"
+        console.confirm_deletion(
+            f"A limit of {amount} deletes {copies} ({size(losses['bytes'])}B) that may exist nowhere else, "
+            "now or within a day. Set it?"
+        )
+
+
+def _print_changed(console: Console, found: Any, arguments: argparse.Namespace, key: str) -> None:
+    console.line(f"{arguments.key} = {_text(found['value'])}")
+    console.note("applied" if found["applied"] else "applies at the next start of the node")
+    if key == "rules":
+        console.note("these bind only this machine; for all: hivemesh rule add --everywhere LINE")
+    if key == "tasks.sandbox_read" and found["value"] and sys.platform != "darwin":
+        console.note("tasks can also use any socket there, with all the rights of its service")
+    if key == "brain.url" and found["value"]:
+        console.note("to test the model, and to confirm one that is not on this machine: hivemesh rule drill")
+
+
+def _reload(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "config.reload")
+    for warning in lost_warnings(console.home):
+        console.warn(shown(f"warning: {warning}"))
+    return console.show(
+        found,
+        lambda *_: console.note(
+            "applied; `listen`, `advertise`, `discovery`, `api.listen`, `sessions.*_dir`, "
+            "`sessions.listed_h` and `log.*` apply at the next start"
+        ),
+    )
+
+
+def _agent_token(arguments: argparse.Namespace, console: Console) -> int:
+    from node.cli.commands.config.agent_token import change_token
+
+    return change_token(console, remove=arguments.remove)
+
+
+def _text(value: object) -> str:
+    if isinstance(value, bool):
+        return "true" if value else "false"
+    if isinstance(value, list):
+        return ",".join(shown(one) for one in value)
+    return shown(value)

@@ -1,0 +1,1 @@
+"""``dashboard``: opens the fleet in a browser or on a phone."""

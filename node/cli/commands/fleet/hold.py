@@ -1,0 +1,190 @@
+"""``fleet hold|release|holds``: keeps new work from starting."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Mapping
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.base.operations.unheard import absent_labels, unheard_note
+from node.cli.client import call
+from node.cli.console import Console, counted, shown
+from node.cli.names.labels import known_machines
+from node.cli.names.resolve import session_named
+from node.cli.table import Column, local_time, print_table
+from node.cli.unheard import role_note
+from node.hooks.gate.work_tree import working_folder
+from node.limits.hold.stop import require_sessions
+from node.sessions.share.named_repositories import note_named
+
+_WORDS = {"on": "on", "off": "off", "status": "status", "drain": "on", "undrain": "off"}
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    parser.set_defaults(act=_hold, word=_WORDS.get(name), reason=None, all=False, release=False)
+    if name.startswith("session "):
+        parser.set_defaults(word="on" if name == "session pause" else "off", here=False, project=None, sessions=False)
+        parser.add_argument(
+            "session", metavar="SESSION", type=_not_empty, help="a session or its terminal, as a list prints it"
+        )
+        if name == "session pause":
+            parser.add_argument("--reason", metavar="TEXT", help="shown to the agent, and in lists")
+        return
+    if name == "hold":
+        parser.add_argument(
+            "word",
+            nargs="?",
+            choices=_WORDS,
+            metavar="on|off|status",
+            help="start nothing new, start again, or show the holds (the default)",
+        )
+    if name != "undrain":
+        parser.add_argument("--reason", metavar="TEXT", help="a reason, which is shown with each task that waits")
+    scope = parser.add_mutually_exclusive_group()
+    scope.add_argument("--here", action="store_true", help="only this machine")
+    scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
+    scope.add_argument("--session", metavar="ID", help="pause this session at its next tool call")
+    scope.add_argument("--sessions", action="store_true", help="also the agents that run now, which a hold pauses")
+    if name == "hold":
+        scope.add_argument("--all", action="store_true", help="the same as on")
+        parser.add_argument("--release", action="store_true", help="the same as off")
+
+
+def _not_empty(name: str) -> str:
+    if not name:
+        raise argparse.ArgumentTypeError("the name is empty")
+    return name
+
+
+def _word(arguments: argparse.Namespace) -> str:
+    word = _WORDS.get(arguments.word) or ("off" if arguments.release else "on" if arguments.all else "status")
+    if arguments.release and word != "off":
+        raise Usage(f"hold: --release means off, not {word}", hint="hivemesh fleet release")
+    if arguments.reason is not None and word != "on":
+        raise Usage("hold: --reason belongs to on", hint='hivemesh fleet hold --reason "TEXT"')
+    return word
+
+
+def _hold(arguments: argparse.Namespace, console: Console) -> int:
+    word = _word(arguments)
+    args = {name: getattr(arguments, name) for name in ("here", "project", "sessions", "reason")}
+    args["session"] = arguments.session and session_named(console, arguments.session)
+    if word == "on" and arguments.project:
+        note_named(console.home.gate_dir, [arguments.project], working_folder())
+    found: Any = call(console.home, f"hold.{word}", args)
+    if word == "on" and arguments.sessions:
+        require_sessions(found)
+    console.show(found, _print_holds, word)
+    if arguments.session and arguments.word is None and word == "status" and not console.as_json:
+        console.note(f"nothing was changed; to pause it: hivemesh stop {shown(arguments.session)}")
+    return 0
+
+
+def _print_holds(console: Console, found: Any, word: str) -> None:
+    if word == "off":
+        _print_ended(console, found)
+    for hold in found["holds"]:
+        console.text(("still " if word == "off" else "") + _hold_text(hold), indent=2)
+    if word == "status" and not found["holds"]:
+        unheard = [one["name"] for one in found["machines"] if one["state"] == "unheard" and not one["too_old"]]
+        note = unheard_note(absent_labels(unheard, known_machines(console)), "holds")
+        console.text(shown(note) or _without_holds(found))
+    for one in found["paused"]:
+        console.text(f"session {shown(one['session'][:13])} is paused by {shown(one['source'])}", indent=2)
+    if found["waiting"]:
+        console.text(f"{counted(found['waiting'], 'task')} {'waits' if found['waiting'] == 1 else 'wait'}")
+    _print_machines(console, found["machines"])
+    if not found["holds"] and (note := role_note(console, "all holds")):
+        console.warn(note)
+    if word == "status":
+        _print_quota(console, found)
+    console.flush()
+    _print_advice(console, found, word)
+
+
+def _without_holds(found: Any) -> str:
+    if agents := sorted({one["agent"] for one in found["quota"] if one["braked_until"]}):
+        return shown(f"no hold is set, but tasks of {' and '.join(agents)} wait for quota")
+    return "nothing is on hold here" if any(one["own_hold"] for one in found["machines"]) else "nothing is on hold"
+
+
+def _subject(hold: Mapping[str, Any]) -> str:
+    names = {
+        "fleet": "the fleet",
+        "machine": "this machine",
+        "project": f"project {hold['project']}",
+        "session": f"session {(hold['session'] or '')[:13]}",
+    }
+    return shown(names[hold["scope"]])
+
+
+def _hold_text(hold: Mapping[str, Any]) -> str:
+    reason = f'; reason: "{shown(hold["reason"])}"' if hold["reason"] else ""
+    return (
+        f"on hold: {_subject(hold)}, set {'by an agent ' * hold['by_agent']}on {shown(hold['by'])} at "
+        f"{local_time(hold['since'])}{reason}"
+    )
+
+
+def _print_ended(console: Console, found: Mapping[str, Any]) -> None:
+    if found["ended"]:
+        starting = f"{counted(found['starting'], 'task')} {'starts' if found['starting'] == 1 else 'start'}"
+        only_sessions = all(one["scope"] == "session" for one in found["ended"])
+        subjects = ", ".join(dict.fromkeys(map(_subject, found["ended"])))
+        console.text(f"released {subjects}; {'the next tool call passes' if only_sessions else starting}")
+    else:
+        console.text("the session is not paused any more" if found["resumed"] else "there was no such hold")
+
+
+def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
+    def note(one: Mapping[str, Any]) -> str:
+        if one["too_old"]:
+            return "too old for holds: update hivemesh there"
+        if one["state"] == "unheard":
+            return "not heard of; it follows when it is back"
+        return "its own hold; there: hivemesh hold off --here" if one["own_hold"] and one is not machines[0] else ""
+
+    notes = any(map(note, machines))
+    heads = [Column("MACHINE", least=10), Column("STATE"), *[Column("NOTE")] * notes]
+    print_table(
+        console, heads, [[one["name"], one["state"], *[note(one) or None] * notes] for one in machines], empty=""
+    )
+
+
+def _print_quota(console: Console, found: Mapping[str, Any]) -> None:
+    rows = [
+        (
+            one["agent"],
+            one["login"],
+            one["window"],
+            f"{one['used_pct']:.0f} %",
+            local_time(one["at"]),
+            one["braked_until"] and local_time(one["braked_until"]),
+        )
+        for one in found["quota"]
+    ]
+    if rows:
+        console.line()
+        print_table(
+            console,
+            ("AGENT", Column("LOGIN", least=8), "WINDOW", "USED", Column("READ AT", 1), "PAUSED UNTIL"),
+            rows,
+            empty="",
+        )
+    for sentence in found["unmeasured"]:
+        console.text(shown(sentence), indent=2)
+        if sentence.endswith("only once it is used up"):
+            console.text(console.advice("to see it earlier: hivemesh init --status-line"), indent=2)
+
+
+def _print_advice(console: Console, found: Mapping[str, Any], word: str) -> None:
+    if found["trouble"]:
+        console.warn(f"warning: holds cannot be stored or passed on: {shown(found['trouble'])}")
+    if word != "on":
+        return
+    if old := ", ".join(shown(one["name"]) for one in found["machines"] if one["too_old"]):
+        console.warn(f"warning: {old} cannot hold, and starts what it has accepted; no holding machine sends it more")
+    if any(one["scope"] != "session" for one in found["holds"]):
+        console.note("what has begun finishes; to start again: hivemesh fleet release")

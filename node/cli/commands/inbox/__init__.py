@@ -1,0 +1,1 @@
+"""``inbox``: lists and answers what waits for the user."""

@@ -1,0 +1,86 @@
+"""``inbox --state result`` and ``inbox dismiss``: the results of tasks that wait to be applied."""
+
+from __future__ import annotations
+
+import argparse
+from datetime import UTC, datetime
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, age, counted, shown
+from node.cli.names.labels import labelled
+from node.cli.shared.tasks.task_report import first_line
+from node.cli.table import Column, machine, print_table
+
+_HEADS = (
+    Column("TASK"),
+    Column("SINCE", 2),
+    Column("MACHINE", 3),
+    Column("PROJECT", 0, 12),
+    Column("FILES", 1),
+    Column("WHAT", 0, 20),
+)
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``inbox dismiss``."""
+    parser.add_argument("ids", metavar="TASK", nargs="*", default=[], help="id from `hivemesh inbox --state result`")
+    parser.add_argument("--runs", action="store_true", help="the results of all runs; those of agents stay")
+    parser.set_defaults(act=_dismiss)
+
+
+def list_results(console: Console, *, with_copies: bool = True) -> list[dict[str, Any]]:
+    """List all results that wait, the oldest first."""
+    ready: Any = call(console.home, "ready", {"all": True})
+    return [row for row in ready if row["kind"] == "result" or (with_copies and row["kind"] == "copy")]
+
+
+def print_results(console: Console, results: list[dict[str, Any]]) -> None:
+    """Print results, one on each line."""
+    now = datetime.now(UTC)
+    rows = [
+        (
+            row["id"][:12],
+            age((now - datetime.fromisoformat(row["since"])).total_seconds()),
+            machine(row),
+            row["project"],
+            row["files_changed"],
+            first_line(row["title"]),
+        )
+        for row in labelled(console, results)
+    ]
+    print_table(console, _HEADS, rows, empty="no results wait for you")
+    if rows:
+        console.flush()
+        console.note("hivemesh diff TASK, then hivemesh apply TASK or hivemesh inbox dismiss TASK")
+        console.note("to dismiss those of all runs: hivemesh inbox dismiss --runs")
+
+
+def _dismiss(arguments: argparse.Namespace, console: Console) -> int:
+    if bool(arguments.ids) == arguments.runs:
+        raise Usage("name the tasks, or add --runs", hint="list the results: hivemesh inbox --state result")
+    results = list_results(console)
+    if arguments.runs:
+        ids = [row["id"] for row in results if row.get("is_run")]
+        if ids:
+            console.confirm_deletion(f"Dismiss {counted(len(ids), 'result')}? Each is then deleted with its task.")
+    else:
+        # All are looked up first, so that a mistyped id changes nothing.
+        ids = list(dict.fromkeys(_waiting_id(console, named, results) for named in arguments.ids))
+    for id_ in ids:
+        call(console.home, "ready.dismiss", {"task": id_})
+    return console.show({"dismissed": ids}, lambda *_: console.line(f"dismissed: {counted(len(ids), 'result')}"))
+
+
+def _waiting_id(console: Console, named: str, results: list[dict[str, Any]]) -> str:
+    matching = [row for row in results if row["id"].startswith(named)]
+    if named and [row["kind"] for row in matching] == ["copy"]:  # Its task may be on another machine.
+        return str(matching[0]["id"])
+    task: Any = call(console.home, "task", {"task": named})
+    if all(row["id"] != task["task"] for row in results):
+        raise Usage(
+            f"no result of task {shown(task['task'])[:12]} waits for you",
+            hint="list the results: hivemesh inbox --state result",
+        )
+    return str(task["task"])

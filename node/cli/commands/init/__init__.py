@@ -1,0 +1,1 @@
+"""``init``: sets this machine up."""

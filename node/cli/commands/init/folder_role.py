@@ -1,0 +1,48 @@
+"""The role step of ``init``: binds a role to the current folder."""
+
+from __future__ import annotations
+
+import os
+import sys
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import NodeError, call
+from node.cli.commands.mail.role import address_of
+from node.cli.console import Console, shown
+
+
+def bind_folder(console: Console, role: str) -> str:
+    """Bind a role to the current folder; returns a sentence about it."""
+    folder = _folder()
+    if not folder:
+        raise Usage("the current directory no longer exists", hint="change to another directory")
+    found: Any = call(console.home, "role.bind", {"role": role, "folder": folder})
+    return f"sessions in {shown(folder)} have the role {address_of(found)}"
+
+
+def ask_role(console: Console) -> str:
+    """Ask for a role if the current folder is the top of a repository and has none; returns a sentence, or an empty
+    text.
+    """
+    folder = _folder()
+    if not folder or not os.path.lexists(f"{folder}/.git"):
+        return ""
+    found: Any = call(console.home, "role.show", {"cwd": folder})
+    while not found["role"]:
+        sys.stderr.write("Role by which mail finds the sessions in this folder, such as impl? [none] ")
+        sys.stderr.flush()
+        if (answer := sys.stdin.readline().strip()).lower() in ("", "n", "no", "none"):
+            break
+        try:
+            return bind_folder(console, answer)
+        except NodeError as error:
+            console.warn(shown(error.message))
+    return ""
+
+
+def _folder() -> str:
+    try:
+        return os.getcwd()
+    except OSError:
+        return ""

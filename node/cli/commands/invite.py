@@ -1,0 +1,377 @@
+"""``invite`` and ``join``: add a machine to a mesh."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import shlex
+import sys
+import time
+from collections.abc import Mapping
+from typing import Any
+
+from mesh.base.errors import Refused, Usage
+from mesh.base.quantities import parse_duration_s
+from node.cli.client import call
+from node.cli.commands.machine.remove_leave import namesake_notes
+from node.cli.console import Console, age, counted, shown
+from node.cli.hidden_input import hidden_input
+from node.cli.since import parse_life_s
+from node.cli.table import Column, local_time, print_table
+
+PASTE_CHARS_MAX = 64 * 1024
+"""Characters of stdin that are read for an invite; the rest is ignored."""
+WATCH_S = 1.0
+"""Seconds between two requests for the state of an invite, while a terminal waits for its use."""
+JOIN_S = 180.0
+"""Longest wait for the next line from the node during a join, which may have to find the inviting machine on the LAN.
+"""
+
+ROLES_HELP = (
+    "repeatable; "
+    "default: member, worker and relay. Of your own machines, a member reads your sessions, lessons and spending, "
+    "holds, "
+    "denies and sends mail,"
+    " and does more where a machine's settings allow it. A viewer reads and can set holds. "
+    "A worker runs your tasks and sees only those."
+    " A relay passes on encrypted traffic and reads nothing"
+)
+
+HEADS = (
+    Column("INVITE"),
+    Column("PERSON"),
+    Column("ROLES", 4),
+    Column("USES LEFT", 1),
+    Column("EXPIRES", 2),
+    Column("JOINED", 3),
+)
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``invite`` and ``join``."""
+    if name == "join":
+        parser.add_argument(
+            "code",
+            metavar="CODE|-",
+            nargs="*",
+            help="link, code or phrase of the invite; - reads it from stdin; default: HIVEMESH_INVITE",
+        )
+        parser.add_argument(
+            "--leave-current",
+            action="store_true",
+            help="leave the present fleet even if it has other machines, or tasks are unfinished",
+        )
+        parser.set_defaults(act=_join)
+        return
+    parser.add_argument(
+        "--ssh",
+        metavar="USER@HOST",
+        help="add this machine at once: install hivemesh there over ssh, start it and join it",
+    )
+    parser.add_argument("--ssh-home", metavar="DIR", help="with --ssh: keep its data in this folder, on a local disk")
+    parser.add_argument(
+        "--for",
+        dest="person",
+        metavar="PERSON",
+        help="the machine belongs to a new person of this name; default: to you",
+    )
+    parser.add_argument("--role", metavar="R", action="append", help=ROLES_HELP)
+    parser.add_argument("--uses", metavar="N", type=int, default=1, help="how many machines can join with it")
+    parser.add_argument("--expires", "--ttl", dest="ttl", metavar="24h", help="how long it is valid")
+    form = parser.add_mutually_exclusive_group()
+    form.add_argument(
+        "--code", action="store_true", help="a short code to type instead of the link; for one machine, for 10 minutes"
+    )
+    form.add_argument(
+        "--words", action="store_true", help="a phrase to read out instead of the link; for one machine, for 10 minutes"
+    )
+    form.add_argument("--qr", action="store_true", help="also draw the link as a QR code, on a terminal")
+    parser.add_argument(
+        "--no-addresses",
+        action="store_true",
+        help="leave out this machine's addresses; the other machine finds it on the LAN",
+    )
+    parser.add_argument("--ephemeral", metavar="1h", help="end the membership after this time (1m to 7d); for CI jobs")
+    parser.add_argument(
+        "--approve",
+        action="store_true",
+        help="with --code or --words: show the joining machine here, and ask before it is let in",
+    )
+    parser.set_defaults(act=_invite)
+    inner = parser.add_subparsers()
+    inner.add_parser("list").set_defaults(act=_list)
+    revoke = inner.add_parser("revoke")
+    revoke.add_argument("invite", metavar="ID", help="the start of its id")
+    revoke.set_defaults(act=_revoke)
+
+
+def _invite(arguments: argparse.Namespace, console: Console) -> int:
+    ttl = "24h" if arguments.ttl is None else f"{parse_life_s(arguments.ttl)}s"
+    if arguments.person is not None and not arguments.person.strip():
+        raise Usage("--for needs a person's name", hint="for a machine of your own: hivemesh invite")
+    if arguments.approve and not console.may_ask():
+        raise Refused(
+            "--approve needs a terminal",
+            reason="needs_terminal",
+            hint="without --approve, anyone who has the code can join",
+        )
+    args: dict[str, object] = {
+        "roles": arguments.role or [],
+        "uses": arguments.uses,
+        "ttl": ttl,
+        "no_addresses": arguments.no_addresses,
+        "code": arguments.code,
+        "words": arguments.words,
+    }
+    if arguments.approve:
+        args["approve"] = True
+    if arguments.ephemeral is not None:
+        args["ephemeral"] = f"{parse_duration_s(arguments.ephemeral)}s"
+    if arguments.person is not None:
+        args["for"] = arguments.person
+    if arguments.ssh_home is not None and (arguments.ssh is None or not arguments.ssh_home.startswith("/")):
+        raise Usage(
+            "--ssh-home needs --ssh, and an absolute path on that machine",
+            hint="hivemesh invite --ssh USER@HOST --ssh-home /local/hivemesh",
+        )
+    if arguments.ssh is not None:
+        from node.cli.commands.machine.invite_ssh import invite_by_ssh
+
+        return invite_by_ssh(arguments, args, console)
+    found: Any = call(console.home, "invite", args, on_event=console.show_event)
+    if console.as_json:
+        console.json(found)
+        return 0
+    whose = shown(found["owner"])
+    about = (
+        f"for a machine of {whose}, as {shown(', '.join(found['roles']))}"
+        f"{f', for {arguments.ephemeral} only' if arguments.ephemeral else ''}; {counted(found['uses'], 'use')}"
+    )
+    coded = found.get("code") or found.get("words")
+    if coded:
+        console.line(shown(coded))
+        console.note(f"{about}, until {local_time(found['code_expires_at'])}")
+        console.note(f"on the other machine, there: hivemesh join {shown(coded)}")
+        return _wait_for_use(found["id"], console, asks=arguments.approve) if console.may_ask() else 0
+    _show_link(found, about, console, qr=arguments.qr)
+    return 0
+
+
+def _show_link(found: Mapping[str, Any], about: str, console: Console, *, qr: bool) -> None:
+    console.line(shown(found["link"]))
+    if qr:
+        _draw(str(found["link"]), console)
+    console.note(f"{about}, until {local_time(found['expires_at'])}")
+    console.note("anyone who has this link can join. Paste it on the other machine, there: hivemesh join -")
+    if forwarders := found.get("forwarders"):
+        names = " or ".join(dict.fromkeys(shown(one["name"]) for one in forwarders))
+        console.note(f"from another network it joins through {names}, while this machine is online")
+        if plain := next((one for one in forwarders if "://" not in one["address"]), None):
+            target = shlex.join((shown(plain["name"]), shown(plain["address"])))
+            console.note(f"0.2.0 and older then also need, there: hivemesh connect {target}")
+    if console.may_ask():
+        console.note("a machine that you reach with ssh needs no link: hivemesh invite --ssh USER@HOST")
+
+
+def _list(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "invite.list"), _print_invites)
+
+
+def _print_invites(console: Console, found: Any) -> None:
+    rows = [
+        (
+            str(row["id"])[:12],
+            row["owner"],
+            row["roles"],
+            f"{row['uses_left']} of {row['uses']}",
+            local_time(row["expires_at"]),
+            row["joined"],
+        )
+        for row in found
+    ]
+    print_table(console, HEADS, rows, empty="no open invites")
+
+
+def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "invite.revoke", {"id": arguments.invite}), _print_revoked)
+
+
+def _print_revoked(console: Console, found: Any) -> None:
+    console.line(f"revoked {shown(found['id'])}")
+    if found["joined"]:
+        console.note(
+            f"still members: {shown(', '.join(found['joined']))}; to remove one: hivemesh machine remove MACHINE"
+        )
+
+
+def _draw(link: str, console: Console) -> None:
+    """Draw a link as a QR code, if stdout is a terminal."""
+    if not console.on_terminal:
+        return
+    from node.cli.qr_code import draw_link
+
+    drawn = draw_link(link, coloured=console.coloured)
+    if drawn is None:
+        console.note("this link is too long for a QR code of 80 columns")
+        return
+    for row in drawn:
+        console.line(row)
+
+
+def _wait_for_use(invite: str, console: Console, *, asks: bool) -> int:
+    """Report who joins with a code, until it is used up or the user stops waiting."""
+    console.note(
+        "waiting for the other machine; "
+        + ("without this command nobody can join with this code" if asks else "the code stays valid after Ctrl-C")
+    )
+    tries_left, closed = None, 0
+    is_spent = False
+    try:
+        while True:
+            found: Any = call(console.home, "invite.state", {"id": invite})
+            if found["joined"]:
+                console.note(f"{shown(', '.join(found['joined']))} joined")
+                for note in namesake_notes(found):
+                    console.note(note)
+                return 0
+            if found.get("asks"):
+                _decide(invite, found["asks"], console)
+                continue
+            if found["state"] in ("burned", "expired"):
+                why = (
+                    "is no longer valid, because a wrong code was entered three times"
+                    if found["state"] == "burned"
+                    else "has expired"
+                )
+                console.note(f"the code {why}; create a new one: hivemesh invite --code")
+                return 1
+            # The use is counted a moment before the machine is listed.
+            closed += found["uses_left"] == 0
+            if closed > 1:
+                console.note("no machine was let in, and the code is used up; create a new one: hivemesh invite --code")
+                return 1
+            if tries_left is not None and found["tries_left"] < tries_left:
+                console.note(f"a wrong code was entered; {found['tries_left']} of 3 attempts left")
+            tries_left = found["tries_left"]
+            if found["state"] == "used" and not is_spent:
+                is_spent = True
+                console.note("the right code was entered, and is spent; if no machine joins: hivemesh invite --code")
+            time.sleep(WATCH_S)
+    except KeyboardInterrupt:
+        return 0
+
+
+def _decide(invite: str, asks: Mapping[str, object], console: Console) -> None:
+    """Ask whether a machine may join, and send the answer."""
+    allowed = console.ask(
+        f"{shown(asks['name'])} at {shown(asks['address'])}, with the key {shown(asks['fingerprint'])}, asks to join. "
+        "Let it in?"
+    )
+    found: Any = call(
+        console.home, "invite.answer", {"id": invite, "fingerprint": asks["fingerprint"], "allow": allowed}
+    )
+    if not found["counted"]:
+        console.note("the machine is no longer waiting")
+
+
+def _join(arguments: argparse.Namespace, console: Console) -> int:
+    from mesh.base.names import fingerprint_text
+    from mesh.records.invite import PREFIX, read_link_untrusted
+    from mesh.records.kinds import Role, role_names
+    from node.cli.commands.self.service import offer_service, start_node
+    from node.cli.shared.right_questions import settle_answer_from, settle_runs
+
+    text = _code(" ".join(arguments.code), console)
+    args: dict[str, object] = {"invite": text, "leave_current": arguments.leave_current}
+    if PREFIX in text:
+        read_link_untrusted(text)
+        start_node(console)
+    else:
+        args |= _opened(text, console)
+    invite = read_link_untrusted(str(args["invite"]))
+    whose = (
+        f"one more machine of {shown(invite.owner_name)}" if invite.mine else f"a machine of {shown(invite.owner_name)}"
+    )
+    roles = ", ".join(role_names(Role(invite.roles)))
+    while_s = "" if invite.life_s is None else f", for {age(invite.life_s)} only"
+    console.note(
+        f"this machine becomes {whose}, as {roles}{while_s}, in the mesh of the machine with the key "
+        f"{fingerprint_text(invite.issuer_key)}"
+    )
+    if PREFIX not in text and console.may_ask() and not console.ask("Join it?", default=True):
+        console.note("not joined")
+        return 5
+    found: Any = call(console.home, "join", args, timeout_s=JOIN_S, on_event=console.show_event)
+    console.show(
+        found,
+        lambda *_: console.text(
+            f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
+            f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
+        ),
+    )
+    if invite.mine:
+        if not invite.roles & (Role.MEMBER | Role.VIEWER):
+            console.note("with these roles it reads no sessions, lessons or spending of the other machines")
+        if invite.roles & Role.WORKER:
+            settle_runs(console)
+        if invite.roles & Role.MEMBER:
+            settle_answer_from(console)
+    offer_service(console)
+    return 0
+
+
+def _opened(text: str, console: Console) -> dict[str, object]:
+    """Fetch the link for a code or phrase from the machine that created it; typing errors are found before anything is
+    sent.
+    """
+    from mesh.join.short_code import read_code_untrusted
+    from node.cli.commands.self.service import start_node
+
+    read_code_untrusted(text)
+    start_node(console)
+    console.note("looking for the machine that created this code; this can take half a minute")
+    found: Any = call(console.home, "join.open", {"code": text}, timeout_s=JOIN_S, on_event=console.show_event)
+    return {"invite": found["link"], "address": found["address"]}
+
+
+def _code(argument: str, console: Console) -> str:
+    """Read the invite from the arguments, stdin or the environment; it is secret, so no output contains it."""
+    if argument == "-":
+        if sys.stdin.isatty():
+            with hidden_input("paste the invite (hidden), then Enter: "):
+                code = _read_paste()
+        else:
+            code = sys.stdin.read(PASTE_CHARS_MAX)
+    else:
+        code = argument or console.environ.get("HIVEMESH_INVITE", "")
+    # Processes that this command starts, such as the node, must not inherit the secret.
+    os.environ.pop("HIVEMESH_INVITE", None)
+    if not code.strip():
+        raise Usage("the invite is missing", hint="paste it into `hivemesh join -`, or set HIVEMESH_INVITE")
+    return code
+
+
+def _read_paste() -> str:
+    """Read an invite from the terminal: one line, or further ones while a link that was copied with line breaks is
+    incomplete.
+    """
+    from mesh.records.invite import PREFIX, BadInvite, read_link_untrusted
+
+    line = text = sys.stdin.readline(PASTE_CHARS_MAX)
+    while PREFIX in text and line.strip() and len(text) < PASTE_CHARS_MAX:
+        try:
+            read_link_untrusted(text)
+            break
+        except BadInvite as incomplete:
+            if incomplete.reason != "typo":
+                break
+        if line == text:
+            print(
+                "\nthe link is not complete yet; paste the rest, or press Enter to stop: ",
+                end="",
+                file=sys.stderr,
+                flush=True,
+            )
+        line = sys.stdin.readline(PASTE_CHARS_MAX)
+        text += line
+    return text

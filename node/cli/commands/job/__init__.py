@@ -1,0 +1,1 @@
+"""``job``: has agents plan, do, test and review larger work."""

@@ -1,0 +1,244 @@
+"""``job diff``, ``job accept`` and ``job apply``: show a job's work, and bring it into a branch or a work tree."""
+
+from __future__ import annotations
+
+import os
+from contextlib import suppress
+
+from mesh.base.errors import Refused
+from node.cli.client import NodeError, call, stream
+from node.cli.commands.job.accept_text import accept_warnings
+from node.cli.commands.job.text import caution_lines
+from node.cli.console import Console, counted, shown
+from node.cli.diff_text import print_diff
+from node.cli.set_aside import print_losses
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    import argparse
+    from collections.abc import Mapping, Sequence
+    from typing import Any
+
+SHOWN_MAX = 20
+"""Files that are listed; of the others the number is printed."""
+GIT_S = 600.0
+_EXECUTES = "also change files that run or configure programs, such as hooks, CI and build files"
+
+
+def register_diff(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``job diff``."""
+    parser.add_argument(
+        "id", metavar="JOB[/STEP]", help="id of the job, or the start of the id, and the name of a step"
+    )
+    parser.set_defaults(act=lambda arguments, console: show_diff(console, *arguments.id.partition("/")[::2]))
+
+
+def register_accept(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``job accept``."""
+    parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
+    parser.add_argument(
+        "--into",
+        metavar="BRANCH",
+        help="this branch, which is made if it is new; default: the one on which the job started",
+    )
+    parser.add_argument("--base", metavar="COMMIT", help="only if that branch is still at this commit")
+    parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
+    parser.add_argument(
+        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.add_argument(
+        "--no-check", action="store_true", help="if the branch has moved, merge without checking the merge"
+    )
+    parser.add_argument(
+        "--update",
+        action="store_true",
+        help="have an agent resolve a conflict or fix the check; you see its change first",
+    )
+    parser.set_defaults(act=_accept)
+
+
+def register_apply(parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``job apply``."""
+    parser.add_argument("id", metavar="JOB", help="id of the job, or the start of the id")
+    parser.add_argument("--yes-executes", action="store_true", help=_EXECUTES)
+    parser.add_argument(
+        "--ignore-claims", action="store_true", help="also change files that another has claimed exclusively"
+    )
+    parser.set_defaults(act=_apply)
+
+
+def show_diff(console: Console, job: str, step: str = "") -> int:
+    """Print the change of a job or of one of its steps."""
+    found: Any = call(
+        console.home, "job.diff", {"job": job, **({"step": step} if step else {}), **_here()}, timeout_s=GIT_S
+    )
+    console.show(found, _print_diff, step)
+    if found["cut"]:
+        console.warn(
+            "the diff is cut off; all of it, in the job's repository: "
+            f"git diff {shown(found['from'])[:12]} {shown(found['to'])[:12]}"
+        )
+    return 0
+
+
+def _print_diff(console: Console, found: Any, step: str) -> None:
+    if not found["files"]:
+        console.note("that step has changed nothing" if step else "no change is merged in that job")
+    else:
+        print_diff(console, str(found["diff"]))
+
+
+def _here() -> dict[str, object]:
+    with suppress(FileNotFoundError):
+        return {"cwd": os.getcwd()}
+    return {}
+
+
+def _accept(arguments: argparse.Namespace, console: Console) -> int:
+    args = {
+        "job": arguments.id,
+        "yes_executes": arguments.yes_executes,
+        "ignore_claims": arguments.ignore_claims,
+        **_here(),
+    }
+    args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
+    args["no_check"] = arguments.no_check
+    found = _earlier_update(arguments, console) or _call_accept(console, args | {"update": arguments.update})
+    if found["state"] != "accepted":
+        from node.cli.commands.job.follow import follow, report_end
+
+        job = follow(console, found["job"])
+        if job["update"]["state"] != "done":
+            return report_end(job, console) or 1
+        if job["update"]["files"]:
+            _confirm_update(console, job)
+        found = _call_accept(console, args)
+    return console.show(found, _print_accepted)
+
+
+def _earlier_update(arguments: argparse.Namespace, console: Console) -> Any:
+    """Return a job whose update still runs, for ``--update``; show a person the change of one that has finished."""
+    is_watched = not console.yes and console.may_ask() and console.is_typed()
+    if not (arguments.update or is_watched):
+        return None
+    job: Any = call(console.home, "job.show", {"job": arguments.id}, timeout_s=GIT_S)
+    if not (update := job.get("update")):
+        return None
+    if arguments.update and update["state"] not in ("done", "cancelled"):
+        return job
+    if is_watched and update["files"] and job["state"] in ("ready", "failed"):
+        _confirm_update(console, job)
+    return None
+
+
+def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
+    # The check of the merge has the time limit of a task.
+    return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
+
+
+def _confirm_update(console: Console, job: Any) -> None:
+    """Show an agent's change, and raise Refused unless the person then agrees; ``--yes`` was given too early for it."""
+    named, step = shown(job["job"][:12]), job["update"]["step"]
+    if not console.as_json:
+        console.note("the agent's change:")
+        show_diff(console, job["job"], step)
+        console.flush()
+    if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):
+        raise Refused(
+            f"the job is updated and not merged yet; an agent changed {_some(job['update']['files'])}",
+            reason="updated",
+            hint=f"read hivemesh diff {named}/{shown(step)}, then: hivemesh job accept {named}",
+        )
+
+
+def _print_accepted(console: Console, found: Any) -> None:
+    _list_cautions(console, found)
+    _list_files(console, found["files"])
+    print_losses(console, found, found["files"][:SHOWN_MAX])
+    branch = shown(found["branch"] or "the detached HEAD")
+    if found["files"]:
+        console.text(
+            f"accepted: {counted(len(found['files']), 'file')} into {branch}, commit {shown(found['commit'])[:12]}"
+        )
+    else:
+        console.text(
+            f"accepted: nothing was committed to {branch}"
+            if found["uncommitted"]
+            else f"accepted: {branch} has all changes of the job already"
+        )
+    if found["uncommitted"]:
+        console.warn(
+            "changed in the work tree but not committed, because the change builds on uncommitted work, "
+            f"or is in a submodule or under a filter such as LFS: {_some(found['uncommitted'])}"
+        )
+    if found["runs_later"]:
+        console.note(f"programs run these changed files later: {_some(found['runs_later'])}")
+    for line in accept_warnings(found):
+        console.warn(shown(line))
+    if not found["top"]:
+        console.note(f"no work tree was changed, because {branch} is not checked out")
+    for line in found["next"]:
+        console.line(shown(line))
+
+
+def _apply(arguments: argparse.Namespace, console: Console) -> int:
+    args = {
+        "job": arguments.id,
+        "yes": console.yes,
+        "yes_executes": arguments.yes_executes,
+        "ignore_claims": arguments.ignore_claims,
+        **_here(),
+    }
+    while True:
+        plan: dict[str, Any] = {}
+        try:
+            with stream(console.home, "job.apply", args) as conversation:
+                for event, _ in conversation.events():
+                    plan.update(event)
+                found: Any = conversation.result
+            break
+        except NodeError as refusal:
+            if refusal.reason != "needs_yes" or not console.may_ask():
+                raise
+            _list_files(console, plan["files"])
+            if not console.ask(f"{shown(refusal.message)} Apply it?"):
+                raise Refused("nothing was changed", reason="needs_yes") from None
+            args["seen"] = plan["tree"]
+    return console.show(found, _print_applied)
+
+
+def _print_applied(console: Console, found: Any) -> None:
+    _list_cautions(console, found)
+    _list_files(console, found["files"])
+    print_losses(console, found, found["files"][:SHOWN_MAX])
+    count = counted(len(found["files"]), "file")
+    console.text(
+        f"applied: {count} in {shown(found['top'])}, not committed and not staged"
+        if found["files"]
+        else "this work tree already has all changes of the job"
+    )
+    if found["state"] not in ("ready", "accepted"):
+        console.warn(f"the job is {shown(found['state'])}, so these are only the steps that are merged so far")
+    if found["not_deleted"]:
+        console.warn(
+            "deleted by the job, but left out of your sparse checkout, so not deleted here: "
+            f"{_some(found['not_deleted'])}"
+        )
+
+
+def _list_cautions(console: Console, found: Any) -> None:
+    for line in caution_lines(found)[1:]:
+        console.note(line, quotes=True)
+
+
+def _list_files(console: Console, files: Sequence[Mapping[str, str]]) -> None:
+    for one in files[:SHOWN_MAX]:
+        console.note(f"  {shown(one['change'])} {shown(one['path'])}", quotes=True)
+    if len(files) > SHOWN_MAX:
+        console.note(f"  and {len(files) - SHOWN_MAX} more")
+
+
+def _some(paths: Sequence[str]) -> str:
+    return ", ".join(map(shown, paths[:SHOWN_MAX])) + (
+        f" and {len(paths) - SHOWN_MAX} more" if len(paths) > SHOWN_MAX else ""
+    )

@@ -1,0 +1,1 @@
+"""``lesson``: teaches agents, and copies their files between machines."""

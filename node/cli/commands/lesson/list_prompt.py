@@ -1,0 +1,44 @@
+"""``lesson list --prompt``: prints the lessons that a new session would get."""
+
+from __future__ import annotations
+
+import argparse
+import os
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the subcommand."""
+    parser = inner.add_parser("curriculum")
+    parser.add_argument("--project", metavar="PROJECT", help="for this project (default: that of this folder)")
+    parser.add_argument(
+        "--files", nargs="+", action="extend", metavar="PATH", help="for work on these files or folders"
+    )
+    parser.set_defaults(act=_curriculum)
+
+
+def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
+    try:
+        cwd = os.getcwd()
+    except OSError:
+        raise Usage("the current directory no longer exists") from None
+    found: Any = call(
+        console.home, "hive.curriculum", {"cwd": cwd, "project": arguments.project, "files": arguments.files or []}
+    )
+    return console.show(found, _print_curriculum)
+
+
+def _print_curriculum(console: Console, found: Any) -> None:
+    if found["text"]:
+        console.line(found["text"])
+    elif found["enabled"]:
+        console.note(
+            f"a session in {found['project'] or 'this folder'} gets no lessons; "
+            "a text must be for this project, and needs hivemesh lesson accept first"
+        )
+    else:
+        console.note("sessions get no lessons: hive.lessons is off, or hive.max_prompt_units is 0")

@@ -1,0 +1,1 @@
+"""``machine``: lists, adds, trusts, updates and removes machines."""

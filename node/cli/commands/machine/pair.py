@@ -1,0 +1,363 @@
+"""``machine pair``: shows the digits of this machine, and reads those of the other machine."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import select
+import sys
+import threading
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import contextmanager, suppress
+from typing import Any
+
+from mesh.base.errors import MeshError, Refused
+from node.base.config.settings import load_settings
+from node.cli.client import Conversation, NodeError, call, stream
+from node.cli.commands.machine.offered_rights import change_here, choose, grant, offered_rights
+from node.cli.commands.machine.remove_leave import namesake_notes, offer_to_leave
+from node.cli.commands.self.service import start_node
+from node.cli.console import Console, shown
+from node.cli.shared.right_questions import KEY, ask_about_machines, settle_answer_from, settle_runs
+
+LINE_BYTES_MAX = 256
+"""Bytes of a typed line; the rest is ignored."""
+POLL_S = 0.1
+_AGAIN = {
+    "number": "this number is not in the list",
+    "malformed": "the code has six digits",
+    "own": "these are the digits of this machine; type those that the other machine shows",
+}
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare ``pair``, which has no arguments."""
+    parser.set_defaults(act=_pair)
+
+
+def _pair(arguments: argparse.Namespace, console: Console) -> int:
+    if not console.may_ask() and not console.as_json:
+        raise Refused("pair needs a terminal", reason="needs_terminal", hint="in a script use `hivemesh invite`")
+    start_node(console)
+    try:
+        found: Any = _run_dialog(console, _Screen(console))
+    except KeyboardInterrupt:
+        console.warn("stopped")
+        return 130
+    console.show(found, _print_paired)
+    if not console.as_json:
+        console.flush()
+        console.note(_admin_text(found))
+    is_asking = console.may_ask() and console.is_typed() and not console.yes
+    if found["role"] == "issuer":
+        if is_asking:
+            with _after_pairing(console):
+                ask_about_machines(console, [found["node"]])
+        return 0
+    if is_asking:
+        with _after_pairing(console):
+            others = _introduce(console)
+            if KEY in load_settings(console.home, console.environ).stated:  # Otherwise they are asked about below.
+                ask_about_machines(console, others)
+    settle_runs(console)
+    settle_answer_from(console)
+    return 0
+
+
+@contextmanager
+def _after_pairing(console: Console) -> Iterator[None]:
+    """Turn a failure into a warning, since the machines are paired."""
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    try:
+        yield
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}; to see or change rights: hivemesh machine trust")
+
+
+def _introduce(console: Console) -> list[str]:
+    """Have the person's machines besides the inviter ask about this one; returns their ids."""
+    others: Any = call(console.home, "pair.introduce", timeout_s=None)
+    if others:
+        console.warn("Your other machines ask in the inbox whether this one may answer their agents.")
+    return list(others)
+
+
+def pair_with_rights(console: Console, offered: str) -> str:
+    """Pair for the full screen, where typing the digits also gives the other machine its rights here.
+
+    Args:
+        console: The console.
+        offered: Name of the machine that the person has picked already; empty to ask.
+
+    Returns:
+        A sentence about the outcome, also for a failure.
+    """
+    try:
+        screen = _RightsScreen(console, offered)
+        found: Any = _run_dialog(console, screen)
+    except KeyboardInterrupt:
+        return "The pairing was stopped."
+    except MeshError as error:
+        hint = error.hint or "to try again, press A on both machines"
+        return console.advice(shown(f"Not paired: {error.message}; {hint}"))
+    is_issuer = found["role"] == "issuer"
+    name = shown(found["name" if is_issuer else "via"])
+    rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
+    if not is_issuer:
+        with suppress(KeyboardInterrupt), _after_pairing(console):
+            ask_about_machines(console, _introduce(console))
+    outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
+    return console.advice(f"{outcome}. {_admin_text(found)} To see or change rights: hivemesh machine trust")
+
+
+def _admin_text(found: Any) -> str:
+    """Name the admin, since either of two new machines may have become it, and what is left to do there."""
+    if found["role"] == "issuer":
+        return " ".join([*namesake_notes(found), "Add further machines here, on the fleet's admin."])
+    return f"Add further machines on {shown(found['via'])}, the fleet's admin."
+
+
+def _print_paired(console: Console, found: Any) -> None:
+    if found["role"] == "issuer":
+        console.line(
+            f"{shown(found['name'])} joined, a machine of {shown(found['owner'])}: {shown(', '.join(found['roles']))}"
+        )
+    else:
+        console.line(
+            f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
+            f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
+        )
+
+
+def _run_dialog(console: Console, screen: _Screen) -> object:
+    """Pair; a machine that was removed from its fleet can leave that first."""
+    try:
+        return _converse(console, screen)
+    except NodeError as error:
+        if error.reason != "role" or not offer_to_leave(console):
+            raise
+    return _converse(console, screen)
+
+
+def _converse(console: Console, screen: _Screen) -> object:
+    """Show the node's events and send it the typed lines, until the machines are paired."""
+    with (
+        stream(console.home, "pair", {}) as conversation,
+        TypedLines(conversation, sys.stdin.fileno(), screen.takes) as typing,
+    ):
+        try:
+            for event, _ in conversation.events():
+                if screen.picks(event):
+                    conversation.signal(f"choose {event['number']}")
+                    continue
+                console.json(event) if console.as_json else screen.show(event)
+                typing.ask(_question(event), screen.preset)
+        finally:
+            if typing.asks and not console.as_json:
+                screen.end_line()
+        return conversation.result
+
+
+def _question(event: Mapping[str, object]) -> str | None:
+    """Return the question that an event asks, or None."""
+    kind = event.get("kind")
+    if kind == "found" or (kind == "again" and event.get("reason") == "number"):
+        return "choose"
+    return "digits" if kind in ("digits", "again") else None
+
+
+class _Screen:
+    """Prints the events of a pairing on a terminal.
+
+    Attributes:
+        preset: Answer for an empty line, or empty.
+    """
+
+    def __init__(self, console: Console) -> None:
+        self._console = console
+        self._found = 0
+        self.preset = ""
+
+    def picks(self, event: Mapping[str, Any]) -> bool:
+        """Tell whether an event names a machine that is chosen without a question."""
+        return False
+
+    def takes(self, line: str) -> bool:
+        """Handle a typed line that is not for the node; returns whether it was one."""
+        return False
+
+    def show(self, event: Mapping[str, Any]) -> None:
+        """Print an event and its question."""
+        kind, name, say = event.get("kind"), shown(event.get("name")), self._console.warn
+        if kind == "looking":
+            say(f"On the other machine, run `hivemesh machine pair` and choose {name}.", quotes=True)
+        elif kind == "found":
+            self._show_found(event, name)
+        elif kind == "waiting":
+            say(f"waiting for {name}")
+        elif kind == "digits":
+            self._show_digits(event, name)
+        elif kind == "right":
+            say(f"correct; now type the digits of this machine on {name}")
+        elif kind == "again":
+            say(_AGAIN.get(str(event.get("reason")), "try again"))
+            self._prompt("number: " if event.get("reason") == "number" else "digits that the other machine shows: ")
+        elif kind == "note":
+            say(shown(event.get("text")))
+
+    def _show_found(self, event: Mapping[str, Any], name: str) -> None:
+        self._found += 1
+        self.preset = "1" if self._found == 1 else ""
+        if self._found > 1:
+            self.end_line()
+        warning = f"   warning: {shown(event['warning'])}" if event.get("warning") else ""
+        where = shown(", ".join(event["addresses"][:2]))
+        self._console.warn(f"  {event['number']}  {name}   {where}{warning}", quotes=True)
+        self._prompt(
+            "which machine is it? Enter for 1, or Ctrl-C: " if self._found == 1 else "which machine is it? Its number: "
+        )
+
+    def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
+        self.preset = ""
+        guest = name if event["role"] == "issuer" else "this machine"
+        effect = f"make {guest} one more machine of {shown(event['owner'])}, and both see each other's sessions."
+        self._ask_digits(str(event["digits"]), name, effect)
+
+    def _ask_digits(self, digits: str, name: str, effect: str) -> None:
+        self._console.warn(f"    type on {name}:   {digits[:3]} {digits[3:]}")
+        self._console.warn(f"Is {name} yours? Its digits {effect}")
+        self._prompt(f"type here the digits that {name} shows: ")
+
+    def end_line(self) -> None:
+        """End the line of a question that was not answered."""
+        self._prompt("\n")
+
+    def _prompt(self, text: str) -> None:
+        sys.stderr.write(text)
+        sys.stderr.flush()
+
+
+class _RightsScreen(_Screen):
+    """A pairing whose question for the digits says which rights they give.
+
+    Attributes:
+        chooses: The person wants to be asked about each right instead.
+        issuer_key: Fingerprint of the inviting machine, which the digits confirm.
+    """
+
+    def __init__(self, console: Console, offered: str) -> None:
+        super().__init__(console)
+        status: Any = call(console.home, "status")
+        self._has_sandbox = status["sandbox"] != "none"
+        self.rights = offered_rights(has_sandbox=self._has_sandbox)
+        self.chooses, self.issuer_key = False, ""
+        self._offered = offered
+
+    def picks(self, event: Mapping[str, Any]) -> bool:
+        is_first = event.get("kind") == "found" and event["number"] == 1
+        return is_first and event["name"] == self._offered and not event["warning"]
+
+    def takes(self, line: str) -> bool:
+        if not self.issuer_key or line.lower() not in ("c", "choose"):
+            return False
+        self.chooses = True
+        self._prompt("you will be asked about each right; first the digits: ")
+        return True
+
+    def show(self, event: Mapping[str, Any]) -> None:
+        if event.get("kind") == "looking":
+            self._console.warn("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
+        else:
+            super().show(event)
+
+    def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
+        self.preset, self.issuer_key = "", event["fingerprint"]
+        effect = (
+            "let it see, answer and instruct agents here, and let all your machines, also later ones, run "
+            f"{'sandboxed commands' if self._has_sandbox else 'commands'} and open terminals as you, "
+            "with all your files, without asking. For fewer rights, type c."
+        )
+        self._ask_digits(str(event["digits"]), name, effect)
+
+
+class TypedLines:
+    """Sends typed lines to the node, each as the answer to the latest question, while the node sends events.
+
+    A thread reads the file descriptor directly, and only while a question is open. Reading ``sys.stdin`` would hold its
+    lock for ever, and take input that is meant for the next question of the command.
+
+    Args:
+        conversation: The running operation, which gets the answers.
+        descriptor: File descriptor of standard input.
+        takes: Gets each line first, and returns True if it is no answer.
+    """
+
+    def __init__(self, conversation: Conversation, descriptor: int, takes: Callable[[str], bool]) -> None:
+        self._takes = takes
+        self._signal: Callable[[str], None] = conversation.signal
+        self._descriptor = descriptor
+        self._lock = threading.Lock()
+        self._question: str | None = None
+        self._preset = ""
+        self._held = b""
+        self._over = threading.Event()
+        self._thread = threading.Thread(target=self._run, daemon=True, name="typing")
+
+    def ask(self, question: str | None, preset: str) -> None:
+        """Set the question that the next line answers.
+
+        Args:
+            question: ``choose`` or ``digits``; None keeps the present one.
+            preset: Answer for an empty line; if it is empty too, the line is ignored.
+        """
+        if question is not None:
+            with self._lock:
+                self._question, self._preset = question, preset
+
+    @property
+    def asks(self) -> bool:
+        """True while a question is open."""
+        return self._question is not None
+
+    def __enter__(self) -> TypedLines:
+        self._thread.start()
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self._over.set()
+        self._thread.join()
+
+    def _run(self) -> None:
+        while not self._over.is_set():
+            if self._question is None:
+                self._over.wait(POLL_S)
+                continue
+            line = self._line()
+            if self._over.is_set():
+                return
+            if line is None:
+                self._signal("end")
+                return
+            with self._lock:
+                answer = line.strip() or self._preset
+                if answer and not self._takes(answer):
+                    self._signal(f"{self._question} {answer[:48]}")
+                    self._question = None
+
+    def _line(self) -> str | None:
+        """Wait for a line; returns None at the end of the input and when the pairing is over."""
+        while b"\n" not in self._held:
+            if self._over.is_set():
+                return None
+            if not select.select([self._descriptor], [], [], POLL_S)[0]:
+                continue
+            piece = os.read(self._descriptor, LINE_BYTES_MAX)
+            if not piece:
+                return None
+            self._held = (self._held + piece)[: 4 * LINE_BYTES_MAX]
+        line, _, self._held = self._held.partition(b"\n")
+        return line[:LINE_BYTES_MAX].decode(errors="replace")

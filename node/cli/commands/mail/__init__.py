@@ -1,0 +1,1 @@
+"""``mail``: messages and roles between agents."""

@@ -1,0 +1,1 @@
+"""``rule``: decides what agents may do."""

@@ -1,0 +1,59 @@
+"""``rule list|remove --accepted`` and ``rule suggest --starter``: the lines by which ``rule mode auto`` answers."""
+
+from __future__ import annotations
+
+import argparse
+from typing import Any
+
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.table import print_table
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the commands of the accepted lines."""
+    for name, act in (("starter", _starter), ("lines", _lines)):
+        parser = inner.add_parser(name)
+        parser.add_argument("--project", metavar="P", help="only for this project")
+        parser.set_defaults(act=act)
+    parser = inner.add_parser("remove")
+    parser.add_argument(
+        "ids",
+        metavar="ID",
+        nargs="+",
+        help="start of an id from `hivemesh rule list --accepted`, or `starter` for that set",
+    )
+    parser.set_defaults(act=_remove)
+
+
+def _lines(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "gate.lines", {"project": arguments.project}), _print_lines)
+
+
+def _print_lines(console: Console, found: Any) -> None:
+    rows = [(row["id"], row["kind"], row["project"] or "all", row["line"]) for row in found]
+    empty = "no line is accepted; for a first set: hivemesh rule suggest --starter"
+    print_table(console, ("ID", "KIND", "PROJECT", "LINE"), rows, empty=empty, below=[() for _ in rows])
+
+
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    return console.show(call(console.home, "gate.remove", {"ids": arguments.ids}), _print_removed)
+
+
+def _print_removed(console: Console, found: Any) -> None:
+    for row in found:
+        console.line(f"removed {row['id']}: {shown(row['line'])}")
+
+
+def _starter(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = call(console.home, "gate.starter", {"project": arguments.project})
+    items: Any = call(console.home, "inbox", {"id": found["id"], "whole_bytes": 1 << 20})
+    lines = [line for item in items for line in item["command"].split("\n")]
+    if console.as_json:
+        console.json(found | {"lines": lines})
+        return 0
+    for line in lines:
+        console.line(shown(line))
+    console.flush()
+    console.note(f"proposed; to accept these lines: hivemesh allow {found['id'][:12]}")
+    return 0

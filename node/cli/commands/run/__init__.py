@@ -1,0 +1,1 @@
+"""``run``: runs a command on another machine, and follows it."""

@@ -1,0 +1,209 @@
+"""Prints ``run --parts``: output and progress as they arrive, then each machine's share and the red parts."""
+
+from __future__ import annotations
+
+import shlex
+import sys
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from itertools import groupby
+from typing import Any
+
+from node.base.operations.protocol import FINAL, NOTE
+from node.cli.commands.run.parts_view import PartsView, exit_of_part, exit_of_run, is_missing, state_of
+from node.cli.console import Console, columns_of, counted, shown
+from node.cli.shared.tasks import task_report
+from node.cli.shared.tasks.left_output import output_lines
+from node.cli.shared.tasks.status_line import LiveLine, elapsed
+from node.cli.table import Column, table_lines
+from node.cli.text_width import width_of
+
+_CANCELLED_CODE = 130
+_MACHINE_HEADS = (Column("MACHINE", 0, 12), "PARTS", "FAILED", "BUSY")
+
+
+class ScheduleView(PartsView):
+    """The output of a run whose machines take one part after another.
+
+    Attributes:
+        line: The line with the progress.
+    """
+
+    def __init__(self, console: Console) -> None:
+        super().__init__(console)
+        self.line = LiveLine(console)
+        self._name_width = 0
+        self._elapsed_s = 0
+
+    @property
+    def ended_count(self) -> int:
+        """The number of parts that have ended."""
+        return sum(part["task"] is not None and part["task"]["state"] in FINAL for part in self.parts)
+
+    def take(self, event: Mapping[str, Any], data: bytes) -> None:
+        """Print an event of the node."""
+        kind = event.get("kind")
+        if kind == "part":
+            self._current = event["part"]
+            return
+        if kind == "progress":
+            self._elapsed_s = event["elapsed_s"]
+        else:
+            self.line.clear()
+            self._take_printed(event, data)
+        if self.line.wanted:
+            self.line.show(self._progress())
+
+    def _take_printed(self, event: Mapping[str, Any], data: bytes) -> None:
+        kind = event.get("kind")
+        if kind == "schedule":
+            self.parts = [part | {"task": None, "detail": None} for part in event["parts"]]
+            self._name_width = max(width_of(shown(name)) for name in event["names"])
+            if event["top"]:
+                self._console.use_local_paths(event["project"], event["top"])
+        elif kind == "told":
+            self._console.note(shown(event["text"]))
+        elif kind == "dealt" and self._current is not None:
+            part = self.parts[self._current]
+            part |= {"name": event["name"], "task": event["task"]}
+            name = shown(event["name"])
+            self._name_width = max(self._name_width, width_of(name))
+            padding = " " * (self._name_width - width_of(name) + len(self.parts[-1]["shard"]) - len(part["shard"]))
+            self._open_output(self._current, f"{name} {padding}{part['shard']}")
+        elif kind == "part_ended" and self._current is not None:
+            self._close_output(self._current, event["task"])
+            self.parts[self._current] |= (
+                {"name": None, "task": None} if event["is_given_back"] else {"task": event["task"]}
+            )
+        else:
+            super().take(event, data)
+
+    def _progress(self) -> str:
+        tasks = [part["task"] for part in self.parts if part["task"]]
+        text = f"{self.ended_count} of {counted(len(self.parts), 'part')} ended"
+        if failed := sum(task["state"] in FINAL and task["state"] != "done" for task in tasks):
+            text += f", {failed} failed"
+        running = [
+            f"{shown(part['name'])} has {number}"
+            for number, part in enumerate(self.parts, 1)
+            if part["task"] and part["task"]["state"] not in FINAL
+        ]
+        return f"{text}  {elapsed(self._elapsed_s)}  {', '.join(running)}"
+
+    def end_schedule(self, result: Mapping[str, Any], *, tree: object) -> int:
+        """Print how the run ended, and return its exit code."""
+        console, stopped = self._console, result["stopped"]
+        self.flush()
+        for part, task in zip(self.parts, result["tasks"], strict=True):
+            part |= {"name": task["name"] if task else None, "task": task, "exit_code": exit_of_part(task)}
+            if task is None:
+                part["detail"] = "the run was stopped" if stopped else "no machine was left to take it"
+        code = exit_of_run(self.parts, fails_fast=stopped == "fail_fast")
+        if code and stopped == "cancelled":
+            code = _CANCELLED_CODE
+        machines = self._machines(result["machines"])
+        changed = result.get("changed_by_parts", [])
+        if console.as_json:
+            console.json({"parts": self.parts, "machines": machines, "changed_by_parts": changed, "exit_code": code})
+            return code
+        for note in dict.fromkeys(note for part in self.parts if part["task"] for note in _notes(part, tree)):
+            console.note(note)
+        rows = [
+            (machine["name"], machine["parts"], machine["failed"], elapsed(machine["busy_s"])) for machine in machines
+        ]
+        # On stderr, since stdout belongs to the command.
+        for line in ("", *table_lines(_MACHINE_HEADS, rows, columns=columns_of(sys.stderr))):
+            console.note(line, quotes=True)
+        for part in self.parts:
+            if part["task"] and not (stopped and part["task"]["state"] == "cancelled"):
+                self._print_part(part)
+        self._print_fetches()
+        if changed:
+            console.warn(
+                "warning: tests may have been left out, since a part changed ignored files that later parts started "
+                f"from: {', '.join(map(shown, changed))}; commit a file of timings, and name reports with --artifact"
+            )
+        self._print_verdict(stopped)
+        return code
+
+    def _machines(self, lanes: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
+        machines = []
+        for name, detail in {lane["name"]: lane["detail"] for lane in lanes}.items():
+            tasks = [part["task"] for part in self.parts if part["name"] == name]
+            failed = sum(task["state"] not in ("done", "cancelled") for task in tasks)
+            busy_s = round(sum(map(_took_s, tasks)))
+            machines.append({"name": name, "parts": len(tasks), "failed": failed, "busy_s": busy_s, "detail": detail})
+        return machines
+
+    def _print_part(self, part: Mapping[str, Any]) -> None:
+        """Print a line for a part that is red or has a result."""
+        task = part["task"]
+        where = f"part {part['shard']} on {shown(part['name'])}"
+        named = shown(task["task"][:12])
+        if task["state"] not in FINAL:
+            self._console.warn(f"{where}: unreachable, may still run; hivemesh logs {named} -f")
+        elif task["state"] != "done":
+            has_code = task["state"] == "failed" and task["exit_code"] is not None
+            outcome = f"exit code {task['exit_code']}" if has_code else state_of(task)
+            self._console.warn(f"{where}: {outcome}; hivemesh logs {named}")
+        elif any(value for field, value in (task["result"] or {}).items() if field != "artifacts"):
+            command = "diff" if task["result"]["files_changed"] else "task show"
+            self._console.note(f"{where}: {task_report.result(task['result'])}; hivemesh {command} {named}")
+
+    def _print_fetches(self) -> None:
+        tasks = [part["task"] for part in self.parts if part["task"]]
+        with_artifacts = [task for task in tasks if task["result"] and task["result"]["artifacts"]]
+        if with_artifacts:
+            self._console.note("to get the artifacts of the parts:")
+        for task in with_artifacts:
+            options = [word for pattern in task["artifact_patterns"] for word in ("--artifact", pattern)]
+            self._console.note(shown(f"  hivemesh apply {task['task'][:12]} {shlex.join(options)}"))
+
+    def _print_verdict(self, stopped: str | None) -> None:
+        done = sum(part["exit_code"] == 0 for part in self.parts)
+        failed = sum(part["exit_code"] != 0 and not is_missing(part) for part in self.parts)
+        of_all = f"of {counted(len(self.parts), 'part')}"
+        missing = [number for number, part in enumerate(self.parts, 1) if is_missing(part)]
+        if done == len(self.parts):
+            self._console.note(f"{done} {of_all} done in {elapsed(self._elapsed_s)}")
+        elif not missing:
+            self._console.warn(f"hivemesh: {failed} {of_all} failed")
+        elif stopped:
+            cause = "--fail-fast stopped the run" if stopped == "fail_fast" else "the run was cancelled"
+            self._console.warn(f"hivemesh: {cause}; {done} {of_all} done, {failed} failed")
+        else:
+            noun = "part" if len(missing) == 1 else "parts"
+            self._console.warn(
+                f"hivemesh: the run is incomplete; missing: {noun} {_ranges(missing)} of {len(self.parts)}"
+            )
+
+
+def _notes(part: Mapping[str, Any], tree: object) -> Iterator[str]:
+    """List the notes of a part's end. Most are the same for all parts of a machine."""
+    task = part["task"]
+    yield from map(shown, task.get("notes") or ())
+    detail, _, remarks = str(task["detail"] or "").partition(NOTE)
+    causes = [task.get("hint"), remarks]
+    if task["state"] != "cancelled":
+        causes.append(detail.strip())
+    for cause in filter(None, causes):
+        yield f"{shown(part['name'])}: {shown(cause)}"
+    yield from output_lines(task)
+    if tree and not task["tree"]:
+        yield "no files were sent, because this directory is not in a git repository; `--with .` sends it"
+
+
+def _took_s(task: Mapping[str, Any]) -> float:
+    if not (task["started_at"] and task["ended_at"]):
+        return 0.0
+    took = datetime.fromisoformat(task["ended_at"]) - datetime.fromisoformat(task["started_at"])
+    return max(0.0, took.total_seconds())
+
+
+def _ranges(numbers: Sequence[int]) -> str:
+    """Write ascending numbers as in ``3, 7-28``."""
+    ranges = []
+    for _, pairs in groupby(enumerate(numbers), key=lambda pair: pair[1] - pair[0]):
+        run = [number for _, number in pairs]
+        ranges.append(str(run[0]) if len(run) == 1 else f"{run[0]}-{run[-1]}")
+    return ", ".join(ranges)

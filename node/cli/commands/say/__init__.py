@@ -1,0 +1,1 @@
+"""``say``: sends an agent a message."""

@@ -1,0 +1,1 @@
+"""``self``: operates this installation."""

@@ -1,0 +1,1 @@
+"""``self import``: takes over what a user keeps in another program."""

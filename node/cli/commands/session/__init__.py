@@ -1,0 +1,1 @@
+"""``session``: shows, searches, pauses, moves and records conversations."""

@@ -1,0 +1,80 @@
+"""``session move`` and ``terminal new --fork``: take a session, with its conversation and work tree, to another
+machine.
+"""
+
+from __future__ import annotations
+
+import argparse
+from shlex import quote
+from typing import Any
+
+from mesh.base.errors import Refused
+from node.cli.client import NodeError, call
+from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
+
+MAY_ASK = "the agent may first ask whether to trust the folder; see hivemesh inbox"
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of the command."""
+    parser.add_argument("session", metavar="SESSION", help="the start of its id, or the name of its terminal")
+    parser.add_argument("node", metavar="MACHINE", nargs="?", help="machine on which it goes on")
+    parser.add_argument("--back", action="store_true", help="move it to the machine where it began")
+    parser.add_argument("--here", action="store_true", help="after a broken move: let this machine's copy go on")
+    parser.add_argument(
+        "--yes-executes",
+        action="store_true",
+        help="also change files that run or configure programs, such as hooks, CI and build files",
+    )
+    parser.set_defaults(act=_move)
+
+
+def _ask_by_name(console: Console, operation: str, name: str, args: dict[str, object]) -> Any:
+    return with_any_name(console, "session move", name, lambda id_: _ask(console, operation, args | {"session": id_}))
+
+
+def _ask(console: Console, operation: str, args: dict[str, object]) -> dict[str, Any]:
+    """Call the node; if it needs a yes and there is a terminal, ask for it and call again."""
+    second = ("sure", "Go on here?") if args.get("here") else ("merge", "Merge them?")
+    questions = {
+        "untracked": ("untracked", "Send them?"),
+        "unfinished": ("abandon", "Move it anyway?"),
+        "needs_yes": second,
+    }
+    args |= {flag: console.yes for flag, _ in questions.values()}
+    while True:
+        try:
+            found: Any = call(console.home, operation, args, timeout_s=None, on_event=console.show_event)
+        except NodeError as refusal:
+            if refusal.reason not in questions or not console.may_ask():
+                raise
+            flag, question = questions.pop(refusal.reason)
+            if not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
+                raise Refused("the session stays where it is", reason=refusal.reason) from None
+            args[flag] = True
+        else:
+            return dict(found)
+
+
+def _move(arguments: argparse.Namespace, console: Console) -> int:
+    args = {name: getattr(arguments, name) for name in ("node", "back", "here", "yes_executes")}
+    found = _ask_by_name(console, "move", arguments.session, args)
+    return console.show(found, _print_moved, arguments)
+
+
+def _print_moved(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+    session, machine = shown(found["session"]), shown(found["name"])
+    how = f"goes on here, on {machine}" if arguments.here else f"moved from {shown(found['from'])} to {machine}"
+    console.text(f"{shown(found['agent'])} session {session[:13]} {how}, in {shown(found['folder'])}")
+    console.flush()
+    if arguments.here:
+        console.note(f"to resume it: hivemesh terminal new --resume {session}")
+    else:
+        console.note(f"to enter it: hivemesh terminal attach {quote(machine + ':' + shown(found['title']))}")
+        console.note(MAY_ASK)
+
+
+def fork(console: Console, session: str, node: str | None, name: str) -> dict[str, Any]:
+    """Open a copy of a session in a new terminal; returns the fields of ``new``."""
+    return dict(_ask_by_name(console, "move.fork", session, {"node": node, "name": name}))

@@ -1,0 +1,1 @@
+"""``session record``: sessions as animations, and as documents for ``session export``."""

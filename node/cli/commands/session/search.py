@@ -1,0 +1,70 @@
+"""``session search``: the sessions of all the user's machines in which some words were said."""
+
+from __future__ import annotations
+
+import argparse
+import sys
+from shlex import quote
+from typing import Any
+
+from node.base.operations.unheard import unheard_note
+from node.cli.client import call
+from node.cli.commands.session.record.command import period_of
+from node.cli.console import Console, shown
+from node.cli.table import cut, local_time, painted
+
+ID_CHARS = 13
+"""Characters of a session's id that are shown; the first eight of Codex's ids are the same for a minute."""
+
+
+def search(arguments: argparse.Namespace, console: Console) -> int:
+    """Print the hits, and what was not searched."""
+    args = {
+        "text": " ".join(arguments.text),
+        "limit": arguments.limit,
+        "project": arguments.project,
+        "machine": arguments.machine,
+        **period_of(arguments.since, arguments.until),
+    }
+    return console.show(call(console.home, "session.search", args), _print_found)
+
+
+def _print_found(console: Console, found: Any) -> None:
+    ranked = found.get("ranked", [])  # The running node may be older.
+    hits = found["hits"] or ranked
+    if ranked:
+        console.note("no prompt or reply has all these words; these sessions match best:")
+    for at, hit in enumerate(hits):
+        facts = (hit["session"][:ID_CHARS], local_time(hit["at"]), hit["name"], hit["project"], hit["title"])
+        head = shown("  ".join(filter(None, facts)))
+        said = shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}")
+        if ranked and not sys.stdout.isatty():  # To a script, an empty output means that there is no hit.
+            console.note(f"{head}\n{said}", quotes=True)
+            continue
+        console.line("\n" * (at > 0) + painted(cut(head, console.columns or len(head) * 2), "1", console.coloured))
+        console.text(said, indent=4)
+    console.flush()
+    if gaps := _gaps(found):
+        for gap in gaps:
+            console.warn(shown(gap))
+    elif not found["words"]:
+        console.note("nothing was searched for: secrets and personal data are left out of conversations")
+    elif not hits:
+        console.note("no prompt or reply has all these words")
+    for gap in found.get("unranked", []):
+        console.note(shown(gap["text"]))
+    if hits:
+        console.note(f"to read one: hivemesh session show {shown(quote(hits[0]['session'][:ID_CHARS]))}")
+
+
+def _gaps(found: Any) -> list[str]:
+    away = [name for name in found["unheard"] if name not in found["too_old"]]
+    return [
+        *filter(None, [unheard_note(away, "conversations")]),
+        *(f"{name} runs a version without search; update hivemesh there" for name in found["too_old"]),
+        *(
+            one["text"]
+            + (f"; to search them, add: --machine {quote(one['name'])} --until {one['until']}" if one["until"] else "")
+            for one in found["partial"]
+        ),
+    ]

@@ -1,0 +1,1 @@
+"""``share index``: builds, searches and serves the index of a project."""

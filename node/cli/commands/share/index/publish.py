@@ -1,0 +1,72 @@
+"""``share index publish|accept|unpublish``: let a machine that outsiders can reach serve another one's index."""
+
+from __future__ import annotations
+
+import argparse
+import shlex
+from typing import Any
+
+from node.cli import client
+from node.cli.console import Console, shown
+
+SERVE = "hivemesh config set query.serve 0.0.0.0:8787"
+
+
+def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
+    """Declare the three commands and their arguments."""
+    publish, accept, unpublish = map(inner.add_parser, ("publish", "accept", "unpublish"))
+    for command, act in ((publish, _publish), (accept, _accept), (unpublish, _unpublish)):
+        command.add_argument("project", metavar="PROJECT", help="name of an indexed project")
+        command.set_defaults(act=act)
+    publish.add_argument("--to", metavar="MACHINE", required=True, help="the machine that outsiders can reach")
+    accept.add_argument("--from", dest="source", metavar="MACHINE", required=True, help="the machine with the index")
+
+
+def _publish(arguments: argparse.Namespace, console: Console) -> int:
+    given = {"project": arguments.project, "node": arguments.to}
+    return console.show(client.call(console.home, "query.publish", given, timeout_s=None), _print_published)
+
+
+def _print_published(console: Console, found: Any) -> None:
+    project, host = shown(found["project"]), shown(found["node"])
+    console.text(f"published {project} at {shown(found['commit'])[:12]} to {host}; each new index follows")
+    console.text(f"{host} can read the whole index, and the outsiders' tokens and questions")
+    if found["url"]:
+        console.line(f"address: {shown(found['url'])}")
+    console.flush()
+    if not found["url"]:
+        console.note(f"{host} has no server yet; run there: {SERVE}")
+    for grant in found["to_rotate"]:
+        console.warn(
+            f"warning: {host} cannot check an older version's token; replace it: hivemesh share rotate {grant}"
+        )
+    console.note(f"create a token here: hivemesh share add {project} --outsider")
+
+
+def _accept(arguments: argparse.Namespace, console: Console) -> int:
+    given = {"project": arguments.project, "node": arguments.source}
+    return console.show(client.call(console.home, "query.accept", given), _print_accepted)
+
+
+def _print_accepted(console: Console, found: Any) -> None:
+    project, source = shown(found["project"]), shown(found["node"])
+    console.text(f"this machine takes the index and the grants of {project} from {source}")
+    console.flush()
+    host = shown(shlex.quote(found["this_node"]))
+    console.note(f"next, run there: hivemesh share index publish {project} --to {host}")
+
+
+def _unpublish(arguments: argparse.Namespace, console: Console) -> int:
+    found: Any = client.call(console.home, "query.unpublish", {"project": arguments.project})
+    return console.show(found, _print_unpublished) or int(bool(found["problem"]))
+
+
+def _print_unpublished(console: Console, found: Any) -> None:
+    project, host = shown(found["project"]), shown(found["node"])
+    if found["problem"]:
+        console.warn(
+            f"{host} was not reached ({shown(found['problem'])}), and serves {project} until it is. "
+            f"To end that now, run there: hivemesh share index unpublish {project}"
+        )
+    else:
+        console.text(f"removed the index and the grants of {project} from {host}")

@@ -1,0 +1,121 @@
+"""Checks of a link for its owner: which commit it serves, and whether the server answers at its address."""
+
+from __future__ import annotations
+
+import hashlib
+import http.client
+import os
+import queue
+import ssl
+import threading
+import time
+from contextlib import closing, suppress
+from urllib.parse import urlsplit
+
+from mesh.base.errors import MeshError
+from mesh.discovery.interfaces import read_addresses
+from node.base.config.settings import load_settings
+from node.cli.commands.share.index.build import build_command
+from node.cli.commands.share.index.local_grants import active_here, publication_of
+from node.cli.console import Console, age, shown
+from node.machines.query_server.dead_links import lost_address
+from query.indexing.drift import deleted_files, deleted_warning
+from query.indexing.head import check_stale, read_meta
+from query.indexing.project_files import ProjectFiles, read_json
+from query.search.index import IndexMeta, index_path
+from query.server.address import PublicAddress, is_served, read_address
+
+PROBE_S = 4.0
+"""Seconds for the server's answer, with the look-up of its name."""
+NAMED_MAX = 5
+"""Deleted files that are named."""
+
+
+def describe_index(console: Console, meta: IndexMeta) -> str:
+    """Name the commit and the age of an index."""
+    built_s = os.path.getmtime(index_path(console.home.index_dir, meta.project))
+    return f"commit {shown(meta.commit[:12])}, indexed {age(time.time() - built_s)} ago"
+
+
+def note_index(console: Console, project: str) -> None:
+    """Say what a new link serves. The node has warned of a missing index."""
+    with suppress(MeshError, OSError):
+        meta = read_meta(console.home.index_dir, project)
+        serves = f"the link serves {describe_index(console, meta)}"
+        if check_stale(console.home.index_dir, meta):
+            update = build_command(meta.repository, project)
+            console.warn(f"warning: {serves}, and {project} has changed since; to rebuild: {update}")
+        elif not console.as_json:
+            console.note(serves)
+        name_deleted(console, deleted_files(console.home.index_dir, project))
+        files = ProjectFiles(console.home.index_dir, project)
+        host = publication_of(console, project)
+        if host and host.state == "published" and read_json(files.on_host) != [host.node.hex(), files.index_state()]:
+            console.warn(
+                f"warning: {shown(host.name)} may still serve an older index; before you send the link, "
+                f"see: hivemesh share index status {project}"
+            )
+
+
+def warn_deleted(console: Console) -> None:
+    """Warn of each project whose links from this machine serve deleted files."""
+    for project in sorted({row.project for row in active_here(console)}):
+        if paths := deleted_files(console.home.index_dir, project):
+            console.warn(f"warning: {deleted_warning(project, len(paths))}")
+            name_deleted(console, paths)
+
+
+def name_deleted(console: Console, paths: list[str]) -> None:
+    """Print the first of the deleted files, if there are any."""
+    if paths:
+        more = f" and {len(paths) - NAMED_MAX} more" if paths[NAMED_MAX:] else ""
+        console.warn(f"deleted, but still in the index: {shown(', '.join(paths[:NAMED_MAX]))}{more}")
+
+
+def warn_unanswered(console: Console, url: str) -> None:
+    """Warn if a link has the address of this machine's server, and that does not answer there."""
+    recorded = read_address(console.home.grants_db.parent)
+    if recorded is None or recorded.url != url:
+        return
+    with suppress(MeshError, OSError):  # The token is out, so a failed check must not fail the command.
+        if lost := lost_address(load_settings(console.home, console.environ), recorded, read_addresses()):
+            cause = f"this machine no longer has the address {lost}; see: hivemesh status"
+        elif not is_served(console.home.grants_db.parent):
+            cause = "it is not running; see: hivemesh status"
+        elif not answers(recorded):
+            cause = "tried from this machine; check query.host, and any router or proxy"
+        else:
+            return
+        console.warn(shown(f"warning: the server does not answer at {url}: {cause}"))
+
+
+def answers(address: PublicAddress) -> bool:
+    """Return whether the server's sign-in page is at an address. No token is sent, since another machine may answer."""
+    result: queue.SimpleQueue[bool] = queue.SimpleQueue()
+    # In a thread, because the look-up of a name has no time limit.
+    threading.Thread(target=lambda: result.put(_has_sign_in(address)), daemon=True).start()
+    try:
+        return result.get(timeout=PROBE_S)
+    except queue.Empty:
+        return False
+
+
+def _has_sign_in(address: PublicAddress) -> bool:
+    with suppress(OSError, ValueError, http.client.HTTPException), closing(_connection(address.url)) as connection:
+        connection.request("GET", "/p/check")
+        if address.fingerprint and isinstance(connection.sock, ssl.SSLSocket):
+            certificate = connection.sock.getpeercert(binary_form=True) or b""
+            if hashlib.sha256(certificate).hexdigest() != address.fingerprint:
+                return False
+        return b'placeholder="hmq_' in connection.getresponse().read(64 << 10)
+    return False
+
+
+def _connection(url: str) -> http.client.HTTPConnection:
+    parts = urlsplit(url)
+    if parts.scheme == "http":
+        return http.client.HTTPConnection(parts.netloc, timeout=PROBE_S)
+    context = ssl.SSLContext(ssl.PROTOCOL_TLS_CLIENT)
+    context.check_hostname = False
+    context.verify_mode = ssl.CERT_NONE  # The certificate may be self-signed, and the request has no secret.
+    return http.client.HTTPSConnection(parts.netloc, timeout=PROBE_S, context=context)

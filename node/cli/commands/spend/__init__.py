@@ -1,0 +1,1 @@
+"""``spend``: shows and limits what agents cost."""

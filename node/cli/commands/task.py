@@ -1,0 +1,141 @@
+"""``task list|show|cancel|retry``: list and control the tasks that this machine requested or runs."""
+
+from __future__ import annotations
+
+import argparse
+from collections.abc import Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from node.base.operations.protocol import FINAL
+from node.cli.client import call
+from node.cli.commands.run.command import variables_of
+from node.cli.console import Console, shown
+from node.cli.lists import Listing, filters_of
+from node.cli.names.any_name import with_any_name
+from node.cli.names.labels import labelled
+from node.cli.shared.tasks.task_id import add_task_id, task_id
+from node.cli.shared.tasks.task_report import HEADS, STATES, details, row, state, what
+from node.cli.table import machine, print_table
+
+TASKS = Listing(
+    "tasks",
+    STATES,
+    lambda task: (task["task"], task["name"], task.get("project"), what(task)),
+    states_of=lambda task: (task["state"], *(word for word in STATES if word in state(task))),
+    machines_of=lambda task: (task["node"], task["requester"] if task.get("side") == "worked" else None),
+    hidden="tasks that ended more than a day ago, and the trials of jobs' test commands",
+    has_labels=True,
+)
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    if name == "tasks":
+        TASKS.add_options(parser)
+        parser.add_argument(
+            "--terminals", action="store_true", help="include the terminals that this machine has or opened"
+        )
+        parser.set_defaults(act=_tasks)
+        return
+    if name == "task":
+        add_task_id(parser, "id of the task, or the start of the id")
+    else:
+        parser.add_argument("id", metavar="ID", help="id of the task, or the start of the id")
+    if name == "retry":
+        parser.add_argument("-d", "--detach", action="store_true", help="print the id and return; this is the default")
+    parser.set_defaults(act={"task": _task, "cancel": _cancel, "retry": _retry}[name])
+
+
+def _tasks(arguments: argparse.Namespace, console: Console) -> int:
+    args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
+    is_table = not console.as_json and (console.on_terminal or not arguments.watch)
+    if is_table and not (arguments.all or filters_of(arguments)):
+        args["fold"] = True
+    hides_trials = console.on_terminal and not arguments.all
+
+    def fetch() -> tuple[Any, Sequence[str]]:
+        tasks: Any = call(console.home, "tasks", args)
+        return [task for task in tasks if not (hides_trials and _is_ended_trial(task))], ()
+
+    return TASKS.show(console, arguments, fetch, _print_tasks)
+
+
+def _is_ended_trial(task: Any) -> bool:
+    """Return True for a finished task that only tried a test command for a repository's profile."""
+    return (task.get("job") or "").startswith("profile-") and task["state"] in FINAL
+
+
+def _print_tasks(console: Console, found: Any) -> None:
+    now = datetime.now(UTC)
+    print_table(
+        console,
+        HEADS,
+        [row(task, now, machine(task)) for task in found],
+        empty="no tasks yet; start one: hivemesh run MACHINE -- CMD",
+    )
+
+
+def _task(arguments: argparse.Namespace, console: Console) -> int:
+    named = task_id(arguments, console)
+    if arguments.id is None:
+        console.note("this is the newest; for all: hivemesh task list")
+    found = with_any_name(console, "task show", named, lambda id_: call(console.home, "task", {"task": id_}))
+    if console.as_json:
+        console.json(found)
+        return 0
+    waiting: Any = call(console.home, "inbox", {"covered": True}) if found.get("asks") else []
+    asked = next((item for item in waiting if item["id"] == found["asks"]), None)
+    (found,) = labelled(console, [found])
+    for head, line in details(found, datetime.now(UTC), machine(found), asked, _approval(console, found)):
+        # The task's command is printed unchanged; only these lines contain a command for the user.
+        text = console.advice(line) if head in ("output", "answer it", "approval") else shown(line)
+        if head == "approval":
+            console.text(f"{head:<11}  {text}", indent=13)
+        else:
+            console.line(f"{head:<11}  {text}".rstrip())
+    return 0
+
+
+def _approval(console: Console, task: Any) -> str:
+    """Say who must approve a task, and where; empty if it waits for no approval."""
+    if task["state"] != "asking":
+        return ""
+    if task.get("side") == "worked":
+        return shown(f"by you: hivemesh allow {task['task'][:12]}")
+    machines: Any = call(console.home, "peers")
+    owner = next((one["owner"] for one in machines if one["node"] == task["node"] and not one["mine"]), None)
+    who, where = (owner, "another of their machines") if owner else ("you", "a third machine of yours")
+    return shown(f"by {who}, on {task['name']} or {where}; type there: hivemesh inbox")
+
+
+def _cancel(arguments: argparse.Namespace, console: Console) -> int:
+    found = with_any_name(console, "task cancel", arguments.id, lambda id_: call(console.home, "cancel", {"task": id_}))
+    return console.show(found, _print_cancelled)
+
+
+def _print_cancelled(console: Console, found: Any) -> None:
+    over = found["state"] in FINAL
+    task = found["task"][:12] if console.on_terminal else found["task"]
+    if found.get("run_cancelled"):
+        console.line(f"the run of {shown(task)} is being cancelled, with all its parts")
+        return
+    console.line(
+        f"{shown(task)} "
+        + (f"is {shown(found['state'])}" if over else "will be cancelled as soon as its machine gets the request")
+    )
+
+
+def _retry(arguments: argparse.Namespace, console: Console) -> int:
+    def retry(id_: str) -> object:
+        return call(console.home, "retry", {"task": id_} | variables_of(id_, console))
+
+    return console.show(with_any_name(console, "task retry", arguments.id, retry), _print_retried)
+
+
+def _print_retried(console: Console, found: Any) -> None:
+    console.line(shown(found["task"]))
+    console.note(
+        f"attempt {shown(found['attempt'])} on {shown(found['name'])}; follow it: "
+        f"hivemesh logs {shown(str(found['task'])[:12])} -f"
+    )

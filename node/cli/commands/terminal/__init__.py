@@ -1,0 +1,1 @@
+"""``terminal``: shells and agents that outlive their window."""

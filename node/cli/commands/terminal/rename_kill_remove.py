@@ -1,0 +1,114 @@
+"""``terminal rename|restart|kill|remove``: orders for a terminal on any machine."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import re
+from typing import Any
+
+from node.cli.client import NodeError, call
+from node.cli.console import Console, shown
+from node.cli.names.any_name import with_any_name
+from node.cli.set_aside import print_set_aside
+
+ID_HELP = "name or id of a terminal, also as MACHINE:NAME"
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of these commands."""
+    if name == "rm":
+        parser.add_argument(
+            "ids", metavar="ID", nargs="+", help=f"{ID_HELP}; with --worktree also the branch or path of a work tree"
+        )
+        parser.add_argument("--worktree", action="store_true", help="remove its work tree too; the branch stays")
+        parser.add_argument("--force", action="store_true", help="also if in use; uncommitted work is saved for undo")
+    else:
+        parser.add_argument("id", metavar="ID", help=ID_HELP + ("; or the id of a task" if name == "kill" else ""))
+    if name == "rename":
+        parser.add_argument("name", metavar="NAME", help="the new name")
+    parser.set_defaults(act={"rename": _rename, "restart": _restart, "kill": _kill, "rm": _remove}[name])
+
+
+def _order(console: Console, act: str, terminal: str, **more: object) -> Any:
+    def send(id_: str) -> object:
+        args = {"terminal": id_, **more}
+        return call(console.home, f"terminal.{act}", args, timeout_s=None, on_event=console.show_event)
+
+    return with_any_name(console, f"terminal {'remove' if act == 'rm' else act}", terminal, send)
+
+
+def _report(console: Console, found: Any, text: str) -> int:
+    console.json(found) if console.as_json else console.line(shown(text))
+    return 0
+
+
+def _rename(arguments: argparse.Namespace, console: Console) -> int:
+    found = _order(console, "rename", arguments.id, name=arguments.name)
+    return _report(console, found, f"renamed to {arguments.name} on {found['name']}")
+
+
+def _restart(arguments: argparse.Namespace, console: Console) -> int:
+    try:
+        found = _order(console, "restart", arguments.id, yes=console.yes)
+    except NodeError as refusal:
+        if (
+            refusal.reason != "running"
+            or not console.may_ask()
+            or not console.ask(f"{shown(refusal.message)}. End it and resume?")
+        ):
+            raise
+        found = _order(console, "restart", arguments.id, yes=True)
+    return _report(console, found, f"restarted {found['title']} on {found['name']}")
+
+
+def _kill(arguments: argparse.Namespace, console: Console) -> int:
+    found = _order(console, "kill", arguments.id)
+    if "terminal" in found:
+        return _report(console, found, f"ended {found['title']} on {found['name']}")
+    return _report(
+        console,
+        found,
+        f"{found['task']} "
+        + (
+            f"is {found['state']}" if found["ended_at"] else "will be cancelled as soon as its machine gets the request"
+        ),
+    )
+
+
+def _remove(arguments: argparse.Namespace, console: Console) -> int:
+    removed = []
+    is_relative = re.compile(r"\.\.?(/|$)").match
+    for id_ in dict.fromkeys(
+        os.path.abspath(one) if arguments.worktree and is_relative(one) else one for one in arguments.ids
+    ):
+        try:
+            removed.append(found := _order(console, "rm", id_, worktree=arguments.worktree, force=arguments.force))
+        except NodeError as error:
+            if removed and console.as_json:
+                error.message += f" (removed before it: {', '.join(one['title'] for one in removed)})"
+            raise
+        if not console.as_json:
+            console.line(
+                shown(
+                    f"removed {found['title']}"
+                    + (f"; its changes are kept under {found['kept']}" if found["kept"] else "")
+                )
+            )
+            console.flush()
+            print_set_aside(console, found, found.get("name", ""))
+    if console.as_json:
+        console.json(removed)
+    return 0
+
+
+def confirm_terminals(console: Console, question: str) -> bool:
+    """Name this machine's running terminals and ask a question; True if there are none, or the user agrees."""
+    try:
+        running: Any = call(console.home, "terminal.close_all", {"plan": True})
+    except NodeError as error:
+        if error.reason != "version":
+            raise
+        running = []  # A node of an earlier version has none.
+    names = ", ".join(shown(one["title"]) for one in running)
+    return not running or console.ask(f"Terminals run here: {names}. {question}")

@@ -1,0 +1,185 @@
+"""``up`` and ``down``: start and stop this machine's node."""
+
+from __future__ import annotations
+
+import argparse
+import re
+from functools import partial
+from typing import Any
+
+from mesh.base.errors import NotRunning, Refused, Usage
+from node.base.config.file import Value
+from node.base.config.settings import parse_setting
+from node.base.home.lock import lock_holder
+from node.base.operations.caller import refuse_agents_here
+from node.base.system.launchd import LaunchDaemon
+from node.cli.client import call
+from node.cli.commands.self.service import find_service, offer_service, start_in_background
+from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
+from node.cli.console import Console, OutputLost, shown
+from node.cli.shared.node.api_token import offered_token
+from node.cli.shared.node.daemonize import check_overrides, run_in_foreground, stop_node
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``up`` and ``down``."""
+    if name == "down":
+        parser.add_argument("--terminals", action="store_true", help="end this machine's terminals too")
+        parser.set_defaults(act=_down)
+        return
+    parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
+    parser.add_argument("--name", metavar="N", help="name of this machine")
+    parser.add_argument(
+        "--listen", metavar="HOST:PORT", action="append", help="address for connections from other machines; repeatable"
+    )
+    parser.add_argument(
+        "--advertise",
+        metavar="HOST:PORT",
+        action="append",
+        help="address to announce instead of the detected ones; repeatable",
+    )
+    parser.add_argument(
+        "--no-discovery", action="store_true", help="do not announce this machine on the LAN or look for others"
+    )
+    parser.add_argument(
+        "--runs", metavar="mine|ask|off", help="tasks of your other machines: run them, ask you first, or refuse them"
+    )
+    parser.add_argument(
+        "--no-git", action="store_true", help="do not read the branch and uncommitted work of checkouts"
+    )
+    parser.add_argument("--log-level", metavar="LEVEL", help="debug, info, warning or error")
+    parser.add_argument(
+        "--set",
+        metavar="SETTING=VALUE",
+        action="append",
+        default=[],
+        help="any other setting, for this run only; repeatable",
+    )
+    parser.add_argument("--api", metavar="HOST:PORT|off", help="address of the dashboard and the HTTP interface")
+    parser.add_argument(
+        "--api-token-file", metavar="FILE", help="take the token for scripts from a file instead of making one"
+    )
+    parser.set_defaults(act=_up)
+
+
+def _up(arguments: argparse.Namespace, console: Console) -> int:
+    options = {
+        "name": arguments.name,
+        "listen": arguments.listen,
+        "advertise": arguments.advertise,
+        "runs": arguments.runs,
+        "api.listen": arguments.api,
+        "discovery": False if arguments.no_discovery else None,
+        "git.enabled": False if arguments.no_git else None,
+        "log.level": arguments.log_level,
+    }
+    overrides: dict[str, Value] = _settings(arguments.set, console) | {
+        key: value for key, value in options.items() if value is not None
+    }
+    check_overrides(console, overrides)
+    if not re.fullmatch(r"off|(127(\.\d+){3}|localhost|\[::1\]):\d+", arguments.api or "off"):
+        refuse_agents_here("up --api beyond this machine", console.home, creates=False)
+    if lock_holder(console.home) is None:
+        offer_service(console)
+    with offered_token(console.home, arguments.api_token_file):
+        if arguments.detach:
+            show_ready(console, start_in_background(console, overrides))
+        else:
+            run_in_foreground(console, overrides, partial(_show_ready_if_possible, console))
+    return 0
+
+
+def _settings(pairs: list[str], console: Console) -> dict[str, Value]:
+    """Parse the values of ``--set``, which is closed to agents, as ``config set`` is."""
+    found: dict[str, Value] = {}
+    for key, equals, text in (pair.partition("=") for pair in pairs):
+        if not equals or key in ("rules", "policy"):
+            raise Usage(
+                "--set takes SETTING=VALUE, of any setting but rules and policy",
+                hint="the settings: hivemesh config list",
+            )
+        found[key] = parse_setting(key, text)
+    if found:
+        refuse_agents_here("up --set", console.home, creates=False)
+    return found
+
+
+def _show_ready_if_possible(console: Console, facts: dict[str, Any]) -> None:
+    """Print the node's name and addresses; if stdout cannot be written, the node keeps running."""
+    try:
+        show_ready(console, facts)
+    except OutputLost as lost:
+        lost.give_up()
+        console.warn(f"hivemesh: {lost.message}; the node keeps running")
+
+
+def show_ready(console: Console, facts: dict[str, Any]) -> None:
+    """Print the name, addresses and warnings of a node that has just started."""
+    if console.as_json:
+        console.json(facts)
+        return
+    console.line(f"{shown(facts['name'])}  {shown(facts['fingerprint'])}")
+    console.line(f"  listens on    {shown(', '.join(facts['listen']))}")
+    console.line(f"  reachable at  {shown(', '.join(facts['advertise']) or 'no address')}")
+    if facts.get("api"):
+        console.line(f"  api           {shown(facts['api'])}")
+    for warning in facts["warnings"]:
+        console.warn(f"warning: {shown(warning)}")
+    console.flush()
+
+
+def _end_terminals(console: Console) -> None:
+    if not confirm_terminals(console, "End them?"):
+        raise Refused(
+            "nothing was stopped, because terminals run here",
+            reason="needs_yes",
+            hint="to end them, answer y or add --yes",
+        )
+    call(console.home, "terminal.close_all")
+
+
+def _end_left_tasks(console: Console) -> bool:
+    """End what still runs in a home whose node cannot start; returns whether there was anything. It needs no list of
+    tasks.
+    """
+    from node.base.home.preflight import stopping_file
+    from node.machines.upkeep.purge import end_running_tasks, running_tasks
+
+    if not (count := len(running_tasks(console.home))) or not stopping_file(console.home):
+        return False
+    refuse_agents_here("down --terminals", console.home, creates=False)
+    if not (console.yes or console.may_ask()):
+        raise NotRunning("no node runs, but terminals or tasks do", hint="to end them, add --yes")
+    if not console.ask(f"No node runs. Terminals and tasks that still do: {count}. End them? Their files stay."):
+        raise Refused("nothing was ended", reason="needs_yes")
+    end_running_tasks(console.home)
+    return True
+
+
+def _down(arguments: argparse.Namespace, console: Console) -> int:
+    def tell(reply: Any) -> None:
+        if keys := reply.get("overridden"):
+            console.note(shown(f"given for this run only: {', '.join(keys)}; repeat those options with the next up"))
+        if count := reply.get("jobs"):
+            console.note(
+                f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up"
+            )
+
+    pid = None
+    if not (arguments.terminals and lock_holder(console.home) is None and _end_left_tasks(console)):
+        try:
+            if arguments.terminals:
+                _end_terminals(console)
+            pid = stop_node(console.home, tell)
+        except NotRunning as error:
+            raise NotRunning(f"nothing to stop: {error.message}") from None
+    if console.as_json:
+        console.json({"stopped": True, "pid": pid})
+    else:
+        console.line("stopped")
+        if (service := find_service(console.home, console.environ)).file.exists():
+            console.note(
+                f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; "
+                "to change that: hivemesh self service remove"
+            )
+    return 0

@@ -1,1 +1,0 @@
-"""``import``: takes over what a user keeps in another program."""

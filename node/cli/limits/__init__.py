@@ -1,1 +1,0 @@
-"""Commands for spending, holds and reports."""

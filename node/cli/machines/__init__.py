@@ -1,1 +1,0 @@
-"""Commands for the machines of a mesh: invite, join, list, expel and rotate keys."""

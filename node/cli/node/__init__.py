@@ -1,1 +1,0 @@
-"""Commands for this machine's node, and for agent sessions, lessons, grants and the index."""

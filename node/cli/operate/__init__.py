@@ -1,1 +1,0 @@
-"""Commands for the dashboard and for operating a node."""

@@ -1,1 +1,0 @@
-"""``record``, ``session export`` and ``skills``: sessions as animations and documents, and other machines' skills."""

@@ -1,1 +1,0 @@
-"""Commands that show agents' sessions and speak to them."""

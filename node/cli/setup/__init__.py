@@ -1,1 +1,0 @@
-"""Commands that set a machine up and check it."""

@@ -1,0 +1,1 @@
+"""What several commands share about one subject. Nothing here imports a command."""

@@ -1,0 +1,1 @@
+"""The state of the agents' hooks and logins on this machine."""

@@ -1,0 +1,103 @@
+"""The questions of ``init``, ``join`` and ``machine pair`` on what the user's other machines may do on this one."""
+
+from __future__ import annotations
+
+from collections.abc import Collection
+from shlex import quote
+from typing import Any
+
+from mesh.base.errors import MeshError
+from node.base.config.settings import load_settings
+from node.base.peers.rights import SPEAK_WARNING, speak_question
+from node.cli.client import call
+from node.cli.console import Console, shown
+from node.cli.names.labels import labelled
+from node.cli.table import machine
+
+NO_SANDBOX = "This machine has no sandbox: their tasks can do everything that you can."
+IN_A_SANDBOX = "Their tasks run in a sandbox and cannot read your files."
+"""Shown before the user lets their other machines run tasks without asking."""
+KEY = "sessions.answer_from"
+
+
+def settle_answer_from(console: Console) -> None:
+    """Ask about each of the user's other machines, unless the setting is stated; without a terminal, print how to name
+    one.
+
+    ``--yes`` names nobody, because the right lets a machine run commands as this user.
+    """
+    stated = load_settings(console.home, console.environ).stated
+    if KEY in stated:
+        return
+    try:
+        own = _own_members(console)
+    except MeshError:
+        return
+    if not own:
+        return
+    if console.yes or not console.may_ask():
+        console.note(
+            "to allow the prompts of sessions here from another machine: "
+            f"hivemesh machine trust {shown(quote(machine(own[0])))} --sessions yes"
+        )
+        return
+    console.warn(SPEAK_WARNING)
+    own = labelled(console, own)
+    agreed = {
+        peer["node"] for peer in own if console.ask(f"May {shown(machine(peer))} allow their prompts and control them?")
+    }
+    # A machine that has just joined may only now have heard who has left.
+    named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
+    call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
+    # Who trusts no machine with prompts will not give all of them a shell.
+    question = "May all your machines, also later ones, open terminals here as you, without asking?"
+    if named and "terminals.allow" not in stated and console.ask(question):
+        call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
+
+
+def ask_about_machines(console: Console, ids: Collection[str]) -> None:
+    """Ask which of some machines get the right ``sessions`` here; those that have it or got a no are left out."""
+    gaps: Any = call(console.home, "trust.gaps")
+    labels = {node: shown(label) for node, label in gaps["undecided"].items() if node in ids}
+    if labels:
+        console.warn(SPEAK_WARNING)
+    for node, label in labels.items():
+        word = "yes" if console.ask(speak_question(label, "this machine")) else "no"
+        try:
+            call(console.home, "trust.change", {"machine": node, "sessions": word})
+        except MeshError as error:
+            console.warn(f"warning: nothing was changed for {label}: {shown(error.message)}")
+
+
+def _own_members(console: Console) -> list[dict[str, Any]]:
+    peers: Any = call(console.home, "peers", {"members": True})
+    return [peer for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] != "expired"]
+
+
+def settle_runs(console: Console) -> None:
+    """Ask whether the user's other machines may run tasks here, unless it was decided; without a terminal, print how to
+    allow it.
+
+    It is decided if the settings file has ``runs``, or the node was started with ``--runs mine`` or ``--runs off``.
+    """
+    if "runs" in load_settings(console.home, console.environ).stated:
+        return
+    try:
+        status: Any = call(console.home, "status")
+    except MeshError:
+        status = {"runs": "ask", "sandbox": "none"}
+    if status["runs"] != "ask":
+        return
+    sandboxed = status["sandbox"] != "none"
+    about = IN_A_SANDBOX if sandboxed else NO_SANDBOX
+    if not console.may_ask():
+        console.note(
+            "tasks of your other machines wait here for your approval; to run them without asking: "
+            "hivemesh config set runs mine"
+        )
+        console.note(about)
+        return
+    # A script that sends an empty line keeps the answer that it always got.
+    default = sandboxed and not console.is_typed()
+    allowed = console.ask(f"May your other machines run tasks here without asking each time? {about}", default=default)
+    call(console.home, "config.set", {"key": "runs", "value": "mine" if allowed else "ask"})

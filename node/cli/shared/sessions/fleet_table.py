@@ -1,0 +1,329 @@
+"""The table of ``fleet``: on a terminal a row for each session or terminal with details below it, in a pipe one line
+for each.
+
+Fields that an older node does not send are read with ``get``. A terminal in which no agent runs has no ``session``.
+"""
+
+from __future__ import annotations
+
+from collections import Counter
+from collections.abc import Iterator, Mapping, Sequence
+from datetime import datetime
+from typing import Any
+
+from node.cli.console import age, counted, shown, size
+from node.cli.shared.sessions.git_text import git_branch, git_marks, git_words
+from node.cli.table import Column, cut, machine, painted, table_lines
+from node.cli.text_width import width_of, wrapped
+
+STATUSES = ("needs_you", "stuck", "limited", "your_turn", "working", "unknown", "ended")
+"""Every status of a session, in the order of the table: first those that wait for the user."""
+SUBAGENTS_MAX = 6
+"""Running sub-agents that are shown below a session; further ones are counted."""
+NAME_COLUMNS_MAX = 20
+"""Width of a terminal's name in the place of an id; a longer one stands before the title."""
+BRANCH_COLUMNS_MAX = 24
+"""Width of a branch beside other texts; a longer one is cut."""
+FOLDER_COLUMNS_MAX = 18
+"""Width of a folder in the place of a title; of a longer one only the last names are shown."""
+OPEN = "open"
+"""Shown for the status ``unknown`` of a terminal in which no agent runs."""
+STOPPING = "stopping"
+"""Shown for a paused session that was not yet seen to stand still."""
+STATES = (*STATUSES, OPEN, STOPPING, "paused", "stopped", "stale")
+"""Values of ``--state``: the statuses, and the words that a table shows in their place or below them."""
+
+_SCREEN = (
+    Column("STATUS"),
+    Column("ACTIVE", 1),
+    Column("MACHINE", 0, 14),
+    Column("PROJECT", 0, 10),
+    Column("SESSION"),
+    Column("TITLE", 2, 16),
+    Column("AGENT", 3),
+    Column("BRANCH", 6, 16),
+    Column("GIT", 7),
+    Column("MODEL", 9),
+    Column("CONTEXT", 5),
+    Column("TOKENS", 8),
+    Column("COST", 4),
+)
+_PIPE = (
+    "STATUS",
+    "MACHINE",
+    "PROJECT",
+    "AGENT",
+    "SESSION",
+    "BRANCH",
+    "MODEL",
+    "TOKENS",
+    "COST",
+    "SEEN",
+    "ACTIVE",
+    "TITLE",
+    "",
+)
+_PAUSES = ("paused", "stopped")
+_INDENT = "    "
+_DIM, _BOLD, _RED = "2", "1", "31"
+
+FleetRow = Mapping[str, Any]
+
+
+def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
+    """Format the sessions with one uncut line for each."""
+    ids = _ids(rows)
+    cells = (
+        _cells(row, _short(row, ids), now_s)
+        | {"TITLE": _with_role(row, row.get("title")), "": (_notes(row) + _flags(row) + _news(row, now_s)).strip()}
+        for row in in_order(rows)
+    )
+    return table_lines(_PIPE, [[found[head] for head in _PIPE] for found in cells])
+
+
+def screen_lines(
+    rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool
+) -> list[str]:
+    """Format the sessions for a terminal.
+
+    Args:
+        rows: The sessions.
+        hints: The way to answer a session, by its id or else its terminal's.
+        now_s: This machine's clock.
+        columns: Width of the terminal.
+        colour: Use colours.
+    """
+    rows = in_order(rows)
+    # Titles get their room before the less important columns do.
+    heads = [
+        head._replace(least=max(head.least, columns - 110, min(36, columns - 62))) if head.head == "TITLE" else head
+        for head in _SCREEN
+    ]
+    cells = [
+        _cells(row, address, now_s)
+        | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
+        | ({"BRANCH": git_branch(row["git"])} if row.get("git") else {})
+        for row, address in zip(rows, addresses(rows), strict=True)
+    ]
+    head, *table = table_lines(
+        heads, [[found[one.head] for one in heads] for found in cells], columns=columns, colour=colour
+    )
+    lines, has_git = [painted(head, _DIM, colour)], {"BRANCH", "GIT"} <= set(head.split())
+    for at, (row, line) in enumerate(zip(rows, table, strict=True)):
+        if "shared_by" in row:
+            if not at or row["shared_by"] != rows[at - 1].get("shared_by"):
+                lines += ["", painted(cut(shown(f"shared by {row['shared_by']}:"), columns), _DIM, colour)]
+        elif at and row["status"] != rows[at - 1]["status"]:
+            lines.append("")
+        lines += [line, *_details(row, "" if has_git else git_note(row), now_s, columns, colour)]
+        if (asker := row["session"] or row.get("terminal") or "") in hints and "shared_by" not in row:
+            lines += [painted(part, _BOLD, colour) for part in wrapped(_INDENT + hints[asker], columns)]
+        lines += [painted(cut(_INDENT + part, columns), _DIM, colour) for part in _running_subagents(row)]
+    return lines
+
+
+def totals_line(rows: Sequence[FleetRow]) -> str:
+    """Count the user's sessions by status, and those of other people together."""
+    counts = Counter("shared" if "shared_by" in row else status_of(row) for row in rows)
+    return ", ".join(
+        f"{counts[status]} {status}"
+        for status in (*STATUSES[:-1], STOPPING, OPEN, STATUSES[-1], "shared")
+        if counts[status]
+    )
+
+
+def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
+    """Sort by person and status, then who has needed the user longest, or the newest first; activity does not move a
+    row.
+    """
+
+    def place(row: FleetRow) -> tuple[str, int, bool, float]:
+        since_s = _seconds(row.get("since")) or 0
+        rank = STATUSES.index(row["status"] if row["status"] in STATUSES else "unknown")
+        return row.get("shared_by", ""), rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
+
+    return sorted(rows, key=place)
+
+
+def short_id(session: str, ids: set[str]) -> str:
+    """Return the first characters of a session's id, as many as tell it from the others; Codex's ids start with the
+    time.
+    """
+    alike = [other for other in ids if other.startswith(session[:8]) and other != session]
+    starts = (session[:length] for length in range(8, len(session)))
+    return next((start for start in starts if not any(other.startswith(start) for other in alike)), session)
+
+
+def addresses(rows: Sequence[FleetRow]) -> list[str]:
+    """Return for each row the ID that commands take: its terminal's name, with the machine if several have it, or a
+    short id.
+    """
+    ids = _ids(rows)
+    holders = {(row["terminal"], row["terminal_name"].casefold()) for row in rows if row.get("terminal_name")}
+    counts = Counter(name for _, name in holders)
+
+    def address(row: FleetRow) -> str:
+        name = str(row.get("terminal_name") or "")
+        name = f"{row['name']}:{name}" if counts[name.casefold()] > 1 else name
+        return name if 0 < width_of(name) <= NAME_COLUMNS_MAX else _short(row, ids)
+
+    return [address(row) for row in rows]
+
+
+def on_screen(row: FleetRow) -> FleetRow:
+    """Return a row as screens show it: a turn has ended even if it left a command running. Pipes keep ``working``."""
+    return {**row, "status": "your_turn"} if row.get("background") else row
+
+
+def status_of(row: FleetRow) -> str:
+    """Return the status that people are shown."""
+    if row.get("stopping"):
+        return STOPPING
+    if row["status"] == "working" and is_paused(row):  # Only a command in the background is left.
+        return "your_turn"
+    return (
+        OPEN if row["session"] is None and (row["agent"], row["status"]) == ("shell", "unknown") else str(row["status"])
+    )
+
+
+def is_paused(row: FleetRow) -> bool:
+    """Tell whether the gate denies a session's calls."""
+    return not set(_PAUSES).isdisjoint(row.get("health", ()))
+
+
+def states_of(row: FleetRow) -> list[str]:
+    """Return the values of ``--state`` that select a row."""
+    marks = {"stale": row["stale"], "shared": "shared_by" in row}
+    return [row["status"], status_of(row), *row["health"], *(word for word, is_set in marks.items() if is_set)]
+
+
+def title_of(row: FleetRow, address: str) -> str:
+    """Return a session's title, or the folder of a terminal without one, after its role and the terminal's name unless
+    the address has that.
+    """
+    name = row.get("terminal_name")
+    title = row.get("title") or (_folder_end(row.get("cwd") or "") if row["session"] is None else None)
+    named = ": ".join(part for part in (name if name != address.rpartition(":")[2] else None, title) if part)
+    return _with_role(row, named) or ""
+
+
+def _with_role(row: FleetRow, title: str | None) -> str | None:
+    return f"({row['role']}) {title or ''}".strip() if row.get("role") else title
+
+
+def _folder_end(path: str) -> str:
+    """Shorten a long path at its start, since titles are cut at their end."""
+    names = path.split("/")
+    ends = (path, *("…/" + "/".join(names[at:]) for at in range(2, len(names))))
+    return next((end for end in ends if width_of(end) <= FOLDER_COLUMNS_MAX), ends[-1])
+
+
+def git_note(row: FleetRow) -> str:
+    """Format the git state for a line of text, such as ``[main ↑2 ~3]``; empty if there is none."""
+    git = row.get("git")
+    return f"[{cut(shown(git_branch(git)), BRANCH_COLUMNS_MAX)} {git_marks(git)}]" if git else ""
+
+
+def _ids(rows: Sequence[FleetRow]) -> set[str]:
+    return {row[key] for row in rows for key in ("session", "terminal") if row.get(key)}
+
+
+def _short(row: FleetRow, ids: set[str]) -> str:
+    return short_id(row["session"] or row.get("terminal") or "", ids)
+
+
+def tokens_used(tokens: Mapping[str, int | None]) -> str:
+    """Format the number of all tokens of a session; unknown is a dash."""
+    known = [count for count in tokens.values() if count is not None]
+    return size(sum(known)) if known else "-"
+
+
+def cost_text(usd: float | None) -> str:
+    """Format a cost; unknown is a dash."""
+    return "-" if usd is None else f"${usd:.2f}"
+
+
+def context_text(pct: int | None) -> str:
+    """Format the used part of a context; unknown is a dash."""
+    return "-" if pct is None else f"{pct}%"
+
+
+def subagent_line(subagent: Mapping[str, Any]) -> str:
+    """Describe a sub-agent, indented by its depth."""
+    name = ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
+    doing = f" ({subagent['doing']})" if subagent["doing"] else ""
+    return shown(f"{'  ' * (subagent['depth'] - 1)}└ {subagent['status']}  {name}{doing}")
+
+
+def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
+    active_s, git = _seconds(row.get("last_active") or row.get("since")), row.get("git")
+    return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "model")} | {
+        "MACHINE": machine(row),
+        "SESSION": address,
+        "BRANCH": git["branch"] if git else row.get("branch"),
+        "GIT": git and git_marks(git),
+        "ACTIVE": age(now_s - active_s) if active_s else None,
+        "CONTEXT": context_text(row["context_pct"]),
+        "TOKENS": tokens_used(row["tokens"]),
+        "COST": cost_text(row["cost_usd"]),
+        "SEEN": age(row["age_s"]) + (" stale" if row["stale"] else ""),
+    }
+
+
+def _details(row: FleetRow, git: str, now_s: float, columns: int, colour: bool) -> Iterator[str]:
+    """Yield the lines below a session; a request to the user is wrapped, other texts are cut."""
+    stale = f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else ""
+    flags = shown(stale + _flags(row, _PAUSES if row.get("stopping") else ()))
+    news = shown(_news(row, now_s))
+    if row["status"] == "needs_you":
+        if flags or news:
+            yield from wrapped((_INDENT + flags + news).rstrip(), columns)
+    elif text := (_INDENT + flags + f"{git} {news}".strip()).rstrip():
+        text, end = cut(text, columns), len(_INDENT + flags)
+        yield painted(text[:end], _RED, colour) + painted(text[end:], _DIM, colour)
+
+
+def _notes(row: FleetRow) -> str:
+    notes = (
+        "shared_by" in row and f"shared by {row['shared_by']}",
+        row.get("terminal_name") and f"terminal {row['terminal_name']}",
+        row.get("git") and f"git: {git_words(row['git'])}",
+    )
+    return "".join(f"[{note}] " for note in notes if note)
+
+
+def _flags(row: FleetRow, without: Sequence[str] = ()) -> str:
+    words = [word for word in row["health"] if word not in without]
+    if row.get("guarded_again"):
+        words = ["was unguarded" if word == "unguarded" else word for word in words]
+    return f"[{', '.join(words)}] " if words else ""
+
+
+def _news(row: FleetRow, now_s: float) -> str:
+    """Return the one text that says most about a session now."""
+    resets_s = _seconds((row["limit"] or {}).get("resets_at"))
+    if row["status"] == "limited" and resets_s and resets_s > now_s:
+        return f"its quota is reset in {age(resets_s - now_s)}"
+    words = f'"{row["last_words"]}"' if row.get("last_words") else ""
+    if row.get("background") and words and not row["waiting_for"]:  # It may have asked something.
+        return f"[{cut(row.get('doing') or '', 40)}] {words}"
+    return str(row["waiting_for"] or row.get("doing") or words)
+
+
+def _running_subagents(row: FleetRow) -> list[str]:
+    """Describe the sub-agents that have not ended, and their parents."""
+    wanted: list[Mapping[str, Any]] = []
+    for subagent in reversed(row.get("subagents") or ()):
+        if subagent["status"] != "ended" or any(child["parent"] == subagent["id"] for child in wanted):
+            wanted.insert(0, subagent)
+    more = len(wanted[SUBAGENTS_MAX:]) + (
+        row["subagents_omitted"] if wanted and len(wanted) == len(row["subagents"]) else 0
+    )
+    return [*map(subagent_line, wanted[:SUBAGENTS_MAX]), *([f"└ {counted(more, 'more sub-agent')}"] if more else [])]
+
+
+def _seconds(text: str | None) -> float | None:
+    try:
+        return datetime.fromisoformat(text or "").timestamp()
+    except ValueError:
+        return None

@@ -1,0 +1,1 @@
+"""Tasks as text, and the argument that names one."""

@@ -1,0 +1,258 @@
+"""Formats tasks for people: a row of the table, and all details of one task."""
+
+from __future__ import annotations
+
+import shlex
+from collections.abc import Mapping, Sequence
+from datetime import UTC, datetime
+from typing import Any
+
+from node.base.operations.protocol import NOTE
+from node.base.operations.task_command import split_shard
+from node.cli.console import age, counted, dollars, size
+from node.cli.shared.tasks.left_output import output_lines
+from node.cli.shared.tasks.status_line import UNHEARD_S, elapsed
+from node.cli.table import Column
+
+WHAT_CHARS_MAX = 300
+"""Characters of a command or prompt in the table of tasks; the rest is cut off."""
+HEADS = (
+    Column("TASK"),
+    Column("STATE"),
+    Column("SINCE", 2),
+    Column("TOOK", 5),
+    Column("MACHINE", 0, 12),
+    Column("EXIT", 3),
+    Column("COST", 6),
+    Column("RESULT", 4),
+    Column("WHAT", 0, 20),
+)
+STATES = (
+    *("queued", "offered", "asking", "accepted", "starting", "running"),
+    *("done", "failed", "cancelled", "timed_out", "refused", "lost"),
+    *("waits for approval", "waits for an answer", "unreachable", "cancelling"),
+)
+"""The states of a task, and the further words of :func:`state`."""
+
+
+def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, ...]:
+    """Format a task as a row of the table.
+
+    Args:
+        task: The task, as in JSON.
+        now: The time.
+        machine: Name of the worker, with suffix.
+    """
+    since_s = _seconds(_last_at(task), now)
+    cost = task.get("cost_usd")
+    where = machine if task.get("side") != "worked" else f"here, for {task.get('requester_name')}"
+    parts = task.get("parts")
+    if parts and task.get("side") != "worked" and len(parts["machines"]) > 1:
+        where = counted(len(parts["machines"]), "machine")
+    again = f"(attempt {task['attempt']}) " if task.get("attempt", 1) != 1 else ""
+    return (
+        str(task["task"])[:12],
+        state(task),
+        age(since_s),
+        None if parts else took(task, now),
+        where,
+        task["exit_code"],
+        None if cost is None else dollars(cost),
+        None if parts else result(task.get("result")),
+        again + first_line(what(task)),
+    )
+
+
+def state(task: Mapping[str, Any]) -> str:
+    """Return the state of a task, with what it waits for."""
+    word = str(task["state"])
+    if word == "asking":
+        return "waits for approval"
+    if word == "accepted" and task.get("ahead"):
+        return f"queued behind {task['ahead']}"
+    if (unheard_s := task.get("unheard_s")) and unheard_s >= UNHEARD_S:
+        return f"{word}, unreachable {age(unheard_s)}"
+    if task.get("asks"):
+        return f"{word}, waits for an answer"
+    return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
+
+
+def took(task: Mapping[str, Any], now: datetime) -> str | None:
+    """Return the running time of a task; None if it never started."""
+    began = _read(task.get("started_at"))
+    if began is None:
+        return None
+    ended = _read(task.get("ended_at")) or now
+    return elapsed(max(0, int((ended - began).total_seconds())))
+
+
+def what(task: Mapping[str, Any]) -> str:
+    """Return the command, quoted for a shell, or the prompt of an agent; of a job's task, first its job and step."""
+    if task.get("job"):
+        name = f"{str(task['job'])[:12]}/{task.get('step') or ''}".removesuffix("/")
+        return f"{name}: {task['argv'][-1] if task['argv'] else task['agent']}"
+    label, words = split_shard([str(word) for word in task["argv"] or ()])
+    if parts := task.get("parts"):
+        label = f"({_parts_text(parts)}) "
+    return label + shlex.join(words) if words else str(task["prompt"] or "")
+
+
+def _parts_text(parts: Mapping[str, Any]) -> str:
+    failed = f", {parts['failed']} failed" if parts["failed"] else ""
+    return f"{parts['done']} of {parts['count']} parts done{failed}"
+
+
+def first_line(text: str) -> str:
+    """Return the first line of a command or prompt, shortened to WHAT_CHARS_MAX characters."""
+    text = text.strip()
+    line = "".join(text[:WHAT_CHARS_MAX].splitlines()[:1])
+    return line if line == text else f"{line}…"
+
+
+def result(found: Mapping[str, Any] | None) -> str | None:
+    """Return a summary of the result; None without one."""
+    if not found:
+        return None
+    # The worker commits the changes that the task did not commit.
+    counts = (
+        (int(found.get("commits") or 0) - bool(found.get("uncommitted")), "commit"),
+        (int(found.get("files_changed") or 0), "file"),
+    )
+    parts = [counted(count, one) for count, one in counts if count > 0]
+    artifacts = found.get("artifacts")
+    if artifacts:
+        parts.append(counted(artifacts if isinstance(artifacts, int) else len(artifacts), "artifact"))
+    return ", ".join(parts) or "no change"
+
+
+def details(
+    task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None, approval: str = ""
+) -> list[tuple[str, str]]:
+    """Format all details of a task.
+
+    Args:
+        task: The task, as in JSON.
+        now: The time.
+        machine: Name of the worker, with suffix.
+        asked: Inbox item for which the task waits.
+        approval: Who must approve it.
+
+    Returns:
+        Pairs of a heading, which can be empty, and a line.
+    """
+    detail, _, remarks = str(task.get("detail") or "").partition(NOTE)
+    lines = [
+        ("task", f"{task['task']}, attempt {task['attempt']}"),
+        ("what", what(task).strip("\n")),
+        ("run", _parts_text(task["parts"]) if task.get("parts") else ""),
+        ("this part", split_shard(task["argv"])[0].strip("() ") if task.get("parts") else ""),
+        ("machine", machine if task.get("side") != "worked" else f"this one, for {task.get('requester_name')}"),
+        ("state", state(task)),
+        ("approval", approval),
+        ("asks", f"{asked['what']}: {asked['command']}" if asked else ""),
+        ("answer it", answer_command(asked) if asked else ""),
+        *(
+            ("answered", f"{answer_text(one)}" + (f"  ({one['asked']})" if one.get("asked") else ""))
+            for one in task.get("answers") or ()
+        ),
+        ("reason", ": ".join(str(part) for part in (task.get("reason"), detail.strip()) if part)),
+        ("note", remarks),
+        ("exit code", "" if task["exit_code"] is None else str(task["exit_code"])),
+        ("took", took(task, now) or ""),
+        (
+            "output",
+            f"{size(task['output_bytes'])}B: hivemesh logs {str(task['task'])[:12]}"
+            if task["output_bytes"]
+            else "none",
+        ),
+        ("project", str(task.get("project") or "")),
+        ("tree", str(task.get("tree") or "")[:12]),
+        ("variables", ", ".join(task.get("env") or ())),
+        ("agent", str(task.get("agent") or "")),
+        ("continues", str(task.get("continues") or "")[:12]),
+        ("message", str(task.get("message") or "")[:300]),
+        ("cost", "" if task.get("cost_usd") is None else dollars(task["cost_usd"])),
+        ("result", result(task.get("result")) or ""),
+        ("ref", str((task.get("result") or {}).get("ref") or "")),
+        ("applied in", str(task.get("applied_in") or "")),
+        ("artifacts", str(task.get("artifacts_in") or "")),
+        *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
+        ("timeout", elapsed(task.get("limit_s") or task["timeout_s"]) if task.get("timeout_s") else ""),
+        ("with", ", ".join(task.get("with") or ())),
+        ("access", _access(task)),
+    ]
+    split = (
+        ("" if at else head, line)
+        for head, text in lines
+        if text
+        for at, line in enumerate(text.split("\n") if head in ("what", "message") else [text])
+    )
+    return [*split, *_transitions(task["transitions"])]
+
+
+def _access(task: Mapping[str, Any]) -> str:
+    flags = [flag for name, flag in (("as_me", "--as-me"), ("gpu", "--gpu")) if task.get(name)]
+    return " ".join([*flags, *(f"--reach {port}" for port in task.get("reach") or ())])
+
+
+def answer_text(answer: Mapping[str, object]) -> str:
+    """Return how a request was answered: ``allowed on ana``, ``denied on cyd: use the vendored copy``."""
+    text = answer.get("text")
+    word = "denied" if not answer.get("allowed") else "answered" if text else "allowed"
+    return word + (f" on {answer['on']}" if answer.get("on") else "") + (f": {text}" if text else "")
+
+
+def answer_command(item: Mapping[str, object]) -> str:
+    """Return the commands that answer an inbox item."""
+    named = str(item["id"])[:12]
+    if item.get("complete") is False:
+        return f"hivemesh deny {named}; the command is cut here, so only {item.get('name')} itself can allow it"
+    return (
+        f'hivemesh inbox answer {named} "TEXT"'
+        if item["kind"] == "question"
+        else f"hivemesh allow {named}, or hivemesh deny {named}"
+    )
+
+
+def _transitions(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str]]:
+    """Format each transition with its local time and the time since the one before."""
+    lines: list[tuple[str, str]] = []
+    before: datetime | None = None
+    for one in found:
+        at = _read(one["at"])
+        if at is None:
+            continue
+        later = "" if before is None else f"  {_span((at - before).total_seconds())}"
+        lines.append(
+            (
+                "transitions" if not lines else "",
+                f"{at.astimezone():%Y-%m-%d %H:%M:%S}.{at.microsecond // 1000:03}  {one['state']!s:<10}{later}",
+            )
+        )
+        before = at
+    return lines
+
+
+def _span(seconds: float) -> str:
+    """Format the time between two transitions, which is negative if the clocks of two machines differ."""
+    if seconds < 0:
+        return "(different clocks)"
+    return f"+{seconds:.3f}s" if seconds < 60 else f"+{elapsed(int(seconds))}"
+
+
+def _last_at(task: Mapping[str, Any]) -> datetime | None:
+    hops = task["transitions"]
+    return _read(hops[-1]["at"]) if hops else _read(task["created_at"])
+
+
+def _read(text: object) -> datetime | None:
+    """Parse a time of the node; None if it is missing or invalid."""
+    try:
+        at = datetime.fromisoformat(str(text)) if text else None
+    except ValueError:
+        return None
+    return at.replace(tzinfo=UTC) if at is not None and at.tzinfo is None else at
+
+
+def _seconds(at: datetime | None, now: datetime) -> float | None:
+    return None if at is None else max(0.0, (now - at).total_seconds())

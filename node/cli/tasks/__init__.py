@@ -1,1 +1,0 @@
-"""Commands for tasks on other machines, their results and the inbox."""
