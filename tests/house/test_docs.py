@@ -142,7 +142,7 @@ FIELDS = [
     ("machine discover", "node.machines.handlers", "discover"),
     ("machine connect", "node.machines.handlers", "connect"),
     ("up", "node.app", "facts"),
-    ("down", "node.cli.commands.up", "_down"),
+    ("down", "node.cli.commands.down", "_down"),
     ("self service", "node.cli.commands.self.service", "_facts"),
     ("session show", "node.sessions.show.detail", "describe"),
     ("session show", "node.sessions.show.detail", "_model"),

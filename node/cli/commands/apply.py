@@ -1,21 +1,17 @@
-"""``diff`` and ``apply``: show what a session, terminal, task or job changed, and add it to a work tree."""
+"""``apply``: adds what a terminal, task or job changed to a work tree."""
 
 from __future__ import annotations
 
 import argparse
 import os
 import shlex
-import sys
 from collections.abc import Mapping, Sequence
 from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import OurFault, Refused, Usage
-from node.base.system.packages import install_advice
-from node.cli.client import NodeError, call, stream
+from mesh.base.errors import Refused, Usage
+from node.cli.client import NodeError, stream
 from node.cli.console import Console, counted, shown
-from node.cli.diff_text import print_diff
-from node.cli.foreground import run_in_foreground
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
 from node.cli.set_aside import print_losses, print_set_aside
@@ -24,15 +20,11 @@ from node.cli.shared.tasks.task_id import add_task_id, task_id
 
 SHOWN_MAX = 20
 """Files that `apply` lists; of the others it prints the number."""
-DIFF_S = 600.0
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of these commands."""
+    """Declare the arguments of ``apply``."""
     add_task_id(parser)
-    if name == "diff":
-        parser.set_defaults(act=_diff)
-        return
     parser.add_argument(
         "--artifact",
         metavar="GLOB",
@@ -53,81 +45,18 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_apply)
 
 
-def _here() -> dict[str, object]:
+def folder_argument() -> dict[str, object]:
+    """Return the current folder as the argument of an operation, unless it was deleted."""
     with suppress(FileNotFoundError):
         return {"cwd": os.getcwd()}
     return {}
 
 
-def _diff(arguments: argparse.Namespace, console: Console) -> int:
-    named = task_id(arguments, console)
-    if target := resolve(console, named, tasks_first=True):
-        if target.kind == "job":
-            return run_instead(arguments, console, ("job", "diff"), target.whole_name)
-        if target.kind == "item":
-            raise misfit(target, "changes no files", f"hivemesh show {target.short_name}")
-        check_known_here(target, "diff")
-        if target.kind != "task" and target.session and not target.facts.get("tree"):
-            return _diff_of_session(console, target.session)
-        named = target.id
-        _note_left(console, target)
-    found: Any = call(console.home, "diff", {"task": named, **_here()}, timeout_s=DIFF_S)
-    if console.as_json:
-        console.json(found)
-        return 0
-    colour = [] if console.coloured else ["--no-color"]
-    words = [
-        "git",
-        f"--git-dir={found['repository']}",
-        "diff",
-        *colour,
-        "--no-ext-diff",
-        "--no-textconv",
-        found["from"],
-        found["to"],
-    ]
-    # In a git hook or alias, GIT_* variables name another repository.
-    environ = {
-        name: value
-        for name, value in console.environ.items()
-        if not name.startswith("GIT_") or name.startswith(("GIT_PAGER", "GIT_CONFIG_"))
-    }
-    sys.stdout.flush()
-    try:
-        code = run_in_foreground(words, environ)
-    except OSError as error:
-        raise OurFault(
-            f"git cannot be started: {error.strerror}", hint=install_advice("git") + "; or use --json"
-        ) from None
-    # If the reader closes the pipe, as ``head`` does, git ends with SIGPIPE.
-    return 0 if code in (0, -13, 141) else 1
-
-
-def _note_left(console: Console, target: Target) -> None:
+def note_left(console: Console, target: Target) -> None:
     """Name the ignored files that an agent wrote, since its changes may not work without them."""
     if target.facts.get("agent") and target.facts.get("left") and not console.as_json:
         lines = output_lines({**target.facts, "output_set_aside": (), "lost_in_home": None})
         console.note(f"ignored by git, and {'; '.join(lines)}")
-
-
-def _diff_of_session(console: Console, session: str) -> int:
-    """Print the uncommitted changes in a session's work tree, and name its commits."""
-    found: Any = call(console.home, "session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
-    if console.as_json:
-        console.json(found)
-        return 0
-    for commit in found.get("commits", ()):
-        console.note(shown(f"committed {commit['commit'][:12]} {commit['subject']}"), quotes=True)
-    if found["diff"]:
-        print_diff(console, found["diff"])
-        console.flush()
-    else:
-        console.note("its work tree has no uncommitted changes")
-    for note in found["notes"]:
-        console.note(shown(note), quotes=True)
-    if found["cut"]:
-        console.warn("the diff is cut off; all of it, in the session's folder: git diff HEAD")
-    return 0
 
 
 def _apply_other(arguments: argparse.Namespace, console: Console, target: Target) -> int:
@@ -169,13 +98,13 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
             )
         named = target.id
         if not (arguments.artifact or arguments.undo):
-            _note_left(console, target)
+            note_left(console, target)
     args = {
         "task": named,
         "undo": arguments.undo,
         "yes": console.yes,
         "yes_executes": arguments.yes_executes,
-        **_here(),
+        **folder_argument(),
     }
     if arguments.ignore_claims:
         args["ignore_claims"] = True
@@ -207,7 +136,7 @@ def apply_after_run(console: Console, task: Mapping[str, Any], patterns: Sequenc
     Returns:
         The answers of ``apply`` for both, or None where there was nothing to do.
     """
-    args, result = {"task": task["task"], "yes": console.yes, **_here()}, task["result"] or {}
+    args, result = {"task": task["task"], "yes": console.yes, **folder_argument()}, task["result"] or {}
     applied: dict[str, Any] = {"changes": None, "artifacts": None}
     words = ["hivemesh", "apply", task["task"][:12]]
     try:

@@ -1,4 +1,4 @@
-"""``up`` and ``down``: start and stop this machine's node."""
+"""``up``: starts this machine's node."""
 
 from __future__ import annotations
 
@@ -7,26 +7,19 @@ import re
 from functools import partial
 from typing import Any
 
-from mesh.base.errors import NotRunning, Refused, Usage
+from mesh.base.errors import Usage
 from node.base.config.file import Value
 from node.base.config.settings import parse_setting
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
-from node.base.system.launchd import LaunchDaemon
-from node.cli.client import call
-from node.cli.commands.self.service import find_service, offer_service, start_in_background
-from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
+from node.cli.commands.self.service import offer_service, start_in_background
 from node.cli.console import Console, OutputLost, shown
 from node.cli.shared.node.api_token import offered_token
-from node.cli.shared.node.daemonize import check_overrides, run_in_foreground, stop_node
+from node.cli.shared.node.daemonize import check_overrides, run_in_foreground
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
-    """Declare the arguments of ``up`` and ``down``."""
-    if name == "down":
-        parser.add_argument("--terminals", action="store_true", help="end this machine's terminals too")
-        parser.set_defaults(act=_down)
-        return
+    """Declare the arguments of ``up``."""
     parser.add_argument("-d", "--detach", action="store_true", help="run in the background")
     parser.add_argument("--name", metavar="N", help="name of this machine")
     parser.add_argument(
@@ -126,60 +119,3 @@ def show_ready(console: Console, facts: dict[str, Any]) -> None:
     for warning in facts["warnings"]:
         console.warn(f"warning: {shown(warning)}")
     console.flush()
-
-
-def _end_terminals(console: Console) -> None:
-    if not confirm_terminals(console, "End them?"):
-        raise Refused(
-            "nothing was stopped, because terminals run here",
-            reason="needs_yes",
-            hint="to end them, answer y or add --yes",
-        )
-    call(console.home, "terminal.close_all")
-
-
-def _end_left_tasks(console: Console) -> bool:
-    """End what still runs in a home whose node cannot start; returns whether there was anything. It needs no list of
-    tasks.
-    """
-    from node.base.home.preflight import stopping_file
-    from node.machines.upkeep.purge import end_running_tasks, running_tasks
-
-    if not (count := len(running_tasks(console.home))) or not stopping_file(console.home):
-        return False
-    refuse_agents_here("down --terminals", console.home, creates=False)
-    if not (console.yes or console.may_ask()):
-        raise NotRunning("no node runs, but terminals or tasks do", hint="to end them, add --yes")
-    if not console.ask(f"No node runs. Terminals and tasks that still do: {count}. End them? Their files stay."):
-        raise Refused("nothing was ended", reason="needs_yes")
-    end_running_tasks(console.home)
-    return True
-
-
-def _down(arguments: argparse.Namespace, console: Console) -> int:
-    def tell(reply: Any) -> None:
-        if keys := reply.get("overridden"):
-            console.note(shown(f"given for this run only: {', '.join(keys)}; repeat those options with the next up"))
-        if count := reply.get("jobs"):
-            console.note(
-                f"unfinished jobs: {count}; their running tasks go on, and nothing new starts before hivemesh up"
-            )
-
-    pid = None
-    if not (arguments.terminals and lock_holder(console.home) is None and _end_left_tasks(console)):
-        try:
-            if arguments.terminals:
-                _end_terminals(console)
-            pid = stop_node(console.home, tell)
-        except NotRunning as error:
-            raise NotRunning(f"nothing to stop: {error.message}") from None
-    if console.as_json:
-        console.json({"stopped": True, "pid": pid})
-    else:
-        console.line("stopped")
-        if (service := find_service(console.home, console.environ)).file.exists():
-            console.note(
-                f"the node starts again at the next {'boot' if isinstance(service, LaunchDaemon) else 'login'}; "
-                "to change that: hivemesh self service remove"
-            )
-    return 0

@@ -12,7 +12,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from node.cli.client import NodeError, call
-from node.cli.commands.inbox.command import ANSWER_BYTES_MAX
+from node.cli.commands.inbox.answer import ANSWER_BYTES_MAX
 from node.cli.commands.inbox.item_text import quoted_text
 from node.cli.console import Console, columns_of, shown
 

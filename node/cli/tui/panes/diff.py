@@ -12,7 +12,7 @@ from typing import Any
 from mesh.base.errors import OurFault
 from node.base.system.packages import install_advice
 from node.cli.client import NodeError
-from node.cli.commands.apply import DIFF_S
+from node.cli.commands.diff import DIFF_S
 from node.cli.console import counted
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command

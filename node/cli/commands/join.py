@@ -1,0 +1,138 @@
+"""``join``: joins a fleet with an invite."""
+
+from __future__ import annotations
+
+import argparse
+import os
+import sys
+from typing import Any
+
+from mesh.base.errors import Usage
+from node.cli.client import call
+from node.cli.console import Console, age, shown
+from node.cli.hidden_input import hidden_input
+
+PASTE_CHARS_MAX = 64 * 1024
+"""Characters of stdin that are read for an invite; the rest is ignored."""
+JOIN_S = 180.0
+"""Longest wait for the next line from the node during a join, which may have to find the inviting machine on the LAN.
+"""
+
+
+def register(name: str, parser: argparse.ArgumentParser) -> None:
+    """Declare the arguments of ``join``."""
+    parser.add_argument(
+        "code",
+        metavar="CODE|-",
+        nargs="*",
+        help="link, code or phrase of the invite; - reads it from stdin; default: HIVEMESH_INVITE",
+    )
+    parser.add_argument(
+        "--leave-current",
+        action="store_true",
+        help="leave the present fleet even if it has other machines, or tasks are unfinished",
+    )
+    parser.set_defaults(act=_join)
+
+
+def _join(arguments: argparse.Namespace, console: Console) -> int:
+    from mesh.base.names import fingerprint_text
+    from mesh.records.invite import PREFIX, read_link_untrusted
+    from mesh.records.kinds import Role, role_names
+    from node.cli.commands.self.service import offer_service, start_node
+    from node.cli.shared.right_questions import settle_answer_from, settle_runs
+
+    text = _code(" ".join(arguments.code), console)
+    args: dict[str, object] = {"invite": text, "leave_current": arguments.leave_current}
+    if PREFIX in text:
+        read_link_untrusted(text)
+        start_node(console)
+    else:
+        args |= _opened(text, console)
+    invite = read_link_untrusted(str(args["invite"]))
+    whose = (
+        f"one more machine of {shown(invite.owner_name)}" if invite.mine else f"a machine of {shown(invite.owner_name)}"
+    )
+    roles = ", ".join(role_names(Role(invite.roles)))
+    while_s = "" if invite.life_s is None else f", for {age(invite.life_s)} only"
+    console.note(
+        f"this machine becomes {whose}, as {roles}{while_s}, in the mesh of the machine with the key "
+        f"{fingerprint_text(invite.issuer_key)}"
+    )
+    if PREFIX not in text and console.may_ask() and not console.ask("Join it?", default=True):
+        console.note("not joined")
+        return 5
+    found: Any = call(console.home, "join", args, timeout_s=JOIN_S, on_event=console.show_event)
+    console.show(
+        found,
+        lambda *_: console.text(
+            f"joined as {shown(found['name'])}, a machine of {shown(found['owner'])}: "
+            f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
+        ),
+    )
+    if invite.mine:
+        if not invite.roles & (Role.MEMBER | Role.VIEWER):
+            console.note("with these roles it reads no sessions, lessons or spending of the other machines")
+        if invite.roles & Role.WORKER:
+            settle_runs(console)
+        if invite.roles & Role.MEMBER:
+            settle_answer_from(console)
+    offer_service(console)
+    return 0
+
+
+def _opened(text: str, console: Console) -> dict[str, object]:
+    """Fetch the link for a code or phrase from the machine that created it; typing errors are found before anything is
+    sent.
+    """
+    from mesh.join.short_code import read_code_untrusted
+    from node.cli.commands.self.service import start_node
+
+    read_code_untrusted(text)
+    start_node(console)
+    console.note("looking for the machine that created this code; this can take half a minute")
+    found: Any = call(console.home, "join.open", {"code": text}, timeout_s=JOIN_S, on_event=console.show_event)
+    return {"invite": found["link"], "address": found["address"]}
+
+
+def _code(argument: str, console: Console) -> str:
+    """Read the invite from the arguments, stdin or the environment; it is secret, so no output contains it."""
+    if argument == "-":
+        if sys.stdin.isatty():
+            with hidden_input("paste the invite (hidden), then Enter: "):
+                code = _read_paste()
+        else:
+            code = sys.stdin.read(PASTE_CHARS_MAX)
+    else:
+        code = argument or console.environ.get("HIVEMESH_INVITE", "")
+    # Processes that this command starts, such as the node, must not inherit the secret.
+    os.environ.pop("HIVEMESH_INVITE", None)
+    if not code.strip():
+        raise Usage("the invite is missing", hint="paste it into `hivemesh join -`, or set HIVEMESH_INVITE")
+    return code
+
+
+def _read_paste() -> str:
+    """Read an invite from the terminal: one line, or further ones while a link that was copied with line breaks is
+    incomplete.
+    """
+    from mesh.records.invite import PREFIX, BadInvite, read_link_untrusted
+
+    line = text = sys.stdin.readline(PASTE_CHARS_MAX)
+    while PREFIX in text and line.strip() and len(text) < PASTE_CHARS_MAX:
+        try:
+            read_link_untrusted(text)
+            break
+        except BadInvite as incomplete:
+            if incomplete.reason != "typo":
+                break
+        if line == text:
+            print(
+                "\nthe link is not complete yet; paste the rest, or press Enter to stop: ",
+                end="",
+                file=sys.stderr,
+                flush=True,
+            )
+        line = sys.stdin.readline(PASTE_CHARS_MAX)
+        text += line
+    return text
