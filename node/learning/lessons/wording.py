@@ -29,7 +29,7 @@ def is_mere_count(row: Row) -> bool:
 
 def is_unused(row: Row) -> bool:
     """Tell whether the agents here do not get an own lesson, as one from a machine without the right ``sessions``."""
-    return bool(row["state"] == "mine" and row["category"] == "lesson" and row.get("in_use") is False)
+    return bool(row.get("in_use") is False and row["state"] == "mine" and row["category"] == "lesson")
 
 
 def listed_as(row: Row) -> str | None:
