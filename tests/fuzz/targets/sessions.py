@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import json
+import math
 from functools import partial
 
 import trio
@@ -10,15 +11,17 @@ from hypothesis import strategies as st
 
 from mesh.base.codec import encode
 from mesh.base.names import NodeId, OwnerId
-from mesh.base.ports import Entry
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Entry
 from node.base.agents.claude import transcript as claude
 from node.base.agents.claude.records import load_record_untrusted
 from node.base.agents.formats import sessions_of
 from node.base.agents.opencode import transcript as opencode
 from node.base.agents.registry import NAMES
 from node.base.agents.transcript import BadLine, load_object_untrusted, salvage
+from node.base.messages.search import SEARCH_MESSAGES, Counts, SearchEnd
 from node.base.operations.call import parse_request_untrusted, post_signal_untrusted
 from node.sessions.publishing.session_records import remote_bodies_untrusted
+from node.sessions.search.ranking import added, score
 from node.sessions.status.summary import SessionBody, body_untrusted, fleet_row
 from node.sessions.transcripts.transcript_state import TranscriptReducer
 from tests.fakes.transcripts import Claude, Codex, process_note
@@ -190,7 +193,17 @@ MESSAGE = (
     b'{"type":"tool","tool":"write","callID":"c","state":{"status":"completed","input":{"filePath":"a"},"time":{"start":1,"end":2}}}'
 )
 
+
+def take_totals(data: bytes) -> None:
+    message = SEARCH_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
+    if isinstance(message, SearchEnd):
+        assert math.isfinite(score(message.totals, added([message.totals])))
+
+
 SESSIONS = {
+    "mesh.base.codec.Registry.decode_untrusted search": Target(
+        take_totals, (SEARCH_MESSAGES.encode(SearchEnd(None, 0, False, Counts(2, 9, (1, 2)))),)
+    ),
     "node.base.agents.copilot.transcript.parse_line_untrusted": transcript("copilot"),
     "node.base.agents.copilot.transcript.parse_sidecar_untrusted": sidecar("copilot", b'name: "a"\nuser_named: true'),
     "node.base.agents.gemini.transcript.parse_line_untrusted": transcript("gemini"),
