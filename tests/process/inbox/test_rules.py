@@ -1,5 +1,5 @@
 """Rules, notices and the old programs' command lines on real nodes (``node.inbox.notices.rule_handlers``,
-``node.cli.commands.rule.test_notices``).
+``node.cli.commands.rule.notices``).
 """
 
 from __future__ import annotations

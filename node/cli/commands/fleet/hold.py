@@ -46,7 +46,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     scope.add_argument("--here", action="store_true", help="only this machine")
     scope.add_argument("--project", metavar="P", help="only the tasks of this project, on all machines")
     scope.add_argument("--session", metavar="ID", help="pause this session at its next tool call")
-    scope.add_argument("--sessions", action="store_true", help="also the agents that run now, which a hold pauses")
+    scope.add_argument("--sessions", action="store_true", help="also pause, or resume, the agents that run now")
     if name == "hold":
         scope.add_argument("--all", action="store_true", help="the same as on")
         parser.add_argument("--release", action="store_true", help="the same as off")

@@ -52,7 +52,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     export.add_argument("--until", metavar="AGE|TIME", help="end there")
     export.set_defaults(act=_export)
     search = inner.add_parser("search")
-    search.add_argument("text", metavar="TEXT", nargs="+", help="words that all occur in one prompt or reply")
+    search.add_argument("text", metavar="TEXT", nargs="+", help="words from a prompt or reply, or a question")
     search.add_argument("--project", metavar="NAME", help="only sessions of this project")
     search.add_argument("--machine", metavar="MACHINE", help="only sessions of this machine")
     search.add_argument("--since", metavar="AGE|TIME", help="only what was said since, such as 7d or yesterday")
