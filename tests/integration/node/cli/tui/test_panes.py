@@ -68,7 +68,7 @@ def test_a_flood_of_output_leaves_its_last_lines_and_a_line_without_an_end_is_cu
 
 
 def test_a_lesson_that_a_trusted_machine_accepted_does_not_wait_for_a_review():
-    row = {"state": "suggested", "category": "lesson", "files": [], "text": "Prices are whole cents."}
+    row = {"state": "suggested", "category": "lesson", "files": [], "sentence": "Prices are whole cents."}
     *_, waiting, accepted = lesson_nodes({"a": row, "b": row | {"in_use": True}})
     assert (waiting.label[0], accepted.label[0]) == (("○", "yellow"), ("•", "green"))
 
