@@ -116,8 +116,9 @@ class RunNotes:
             notes += self._sentences(task, differences if has_failed else new)
         if of_packages and (told.is_new(tuple(packages or [of_packages])) or has_failed):
             notes.append(of_packages)
-        # Once for each command, or a lint would use up the line that the tests need.
-        older = [build for build in older if told.is_new((typed_command(task), build)) or has_failed]
+        # At least once for each command, or a lint would use up the line that the tests need.
+        command = typed_command(task)
+        older = [build for build in older if not build.may_be_current or told.is_new((command, build)) or has_failed]
         if older:
             notes.append(self._of_builds(task, older))
         if not is_complete and (told.is_new("incomplete") or has_failed):
@@ -174,7 +175,10 @@ class RunNotes:
         named = ", ".join(map(_named_package, others[:count]))
         if len(others) > count:
             named += f" and {len(others) - count} indirect ones (-v lists them)"
-        places = ", ".join(dict.fromkeys(other.environment for other in others))
+        environments = [other.environment for other in others]
+        if self.call.flag("once"):  # Poetry's path alone fills a line.
+            environments = ["Python environment" if os.path.isabs(path) else path for path in environments]
+        places = ", ".join(dict.fromkeys(environments))
         return others, escaped_exactly(f"packages on {self._name(task)} differ from your {places}: {named}")
 
     def _of_builds(self, task: Task, older: Sequence[OlderBuild]) -> str:

@@ -169,7 +169,8 @@ def changed_since(earlier: IgnoredFiles, later: IgnoredFiles, written: Collectio
         is_written = path in touched or any(group in written for group in _groups_around(path))
         if before.get(path) != after.get(path) or (is_written and not after[path]):
             changed.append(path)
-    return changed
+    # A folder's only file is listed by its own name, so it seems to vanish when a second one joins it.
+    return [path for path in changed if not any(group in changed for group in _groups_around(path) if group != path)]
 
 
 def compare_parts(workspaces: Sequence[IgnoredFiles]) -> dict[str, tuple[int | None, ...]]:

@@ -43,6 +43,7 @@ OF_EDITOR = re.compile(r"\..*\.sw[a-px]|4913|.*~|\.#.*|#.*#|.*___jb_(tmp|old)___
 _EDITORS_FOLDERS = (".idea", ".vscode", ".vs", ".zed", ".history", ".metals", ".bloop", ".bsp", ".ropeproject")
 _INDEX = re.compile(
     r"(^|/)(\.ipynb_checkpoints|\.clangd|\.aider\.[^/]*|\.dmypy\.json|\.yarn/install-state\.gz|\.nx/workspace-data|"
+    r"compile_commands\.json|coverage\.xml|"
     r"G(R?TAGS|PATH)|cscope\.(files|(in\.|po\.)?out)|Thumbs\.db|Session\.vim)(/|$)"
 )
 """These stand here and not among the known caches, because undo must still save them."""

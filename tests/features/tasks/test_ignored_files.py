@@ -133,7 +133,7 @@ def test_small_files_are_offered_by_one_rule_and_secrets_apart(fleet: Fleet):
 def test_indexes_artifacts_and_half_a_build_are_not_offered(fleet: Fleet):
     built = [f"p{number}/lib/index.js" for number in range(OFFERS_MAX + 1)]
     generated = [f"src/m{number}_pb2.py" for number in range(OFFERS_MAX + 1)]
-    of_tools = [".ipynb_checkpoints/a.ipynb", "CLAUDE.local.md", "GTAGS"]
+    of_tools = [".ipynb_checkpoints/a.ipynb", "CLAUDE.local.md", "GTAGS", "compile_commands.json", "coverage.xml"]
     files = dict.fromkeys([*built, *generated, *of_tools, "src/reports/a.xml", "src/reports/b.xml", "src/tags"], "1")
     top = fleet.project("noise", files | {"tags": "!_TAG_FILE_FORMAT", "src/z_settings.py": "1"})
     write(top, {f"p{number}/index.ts": "" for number in range(OFFERS_MAX + 1)})

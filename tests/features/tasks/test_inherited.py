@@ -178,7 +178,7 @@ def test_each_result_is_that_of_the_same_steps_in_place_or_its_cause_is_named(fl
     assert not steps.faults, "\n".join(steps.faults)
 
 
-def test_an_older_build_is_named_once_for_a_command_and_never_in_the_usual_loop(fleet: Fleet):
+def test_an_older_build_is_named_each_time_unless_it_may_be_current_and_never_in_the_usual_loop(fleet: Fleet):
     top = fleet.project("loop", {}, IGNORED)
     write(top, {"build/tracked.sh": "1"})
     build_all = "; ".join(map(build, BUILDS))
@@ -204,6 +204,10 @@ def test_an_older_build_is_named_once_for_a_command_and_never_in_the_usual_loop(
     in_place(top, build_all)
     assert fleet.sh(top, make).err == ""
 
+    write(top, {"src/app.py": "newer"})
+    in_place(top, build_all)
+    assert [fleet.sh(top, script).err for script in (": test", ": test", make, make)] == [line, line, line, ""]
+
 
 def test_the_printed_commands_fetch_the_reports_of_all_parts_and_nothing_warns(fleet: Fleet):
     top = fleet.project("reports", {}, f"{IGNORED} model")
@@ -215,6 +219,14 @@ def test_the_printed_commands_fetch_the_reports_of_all_parts_and_nothing_warns(f
         assert "warning" not in fleet.laptop.run(*shlex.split(command), cwd=top).err
     assert sorted(os.listdir(top / "reports")) == ["1.xml", "2.xml", "3.xml"]
     assert "started from: model;" in fleet.sh(top, "echo $HIVEMESH_SHARD >>model", "-q --split --parts 2").err
+
+
+def test_parts_that_write_one_report_are_warned_and_an_untouched_file_is_not_named(fleet: Fleet):
+    top = fleet.project("one-report", {}, f"{IGNORED} coverage.xml")
+    script = "mkdir -p reports; echo $HIVEMESH_SHARD | tee coverage.xml reports/"
+    notes = fleet.sh(top, script + "all.xml", "--split --parts 2 --artifact reports").err
+    assert re.findall("warning: ([^,]*)", notes) == ["several parts wrote reports/all.xml"]
+    assert "started from: reports/;" in fleet.sh(top, script + "other.xml", "--split --parts 2").err
 
 
 def test_only_a_person_is_asked_before_an_older_file_replaces_a_newer(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):

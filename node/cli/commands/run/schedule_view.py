@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import shlex
 import sys
+from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
 from itertools import groupby
@@ -158,6 +159,13 @@ class ScheduleView(PartsView):
         for task in with_artifacts:
             options = [word for pattern in task["artifact_patterns"] for word in ("--artifact", pattern)]
             self._console.note(shown(f"  hivemesh apply {task['task'][:12]} {shlex.join(options)}"))
+        writers = Counter(path for task in with_artifacts for path in task["result"]["artifacts"])
+        if shared := [path for path, count in writers.items() if count > 1]:
+            more = f" and {len(shared) - 1:,} more" if len(shared) > 1 else ""
+            self._console.warn(
+                f"warning: several parts wrote {shown(shared[0])}{more}, so each fetch replaces the last; "
+                "put $HIVEMESH_SHARD_INDEX in the name"
+            )
 
     def _print_verdict(self, stopped: str | None) -> None:
         done = sum(part["exit_code"] == 0 for part in self.parts)
