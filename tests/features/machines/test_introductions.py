@@ -100,6 +100,7 @@ def test_a_lesson_says_where_it_is_not_used_and_the_command_mends_that(nodes: li
     assert "not used on mini" in said
     until("mini lists it", lambda: "not in use" in mini.run("lesson", "list").out)
     assert [(row["state"], row["in_use"]) for row in mini.ask("lesson", "list")] == [("mine", False)]
+    assert "not in use" in mini.run("lesson", "show", mini.ask("lesson", "list")[0]["lesson"]).out
 
     command = said.partition("type there: ")[2].strip()
     assert command in [check["mend"] for check in ask(mini, "doctor")]

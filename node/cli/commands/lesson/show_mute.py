@@ -32,6 +32,7 @@ _TRUST = {
 }
 _WHY = {
     "accepted": "you accepted it on a machine that may answer this one's agents",
+    "not in use": "it comes from a machine that may not teach the agents here; `lesson accept` puts it to use",
     "retired": "its failure kept coming after it was told; `lesson accept` brings it back",
 }
 _PEOPLE = ("owner", "trust", "weight", "machines", "units", "inflated", "overrides")
@@ -87,7 +88,7 @@ def _print_lesson(console: Console, found: Any) -> None:
     )
     fields = found | {"state": state_of(found), "use": use_of(found)}
     if fields["state"] != found["state"]:
-        fields["why"] = _WHY[fields["state"]]
+        fields["why"] = _WHY.get(fields["state"])
     if found["category"] == "lesson":
         fields |= dict.fromkeys(("tool", "pattern", "stance"))
     print_fields(console, {name: fields[name] for name in names if fields.get(name)})

@@ -99,7 +99,7 @@ class LessonsPane(ListPane):
             counts.append(counted(rules, "rule"))
         title = f"Lessons with {self.words}" if self.words else "Lessons"
         self.set_title(title, f"{place}: {', '.join(counts)}" if rows else place)
-        width = 16 if rules else 10
+        width = max([16 if rules else 10, *(len(_state(row)) + 1 for row in rows.values())])
         self.entries.show(
             [
                 Line(row["sentence"], YELLOW * needs_review(row), _state(row).ljust(width), item=key, one_row=True)

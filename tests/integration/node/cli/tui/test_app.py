@@ -514,6 +514,15 @@ async def test_the_graph_has_only_the_listed_lessons_and_evidence_has_its_lines(
 
 
 @on_asyncio
+async def test_a_lesson_that_is_not_in_use_stands_apart_from_that_state():
+    lesson = NOTE | {"category": "lesson", "text": "Use cents", "files": [], "state": "mine", "in_use": False}
+    async with screen(state_of(row("lead"))) as app:
+        app.client.answers |= {"hive.lessons": [lesson], "hive.contents": [lesson], "profile.show": {"project": "shop"}}
+        await press(app, *by_menu("lessons"))
+        await shows(app, "not in use Use cents")
+
+
+@on_asyncio
 async def test_a_narrow_screen_tells_namesakes_apart():
     state = state_of(
         row("lead") | {"node": "axmf-id", "name": "mini"}, tasks=(task("true", node="axmf-id", name="mini"),)
