@@ -129,7 +129,7 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
     if coded:
         console.line(shown(coded))
         console.note(f"{about}, until {local_time(found['code_expires_at'])}")
-        console.note(f"on the other machine, there: hivemesh join {shown(coded)}")
+        console.note(f"go to the other machine, and type there: hivemesh join {shown(coded)}")
         return _wait_for_use(found["id"], console, asks=arguments.approve) if console.may_ask() else 0
     _show_link(found, about, console, qr=arguments.qr)
     return 0

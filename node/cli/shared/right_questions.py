@@ -41,11 +41,10 @@ def settle_answer_from(console: Console) -> None:
             f"hivemesh machine trust {shown(quote(machine(own[0])))} --sessions yes"
         )
         return
+    console.warn("The agents here can take answers, instructions and lessons from your other machines.")
     console.warn(SPEAK_WARNING)
     own = labelled(console, own)
-    agreed = {
-        peer["node"] for peer in own if console.ask(f"May {shown(machine(peer))} allow their prompts and control them?")
-    }
+    agreed = {peer["node"] for peer in own if console.ask(f"May {_label(peer)} allow their prompts and control them?")}
     # A machine that has just joined may only now have heard who has left.
     named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
     call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
@@ -55,10 +54,11 @@ def settle_answer_from(console: Console) -> None:
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
 
 
-def ask_about_machines(console: Console, ids: Collection[str]) -> None:
-    """Ask which of some machines get the right ``sessions`` here; those that have it or got a no are left out."""
+def ask_about_machines(console: Console, ids: Collection[str] | None = None) -> None:
+    """Ask which machines, of some or all, get the right ``sessions`` here, unless they have it or got a no."""
     gaps: Any = call(console.home, "trust.gaps")
-    labels = {node: shown(label) for node, label in gaps["undecided"].items() if node in ids}
+    asked = {node for node in gaps["undecided"] if ids is None or node in ids}
+    labels = {peer["node"]: _label(peer) for peer in labelled(console, _own_members(console)) if peer["node"] in asked}
     if labels:
         console.warn(SPEAK_WARNING)
     for node, label in labels.items():
@@ -67,6 +67,13 @@ def ask_about_machines(console: Console, ids: Collection[str]) -> None:
             call(console.home, "trust.change", {"machine": node, "sessions": word})
         except MeshError as error:
             console.warn(f"warning: nothing was changed for {label}: {shown(error.message)}")
+
+
+def _label(peer: dict[str, Any]) -> str:
+    """Name a machine in a question. Just after a join every record is new, so only a link shows who is live."""
+    if peer.get("label") not in (None, peer["name"]) and peer["state"] == "live" and not peer["link"]:
+        return shown(f"{peer['name']}~{peer['node'][:4]} (not reached yet)")
+    return shown(machine(peer))
 
 
 def _own_members(console: Console) -> list[dict[str, Any]]:

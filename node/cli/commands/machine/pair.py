@@ -56,9 +56,9 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
         return 0
     if is_asking:
         with _after_pairing(console):
-            others = _introduce(console)
+            _introduce(console)
             if KEY in load_settings(console.home, console.environ).stated:  # Otherwise they are asked about below.
-                ask_about_machines(console, others)
+                ask_about_machines(console)
     settle_runs(console)
     settle_answer_from(console)
     return 0

@@ -1,0 +1,24 @@
+"""The questions on the right ``sessions`` after a pairing."""
+
+from unittest.mock import Mock
+
+import pytest
+
+from node.cli.shared import right_questions
+
+
+def test_each_undecided_machine_is_asked_about_and_only_a_linked_namesake_is_live(monkeypatch: pytest.MonkeyPatch):
+    own = {"mine": True, "roles": ["member"], "state": "live", "link": None}
+    peers = [
+        own | {"node": "aaaa", "name": "laptop", "label": "laptop"},
+        own | {"node": "bbbb", "name": "mini", "label": "mini~bbbb (live)", "link": "direct"},
+        own | {"node": "cccc", "name": "mini", "label": "mini~cccc (live)"},
+        own | {"node": "dddd", "name": "refused", "label": "refused"},
+    ]
+    replies = {"peers": peers, "trust.gaps": {"undecided": {peer["node"]: peer["label"] for peer in peers[:3]}}}
+    monkeypatch.setattr(right_questions, "call", lambda _home, operation, *_: replies.get(operation))
+    monkeypatch.setattr(right_questions, "labelled", lambda _console, rows: rows)
+    console = Mock()
+    right_questions.ask_about_machines(console)
+    asked = [question.args[0].partition(" answer")[0] for question in console.ask.call_args_list]
+    assert asked == ["May laptop", "May mini~bbbb (live)", "May mini~cccc (not reached yet)"]
