@@ -28,6 +28,11 @@ def labelled(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[s
     return copies
 
 
+def named_by_label(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+    """Copy rows for printing, with the label as ``name``. Commands take a quoted label as a machine's name."""
+    return [row | {"name": row.get("label") or row["name"]} for row in labelled(console, rows)]
+
+
 def known_machines(console: Console) -> list[dict[str, Any]]:
     """List the machines among which a terminal tells namesakes apart; none for a pipe. Before 0.5.0 without labels."""
     if not console.on_terminal:

@@ -10,6 +10,7 @@ from trio.to_thread import run_sync
 
 from mesh.base.clock import rfc3339
 from mesh.base.errors import PeerFault, Refused, Usage
+from mesh.base.names import base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from node.base.features import Node
 from node.base.messages.space import (
@@ -122,7 +123,7 @@ class SpaceHandlers:
         own = await self._ask(call, replica.me, request)
         others = [member for member in replica.members() if member.mine and member.is_in]
         answers = await ask_all(others, lambda member: self._ask(call, member, request))
-        unheard = [{"name": lack.member.name, "why": lack.sentence(lack.member.name)} for lack in answers.missing]
+        unheard = [{"name": lack.member.name, "why": lack.sentence(lack.member.label)} for lack in answers.missing]
         return [(replica.me, own), *answers.got], list(unheard)
 
     async def _ask(self, call: Call, member: Member, request: Request) -> Report:
@@ -219,6 +220,7 @@ def _by_kind(rows: list[StoredRow]) -> list[StoredRow]:
 def _as_json(reports: list[tuple[Member, Report]], unheard: list[object]) -> dict[str, object]:
     machines = [
         {
+            "node": base32(member.node),
             "name": member.name,
             "used_bytes": report.end.used_bytes,
             "budget_bytes": report.end.budget_bytes,

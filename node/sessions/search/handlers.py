@@ -99,7 +99,7 @@ class SearchHandlers:
                 gaps.append((machine, "time", "ran out of time while ranking; search again, or narrow the search"))
         return {
             "ranked": _merged(answers.got, call, request.limit, lambda hit: score(hit.counts, totals)),
-            "unranked": [{"name": who.name, "reason": why, "text": f"{who.name} {text}"} for who, why, text in gaps],
+            "unranked": [{"name": who.name, "reason": why, "text": f"{who.label} {text}"} for who, why, text in gaps],
         }
 
     def _machines(self, call: Call) -> list[Member]:
@@ -182,9 +182,10 @@ def _left_out(machine: Member, end: SearchEnd) -> list[dict[str, Any]]:
     }
     return [
         {
+            "node": base32(machine.node),
             "name": machine.name,
             "reason": reason,
-            "text": f"{machine.name} {text}",
+            "text": f"{machine.label} {text}",
             "until": rfc3339(end.stopped_ms) if reason == "time" else None,
         }
         for reason, text in reasons.items()

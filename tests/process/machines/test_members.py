@@ -173,6 +173,11 @@ def test_a_machine_that_joins_under_the_name_of_an_absent_one_is_told_from_it(ne
     assert f"if {newer} (live) has replaced it: hivemesh machine remove {older};" in typed("machine", "list")
     assert f"not reached: {older} (stale)" in typed("inbox")
     assert f"no answer from {older} (stale)" in typed("job", "list")
+    assert f"no answer from {older} (stale)" in typed("session", "search", "wombat")
+    for words in (("self", "disk"), ("fleet", "hold"), ("spend", "limit", "5", "--per", "day")):
+        said = typed(*words)
+        assert f"{older} (stale)" in said
+        assert "third" not in said.replace("third~", "")
     assert f"Remove {newer} (live) for good?" in typed("machine", "remove", newer)
     assert f"{older} (stale)" in typed("machine", "trust")
     assert "(stale)" not in admin.run("machine", "trust").out

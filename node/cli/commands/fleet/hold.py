@@ -10,7 +10,7 @@ from mesh.base.errors import Usage
 from node.base.operations.unheard import absent_labels, unheard_note
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.cli.names.labels import known_machines
+from node.cli.names.labels import known_machines, named_by_label
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
@@ -146,6 +146,7 @@ def _print_machines(console: Console, machines: list[dict[str, Any]]) -> None:
             return "not heard of; it follows when it is back"
         return "its own hold; there: hivemesh hold off --here" if one["own_hold"] and one is not machines[0] else ""
 
+    machines = named_by_label(console, machines)
     notes = any(map(note, machines))
     heads = [Column("MACHINE", least=10), Column("STATE"), *[Column("NOTE")] * notes]
     print_table(

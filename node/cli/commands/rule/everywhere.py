@@ -13,6 +13,7 @@ from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.names.labels import named_by_label
 from node.cli.shared.node.offline_change import open_change, write_journal
 from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.rules.unmatched import find_unmatched
@@ -85,6 +86,7 @@ def print_reach(console: Console, machines: Machines, verb: str = "binds") -> No
             console.warn(_NODE_DOWN)
             console.warn("it reaches your others once HiveMesh runs here")
         return
+    machines = named_by_label(console, machines)
     follow = [one for one in machines if one["state"] == "bound" and not one["keeps"]]
     # A node of 0.3.0 that still runs after an update has no such field.
     names = [one["name"] for one in follow if verb != "binds" or one.get("enforced")]

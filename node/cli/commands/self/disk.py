@@ -11,6 +11,7 @@ from mesh.base.errors import Refused, Usage
 from node.cli.client import call
 from node.cli.commands.status import usage_line
 from node.cli.console import Console, counted, shown, size
+from node.cli.names.labels import named_by_label
 from node.cli.table import Column, print_table
 from node.hooks.gate.work_tree import working_folder
 
@@ -70,7 +71,10 @@ def _disk(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _call(console: Console, operation: str, args: dict[str, Any]) -> Any:
-    return call(console.home, operation, args, timeout_s=WAIT_S)
+    answer: Any = call(console.home, operation, args, timeout_s=WAIT_S)
+    if not console.as_json:
+        answer["machines"] = named_by_label(console, answer["machines"])
+    return answer
 
 
 def _bytes(count: int) -> str:

@@ -7,10 +7,11 @@ import sys
 from shlex import quote
 from typing import Any
 
-from node.base.operations.unheard import unheard_note
+from node.base.operations.unheard import absent_labels, unheard_note
 from node.cli.client import call
 from node.cli.commands.session.record.command import period_of
 from node.cli.console import Console, shown
+from node.cli.names.labels import known_machines, named_by_label
 from node.cli.table import cut, local_time, painted
 
 ID_CHARS = 13
@@ -31,7 +32,7 @@ def search(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_found(console: Console, found: Any) -> None:
     ranked = found.get("ranked", [])  # The running node may be older.
-    hits = found["hits"] or ranked
+    hits = named_by_label(console, found["hits"] or ranked)
     if ranked:
         console.note("no prompt or reply has all these words; these sessions match best:")
     for at, hit in enumerate(hits):
@@ -44,7 +45,7 @@ def _print_found(console: Console, found: Any) -> None:
         console.line("\n" * (at > 0) + painted(cut(head, console.columns or len(head) * 2), "1", console.coloured))
         console.text(said, indent=4)
     console.flush()
-    if gaps := _gaps(found):
+    if gaps := _gaps(console, found):
         for gap in gaps:
             console.warn(shown(gap))
     elif not found["words"]:
@@ -57,14 +58,14 @@ def _print_found(console: Console, found: Any) -> None:
         console.note(f"to read one: hivemesh session show {shown(quote(hits[0]['session'][:ID_CHARS]))}")
 
 
-def _gaps(found: Any) -> list[str]:
+def _gaps(console: Console, found: Any) -> list[str]:
     away = [name for name in found["unheard"] if name not in found["too_old"]]
     return [
-        *filter(None, [unheard_note(away, "conversations")]),
+        *filter(None, [unheard_note(absent_labels(away, known_machines(console)), "conversations")]),
         *(f"{name} runs a version without search; update hivemesh there" for name in found["too_old"]),
         *(
             one["text"]
             + (f"; to search them, add: --machine {quote(one['name'])} --until {one['until']}" if one["until"] else "")
-            for one in found["partial"]
+            for one in named_by_label(console, found["partial"])
         ),
     ]

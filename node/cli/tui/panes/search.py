@@ -77,7 +77,7 @@ class SearchPane(Pane):
             empty = "the search has failed" if self._state.get("failed") else "searching…"
         else:
             empty = "Each of your machines searches its own conversations, also those that have ended."
-        shown = map(self.with_usual_project, hits)
+        shown = [self.with_usual_project(hit) | {"name": self.machine_name(hit)} for hit in hits]
         self.view.show([line for at, hit in enumerate(shown) for line in hit_lines(at, hit)] or [Line(empty, DIM)])
         self.view.mark(text if hits else "")
 
