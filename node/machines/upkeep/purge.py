@@ -47,6 +47,7 @@ _FOLDERS_OF_INIT = {
     "gate": (
         r"heard-\w+|decisions\.jsonl|idle\.lock"
         r"|(last-settings|lost-settings-\w+)\.toml(\.\d+\.part)?|repositories|sessions|marks|moves|unsaved(-asked)?"
+        r"|requests|uncounted|undone"
     ),
     "undo": "|".join(
         (undo_store.NAME_PATTERN, undo_store.PART_PATTERN, undo_store.SEEN_PATTERN, undo_store.SNAPSHOTS_PATTERN)
@@ -77,7 +78,7 @@ _FOLDERS_OF_NODE = {
     EXPORTS_FOLDER: r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
     "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
-    "index-private": r".+\.(ledger|follow|ignores|approvals|lock|incoming|pem)(\.\d+\.new)?",
+    "index-private": r".+\.(ledger|follow|branch|ignores|approvals|lock|incoming|on-host|pem)(\.\d+\.new)?",
 }
 
 

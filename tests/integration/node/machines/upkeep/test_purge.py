@@ -16,6 +16,7 @@ from node.hooks import marks, moved_session
 from node.hooks.spool import SPOOL
 from node.machines.upkeep.purge import purge_home
 from node.terminals.reach import uploads
+from query.indexing.project_files import ProjectFiles
 from tests.fakes.commands import ROOT
 
 
@@ -89,6 +90,17 @@ def test_other_files_in_the_home_stay(tmp_path: Path, ours: list[str], theirs: l
     make(tmp_path, *ours, *theirs)
     purge_home(find_home(str(tmp_path), {}))
     assert {str(path.relative_to(tmp_path)) for path in tmp_path.rglob("*") if path.is_file()} == set(theirs)
+
+
+def test_each_declared_file_of_the_gate_and_each_file_of_an_index_goes(tmp_path: Path):
+    home = find_home(str(tmp_path / "home"), {})
+    of_gate = [name.replace("*", "1") for name in FILES if name.startswith("gate/")]
+    of_index = [str(path) for path in vars(ProjectFiles(home.index_dir, "shop")).values() if "/shop." in str(path)]
+    assert of_gate
+    assert of_index
+    make(home.data_dir, "mesh.db", *of_gate, *of_index)
+    assert purge_home(home) == []
+    assert not home.data_dir.exists()
 
 
 def test_the_platforms_folders_go_but_not_what_a_link_leads_to_nor_a_home_in_use(tmp_path: Path):
