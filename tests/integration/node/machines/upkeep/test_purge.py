@@ -98,9 +98,9 @@ def test_each_declared_file_of_the_gate_and_each_file_of_an_index_goes(tmp_path:
     of_index = [str(path) for path in vars(ProjectFiles(home.index_dir, "shop")).values() if "/shop." in str(path)]
     assert of_gate
     assert of_index
-    make(home.data_dir, "mesh.db", *of_gate, *of_index)
+    make(tmp_path / "home", "mesh.db", *of_gate, *of_index)
     assert purge_home(home) == []
-    assert not home.data_dir.exists()
+    assert not (tmp_path / "home").exists()
 
 
 def test_the_platforms_folders_go_but_not_what_a_link_leads_to_nor_a_home_in_use(tmp_path: Path):
