@@ -143,6 +143,9 @@ def test_a_session_goes_on_after_an_outage_a_new_login_and_its_death(scene: Scen
 
     terminal.prompt(f"HOLD {agent}", "SAY continued")
     until("it works", lambda: agent in models.holding and scene.row(agent)["status"] == "working")
+    # An agent may ask the model before it stores the prompt, and would then continue without it.
+    folder = mini.user / {"claude": ".claude/projects", "codex": ".codex/sessions"}[agent]
+    until("it is stored", lambda: any(b"SAY continued" in path.read_bytes() for path in folder.rglob("*.jsonl")))
     terminal.kill()
     models.release(agent)
     item = scene.item(agent, "died during a turn on mini")
