@@ -1,1 +1,1 @@
-"""What several commands share about one subject. Nothing here imports a command."""
+"""Code that several commands share, by subject. Nothing here imports a command."""
