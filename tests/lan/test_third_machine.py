@@ -14,9 +14,20 @@ pytestmark = needs("claude", "tmux")
 
 
 def exchange_digits(*windows: Window) -> None:
-    for window in windows:
-        if find(window, r"(which machine is it)|type on \w+: \d")[1]:
-            window.keys("Enter")
+    """A screen that has seen the other machine picks it and waits. So any window may be the only one that asks."""
+    undecided = list(windows)
+
+    def choose() -> bool:
+        for window in list(undecided):
+            text = " ".join(window.text().split())
+            if "type on" in text:
+                undecided.remove(window)
+            elif "which machine is it" in text:
+                window.keys("Enter")
+                undecided.remove(window)
+        return not undecided
+
+    until("each machine has chosen the other", choose, SLOW_S)
     digits = [find(window, r"type on \w+: (\d+ \d+) .* type here")[1] for window in windows]
     for window, typed in zip(windows, reversed(digits), strict=True):
         window.keys(typed, "Enter")
