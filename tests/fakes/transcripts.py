@@ -89,8 +89,8 @@ class Claude:
     def bookkeeping(self) -> None:
         self.lines.append(compact({"type": "mode", "mode": "normal", "sessionId": self.session}))
 
-    def attachment(self, size: int = 100) -> None:
-        self.add("attachment", attachment={"type": "date", "text": "y" * size})
+    def attachment(self, size: int = 100, **content: Any) -> None:
+        self.add("attachment", attachment=content or {"type": "date", "text": "y" * size})
         row = json.loads(self.lines[-1])
         order = [
             "parentUuid",

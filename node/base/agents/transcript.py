@@ -237,6 +237,7 @@ class Row(msgspec.Struct, gc=False):
         by_goal: The session's goal has started this turn, and no prompt.
         goal_set_ms: Time at which the goal was set that is active from this line on.
         http_status: Status of the request at which the agent gave up; 0 if no reply came.
+        mid_turn: The prompt joined a running turn, and so says nothing about the session's state.
     """
 
     kind: Kind
@@ -281,6 +282,7 @@ class Row(msgspec.Struct, gc=False):
     by_goal: bool = False
     goal_set_ms: int | None = None
     http_status: int | None = None
+    mid_turn: bool = False
 
 
 @dataclass(frozen=True, slots=True)

@@ -343,7 +343,7 @@ class TranscriptReducer:
                 self.first_ms = at_ms
             if self.last_ms is None or at_ms > self.last_ms:
                 self.last_ms = at_ms
-        event = row.kind in _EVENT_KINDS
+        event = row.kind in _EVENT_KINDS and not row.mid_turn
         if not event and row.kind is Kind.START and self.session is not None:
             return None  # A fork's copy of its parent's first line.
         if self.totals and row.kind is Kind.CONTEXT:

@@ -40,6 +40,7 @@ def world(tmp_path_factory: pytest.TempPathFactory) -> Iterator[World]:
         old = Claude(OLD, cwd=shop, at_ms=now_ms() - 60 * DAY_MS)
         old.prompt(f"Why do pelicans round down? Log in with {KEY}")
         old.result(old.call("Bash", {"command": "grep walrus"}), "one walrus")
+        old.attachment(type="queued_command", prompt="and spare the narwhals", commandMode="prompt")
         old.reply("The PELICANS use 銀行家の丸め処理 here.")
         old.write(mini.user / ".claude")
         codex = Codex("count", cwd=shop, at_ms=now_ms() - 30 * DAY_MS)
@@ -105,6 +106,11 @@ def test_without_a_hit_the_best_sessions_of_all_machines_are_shown_but_not_piped
         assert world.laptop.ask("session", "search", "--", text)["ranked"] == []
     longest = "".join(map(chr, range(0x4E00, 0x4E00 + 340)))
     assert world.laptop.ask("session", "search", longest)["unranked"] == []
+
+
+def test_words_typed_during_a_turn_are_found_and_shown(world: World) -> None:
+    assert [(hit["session"], hit["role"]) for hit in search(world.laptop, "spare", "narwhals")] == [(OLD, "user")]
+    assert "and spare the narwhals" in world.laptop.run("session", "show", OLD, "--turns").out
 
 
 def test_no_part_of_a_secret_is_found(world: World) -> None:

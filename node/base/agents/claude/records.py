@@ -132,6 +132,7 @@ class Record(msgspec.Struct, gc=False, rename="camel"):
     query_source: str | None = None
     tail: Any = None
     hook_additional_context: Any = None
+    attachment: Any = None
     data: str | Reference | list[Any] | None = None
 
 

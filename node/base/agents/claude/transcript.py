@@ -49,7 +49,7 @@ SIDECAR_SUFFIX = ".meta.json"
 _RECORD = b'{"parentUuid"'
 _BOOKKEEPING = re.compile(
     rb'\{"type" ?: ?"(?!(?:user|assistant|system|summary|custom-title|ai-title|cost-state)")(api-request")?'
-    rb'|\{[^{]{0,256}+(?:(?<="attachment":)|(?<="attachment": ))\{'
+    rb'|\{[^{]{0,256}+(?:(?<="attachment":)|(?<="attachment": ))\{(?!"type" ?: ?"queued_command")'
 )
 _NOTHING_NEW = re.compile(rb'"tail": ?\[\]')
 """Mark of a request that adds no message to the one before it."""
@@ -381,6 +381,17 @@ def _prompt(record: Record, text: str) -> Row | None:
     )
 
 
+def _attachment(record: Record) -> Row | None:
+    """Parse what a person typed during a turn; it has no line of type ``user``."""
+    attachment = mapping(record.attachment)
+    is_prompt = attachment.get("type") == "queued_command" and attachment.get("commandMode") == "prompt"
+    is_typed = mapping(attachment.get("origin")).get("kind") in (None, "human") and not attachment.get("isMeta")
+    text = text_of(attachment.get("prompt"), PROSE_CHARS_MAX)
+    if not (is_prompt and is_typed and text):
+        return None
+    return replace(_row(Kind.PROMPT, record, text), mid_turn=True)
+
+
 def _system(record: Record) -> Row | None:
     if record.subtype == "api_error":
         return _row(Kind.RETRY, record)
@@ -427,6 +438,7 @@ _READERS = {
     "progress": lambda record: _spawned(record, record.data),  # The only trace of an interrupted sub-agent.
     "assistant": _reply,
     "user": _user_line,
+    "attachment": _attachment,
     "system": _system,
     "api-request": _request,
     "summary": _title,

@@ -2,7 +2,13 @@ import json
 
 import pytest
 
-from node.base.agents.claude.transcript import Skimmer, is_bookkeeping, parse_line_untrusted, parse_note_untrusted
+from node.base.agents.claude.transcript import (
+    Skimmer,
+    is_bookkeeping,
+    lacks_prose,
+    parse_line_untrusted,
+    parse_note_untrusted,
+)
 from node.base.agents.pricing import PRICES, cost_of
 from node.base.agents.transcript import BadLine, Kind
 from tests.fakes.transcripts import START_MS, STEP_MS, Claude, claude_usage, compact, process_note
@@ -157,6 +163,24 @@ def test_bookkeeping_is_recognised_without_parsing():
     for line in session.lines:
         assert is_bookkeeping(line.encode())
         assert parse_line_untrusted(line.encode()) is None
+
+
+@pytest.mark.parametrize("prompt", ["skip the tests", [{"type": "image"}, {"type": "text", "text": "skip the tests"}]])
+@pytest.mark.parametrize("origin", [{}, {"origin": {"kind": "human"}}])
+def test_what_a_person_types_during_a_turn_is_a_prompt(prompt: object, origin: dict[str, object]):
+    session = Claude("s")
+    session.attachment(type="queued_command", prompt=prompt, commandMode="prompt", **origin)
+    assert (last(session).kind, last(session).text, last(session).mid_turn) == (Kind.PROMPT, "skip the tests", True)
+    assert not lacks_prose(session.lines[-1].encode())
+
+
+@pytest.mark.parametrize(
+    "other", [{"commandMode": "task-notification"}, {"origin": {"kind": "peer"}}, {"isMeta": True}]
+)
+def test_other_messages_during_a_turn_are_not_the_persons(other: dict[str, object]):
+    session = Claude("s")
+    session.attachment(**{"type": "queued_command", "prompt": "push it", "commandMode": "prompt"} | other)
+    assert parse_line_untrusted(session.lines[-1].encode()) is None
 
 
 def test_text_in_a_message_does_not_make_a_line_bookkeeping():
