@@ -63,7 +63,11 @@ class NodeHandlers:
             return await self._save(call)
         key, how = call.text("key", bytes_max=64), call.optional_text("how", bytes_max=8) or "set"
         text = call.text("value", bytes_max=VALUE_BYTES_MAX)
-        text = _with_ids(self._members(), setting_of(key), text)
+        setting = setting_of(key)
+        # A listed machine may have been removed from the fleet, and must still come off the list.
+        listed = self.live.in_effect(key) if how == "remove" and setting.kind == "machines" else None
+        if not (isinstance(listed, list) and text in listed):
+            text = _with_ids(self._members(), setting, text)
         if how not in CHANGES:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
         return self._applied(key, await self.live.edit(partial(CHANGES[how], self.home, key, text)))

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import shlex
 from collections.abc import Awaitable, Callable, Mapping
 from contextlib import suppress
 from dataclasses import replace
@@ -256,7 +257,8 @@ class LiveSettings:
         kept = self._hidden_folders()
         refused = ((path, refused_path(os.path.realpath(path), kept)) for path in self._settings.tasks_sandbox_read)
         gone = [
-            f"{key}: {text} is not a machine of this mesh and cannot answer"
+            f"{key}: {text} is not a machine of this mesh and cannot answer; "
+            f"to take it out: hivemesh config remove {key} {shlex.quote(text)}"
             for key, machines in (
                 ("answer_from", self._settings.answer_from),
                 ("sessions.answer_from", self._settings.sessions_answer_from),

@@ -71,7 +71,9 @@ def ask_about_machines(console: Console, ids: Collection[str] | None = None) -> 
 
 def _label(peer: dict[str, Any]) -> str:
     """Name a machine in a question. Just after a join every record is new, so only a link shows who is live."""
-    if peer.get("label") not in (None, peer["name"]) and peer["state"] == "live" and not peer["link"]:
+    has_namesake = peer.get("label") not in (None, peer["name"])
+    is_new = peer["state"] == "live" or peer["last_seen_s"] is None
+    if has_namesake and is_new and not peer["link"]:
         return shown(f"{peer['name']}~{peer['node'][:4]} (not reached yet)")
     return shown(machine(peer))
 

@@ -19,6 +19,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN
 from node.base.supervisor import Supervisor
+from node.learning.feature import HIVE
 from node.machines.access.feature import ACCESS
 from node.machines.membership.change_mesh import MeshMove
 from node.machines.membership.forwarders import Forwarders
@@ -99,6 +100,7 @@ def _open_members(node: Node, nursery: Supervisor) -> MemberHandlers:
         node.overlay,
         node.databases["mesh.db"],
         tasks,
+        node.get(HIVE).view,
         read_clock,
         busy(tasks),
         _change_mesh(node).move,

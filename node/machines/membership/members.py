@@ -9,11 +9,13 @@ from dataclasses import dataclass
 
 import trio
 
+from hive.knowledge.view import View
+from hive.unit import LESSON
 from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
-from mesh.base.names import base32, fingerprint_text
+from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import Overlay
@@ -55,6 +57,7 @@ class MemberHandlers:
     """Handlers of membership.
 
     Attributes:
+        lessons: The lessons of all machines.
         busy: Counts the unfinished tasks that this machine requested or runs.
         move: Stores a new identity, which is used after ``reopen``, and returns how many machines were notified.
         reopen: Restarts the parts of the node within the process.
@@ -66,6 +69,7 @@ class MemberHandlers:
     overlay: Overlay
     database: Database
     tasks: Tasks
+    lessons: View
     read_clock: Callable[[], Now]
     busy: Callable[[], int]
     move: Callable[[JoinCredentials], Awaitable[int]]
@@ -268,6 +272,8 @@ class MemberHandlers:
         keeping = {issued.certified.node for issued in kept}
         lineage = self._certified(member).lineage
         keys = [c for c in self.replica.members_now.certificates.values() if c.lineage == lineage]
+        let_in = {issued.certified.node for issued in self._issued(member)}
+        leaving = {certified.node for certified in keys} | (let_in - keeping)
         return {
             "node": base32(member.node),
             "name": member.name,
@@ -289,10 +295,19 @@ class MemberHandlers:
                 for task in self.tasks.listed()
                 if not task.final and member.node in (task.key.requester, task.worker)
             ],
-            "checklist": _checklist(
-                member, any(issued.certified.node not in keeping for issued in self._issued(member))
-            ),
+            "lessons": self._lessons_only_from(leaving),
+            "checklist": _checklist(member, bool(let_in - keeping)),
         }
+
+    def _lessons_only_from(self, machines: set[NodeId]) -> list[str]:
+        """List the ids of the user's typed and written lessons that no other machine has."""
+        ids = []
+        for lesson in self.lessons.lessons():
+            authors = {part.author for vote in lesson.votes for part in vote.parts}
+            is_written = lesson.unit.by_hand or lesson.category == LESSON
+            if lesson.mine and is_written and authors <= machines:
+                ids.append(lesson.lesson)
+        return ids
 
 
 def _checklist(member: Member, others: bool) -> list[str]:

@@ -2,12 +2,16 @@
 
 from __future__ import annotations
 
+import re
+import shlex
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
 import pytest
 
+from node.cli.commands.machine.offered_rights import inherited_rights, offered_rights, withdraw_others
+from node.cli.console import Console
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, until
 from tests.process.terminals import ask
@@ -108,3 +112,45 @@ def test_a_lesson_says_where_it_is_not_used_and_the_command_mends_that(nodes: li
     until("mini uses it", lambda: "accepted" in mini.run("lesson", "list").out)
     until("the laptop knows", lambda: not ask(laptop, "trust.gaps")["withholding"])
     assert "not used" not in laptop.run("lesson", "add", "Feed the wombats last").err
+
+
+def test_a_no_at_a_pairing_ends_an_earlier_yes(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    mini.run("machine", "trust", "laptop", "--terminals", "mine", "--sessions", "yes")
+    console = Console(str(mini.home), mini.environ)
+    assert inherited_rights(console) == ["open terminals as you"]
+    fingerprint = mini.ask("peers")[0]["fingerprint"]
+    assert not withdraw_others(console, [], fingerprint), "`up --runs mine` holds until the node stops"
+    only_runs = offered_rights(has_sandbox=True)[:1]
+    assert withdraw_others(console, only_runs, fingerprint)
+    [rights] = mini.ask("machine", "trust")["machines"]
+    assert [rights[name] for name in ("node", "runs", "terminals", "sessions")] == [laptop.id, "yes", "ask", "no"]
+    assert inherited_rights(console) == []
+
+
+def test_a_removal_names_the_lessons_that_go_and_its_advice_keeps_them(nodes: list[Node], tmp_path: Path) -> None:
+    laptop, mini = nodes
+
+    def texts() -> set[str]:
+        return {row["text"] for row in laptop.ask("lesson", "list")}
+
+    laptop.run("machine", "trust", "mini", "--sessions", "yes")
+    mini.run("lesson", "add", "Feed the wombats last")
+    laptop.run("lesson", "add", "Feed the wombats last")
+    mini.run("lesson", "add", "Count the wombats first")
+    until("both have arrived", lambda: len(texts()) == 2)
+    [only] = [row["lesson"] for row in laptop.ask("lesson", "list") if "Count" in row["text"]]
+    mini.end()
+    plan = laptop.run("machine", "remove", "mini", code=5).err
+    assert f"lose 1 lesson that only it has: {only}\n" in plan
+    before, after = re.findall(r": hivemesh (?:--home \S+ )?(lesson .*)", plan)
+
+    laptop.run(*shlex.split(before), cwd=tmp_path)
+    laptop.run("machine", "remove", "mini", "--yes")
+    until("it is gone", lambda: texts() == {"Feed the wombats last"})
+    laptop.run(*shlex.split(after), cwd=tmp_path)
+    assert texts() == {"Feed the wombats last", "Count the wombats first"}
+
+    [warning] = [text for text in laptop.ask("status")["warnings"] if "cannot answer" in text]
+    laptop.run(*shlex.split(warning.partition(": hivemesh ")[2]))
+    assert not any("cannot answer" in text for text in laptop.ask("status")["warnings"])

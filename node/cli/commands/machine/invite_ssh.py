@@ -37,6 +37,7 @@ from node.cli.commands.machine.offered_rights import (
     describe,
     grant,
     offered_rights,
+    withdraw_others,
 )
 from node.cli.commands.machine.server_address import resolve, to_advertise
 from node.cli.commands.self.service import LINGER, judge, start_node
@@ -521,6 +522,7 @@ class RemoteMachine:
         if answer in ("c", "choose"):
             rights_there = choose(console, rights_there, here, there)
             rights_here = choose(console, rights_here, there, here)
+            withdraw_others(console, rights_here, added["node"])
         elif answer not in ("y", "yes"):
             rights_there = rights_here = []
         grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))

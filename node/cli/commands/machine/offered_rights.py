@@ -3,9 +3,10 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Sequence
-from typing import NamedTuple
+from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
+from node.base.config.settings import load_settings
 from node.cli.client import call
 from node.cli.console import Console, shown
 
@@ -45,6 +46,31 @@ def choose(console: Console, rights: Sequence[OfferedRight], guest: str, host: s
     return [
         one for one in rights if console.ask(f"On {host}, may {guest if one.is_by_name else everyone} {one.words}?")
     ]
+
+
+def withdraw_others(console: Console, chosen: Sequence[OfferedRight], guest_id: str) -> bool:
+    """End the rights here that got a no, since the guest would inherit an earlier yes; returns whether that worked."""
+    keys = {right.key for right in chosen}
+    words: dict[str, object] = {"machine": guest_id}
+    try:
+        trust: Any = call(console.home, "trust.show")
+        for option, key in (("runs", "runs"), ("terminals", "terminals.allow")):
+            if key not in keys and trust["settings"][key] == "mine":
+                words[option] = "ask"
+        if "sessions.answer_from" not in keys:
+            words["sessions"] = "no"
+        call(console.home, "trust.change", words)
+    except MeshError as error:
+        console.warn(f"warning: the earlier rights stay: {shown(error.message)}")
+        return False
+    return True
+
+
+def inherited_rights(console: Console) -> list[str]:
+    """List in words what every machine of the person may already do here without asking."""
+    settings = load_settings(console.home, console.environ)
+    values = {"run tasks": settings.runs, "open terminals as you": settings.terminals_allow}
+    return [words for words, value in values.items() if value == "mine"]
 
 
 def grant(console: Console, rights: Sequence[OfferedRight], guest_id: str, change: ChangeSetting) -> bool:

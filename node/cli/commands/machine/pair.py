@@ -14,7 +14,14 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused
 from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
-from node.cli.commands.machine.offered_rights import change_here, choose, grant, offered_rights
+from node.cli.commands.machine.offered_rights import (
+    change_here,
+    choose,
+    grant,
+    inherited_rights,
+    offered_rights,
+    withdraw_others,
+)
 from node.cli.commands.machine.remove_leave import namesake_notes, offer_to_leave
 from node.cli.commands.self.service import start_node
 from node.cli.console import Console, shown
@@ -104,9 +111,12 @@ def pair_with_rights(console: Console, offered: str) -> str:
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
     rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
+    guest_id = found["node"] if is_issuer else screen.issuer_key
     with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
         call(console.home, "status")
-    is_whole = grant(console, rights, found["node"] if is_issuer else screen.issuer_key, change_here(console))
+    is_whole = grant(console, rights, guest_id, change_here(console))
+    if screen.chooses and not withdraw_others(console, rights, guest_id):
+        is_whole = False
     if not is_issuer:
         with suppress(KeyboardInterrupt), _after_pairing(console):
             ask_about_machines(console, _introduce(console))
@@ -225,6 +235,8 @@ class _Screen:
         self.preset = ""
         guest = name if event["role"] == "issuer" else "this machine"
         effect = f"make {guest} one more machine of {shown(event['owner'])}, and both see each other's sessions."
+        if inherited := inherited_rights(self._console):
+            effect += f" As you allowed earlier, it may also {' and '.join(inherited)} here without asking."
         self._ask_digits(str(event["digits"]), name, effect)
 
     def _ask_digits(self, digits: str, name: str, effect: str) -> None:

@@ -15,6 +15,8 @@ from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines
 from node.cli.table import local_time, machine
 
+LESSONS_NAMED_MAX = 5
+
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of these commands."""
@@ -125,6 +127,8 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
         console.note(
             f"{counted(len(plan['tasks']), 'task')} with this machine will end: {', '.join(map(shown, plan['tasks']))}"
         )
+    if lessons := plan.get("lessons"):  # The running node may be older.
+        _warn_of_lessons(console, lessons)
     for issued in plan["issued"]:
         outcome = "stays a member" if issued["kept"] else "is removed too"
         console.note(
@@ -134,3 +138,12 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
         # --keep replaces the default, so it must name the machines that would stay too.
         keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
         console.note(f"to keep machines that are yours: hivemesh machine remove {quote(name)} {keep}")
+
+
+def _warn_of_lessons(console: Console, lessons: list[str]) -> None:
+    named = ", ".join(lessons[:LESSONS_NAMED_MAX])
+    if len(lessons) > LESSONS_NAMED_MAX:
+        named += f" and {len(lessons) - LESSONS_NAMED_MAX} more"
+    console.warn(f"warning: your machines lose {counted(len(lessons), 'lesson')} that only it has: {shown(named)}")
+    console.warn("to keep lessons, first: hivemesh lesson export lessons.json")
+    console.warn("and after the removal: hivemesh lesson import lessons.json")

@@ -13,12 +13,20 @@ def test_each_undecided_machine_is_asked_about_and_only_a_linked_namesake_is_liv
         own | {"node": "aaaa", "name": "laptop", "label": "laptop"},
         own | {"node": "bbbb", "name": "mini", "label": "mini~bbbb (live)", "link": "direct"},
         own | {"node": "cccc", "name": "mini", "label": "mini~cccc (live)"},
+        own | {"node": "eeee", "name": "mini", "label": "mini~eeee (stale)", "state": "stale", "last_seen_s": None},
+        own | {"node": "ffff", "name": "mini", "label": "mini~ffff (stale)", "state": "stale", "last_seen_s": 90},
         own | {"node": "dddd", "name": "refused", "label": "refused"},
     ]
-    replies = {"peers": peers, "trust.gaps": {"undecided": {peer["node"]: peer["label"] for peer in peers[:3]}}}
+    replies = {"peers": peers, "trust.gaps": {"undecided": {peer["node"]: peer["label"] for peer in peers[:-1]}}}
     monkeypatch.setattr(right_questions, "call", lambda _home, operation, *_: replies.get(operation))
     monkeypatch.setattr(right_questions, "labelled", lambda _console, rows: rows)
     console = Mock()
     right_questions.ask_about_machines(console)
     asked = [question.args[0].partition(" answer")[0] for question in console.ask.call_args_list]
-    assert asked == ["May laptop", "May mini~bbbb (live)", "May mini~cccc (not reached yet)"]
+    assert asked == [
+        "May laptop",
+        "May mini~bbbb (live)",
+        "May mini~cccc (not reached yet)",
+        "May mini~eeee (not reached yet)",
+        "May mini~ffff (stale)",
+    ]
