@@ -38,8 +38,8 @@ def call(address, request):
             return next(found for found in map(json.loads, lines) if "event" not in found)
 
 
-def keep_open(path):
-    kept.append(os.open(path, os.O_RDONLY))
+def keep_open(path, flags=os.O_RDONLY):
+    kept.append(os.open(path, flags))
 
 
 def serve(order):

@@ -115,6 +115,8 @@ def _existing(top: Path, start: str, clues: Clues, sent: Collection[str]) -> Ite
     for named in clues.paths:
         for folder in (start, ""):
             path = os.path.relpath(top / folder / named, top)
+            if "node_modules" in path.split("/"):  # A workspace links its own packages there.
+                path = os.path.relpath(os.path.realpath(top / path), os.path.realpath(top))
             parts = path.split("/")
             if path in (".", "..") or _MADE_THERE.intersection(parts) or not os.path.exists(top / path):
                 continue

@@ -11,6 +11,7 @@ from collections.abc import Callable, Iterable, Iterator, Mapping
 from pathlib import Path
 
 from mesh.base.errors import Refused
+from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, QUESTIONS
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import get_agent
@@ -167,6 +168,10 @@ def build_job_spec(
     appended = "".join(f"\n\n{text}" for text in below if text)
     if task.spec.agent is not None:
         appended = prompt_for(task.spec.agent.agent, appended, Author.OTHER)
+    notes = [*granted.notes, *agent_setup.notes]
+    if task.spec.folder and cwd == folder / "tree":
+        missing = escaped_exactly(os.fsdecode(task.spec.folder))
+        notes.append(f"{missing}/ was not sent, so this starts in the project's top folder; to send it, add --with .")
     job = JobSpec(
         argv=_with_home(agent_setup.argv, context.shell.home) if task.spec.access.as_me else agent_setup.argv,
         env=own,
@@ -183,7 +188,7 @@ def build_job_spec(
         before=before,
         after=after,
         after_s=COLLECT_S_MAX,
-        notice="".join(f"hivemesh: {note}\n" for note in (*granted.notes, *agent_setup.notes)).encode(),
+        notice="".join(f"hivemesh: {note}\n" for note in notes).encode(),
     )
     job = with_hidden_login(context, task, job)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))

@@ -250,6 +250,8 @@ def test_a_child_that_a_command_starts_as_it_ends_is_ended_too(tmp_path: Path) -
 def test_a_server_of_an_ended_turn_is_ended_by_name_and_with_the_right(fleet: Fleet, folder: Path) -> None:
     laptop, mini = fleet.nodes
     [session] = fleet.codex(laptop, folder)
+    # An idle session ends after three seconds unless its server still has the transcript open for writing.
+    session.process.order("keep_open", str(session.path), os.O_WRONLY).result(NEAR_S)
     start(session, "server")
     start(session, "database")
     start(session, "foreign", CODEX_THREAD_ID="another")

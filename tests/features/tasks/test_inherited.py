@@ -243,3 +243,23 @@ def test_only_a_person_is_asked_before_an_older_file_replaces_a_newer(fleet: Fle
         notes = fleet.laptop.run("apply", task, "--artifact", "reports", cwd=top).err
         assert notes.count("older than this task, which did not write it: reports/old, reports/oldest\n") == 1
         assert [file.name for file in (top / "reports").iterdir() if file.read_text() == "here\n"] == kept
+
+
+def test_a_run_from_a_folder_that_is_not_sent_says_where_it_starts(fleet: Fleet):
+    top = fleet.project("cmake", {"build/Makefile": "test:"}, "/build")
+    for _ in range(2):
+        ran = fleet.sh(top / "build", "ls")
+        assert "src" in ran.out.split()
+        assert "build/ was not sent, so this starts in the project's top folder" in ran.err
+    advised = re.search(r"to send it, add (.*)", ran.err)[1]
+    ran = fleet.sh(top / "build", "ls", advised)
+    assert (ran.out, "top folder" in ran.err) == ("Makefile\n", False)
+    assert "top folder" not in fleet.sh(top / "src").err
+
+
+def test_a_missing_build_behind_a_workspaces_link_is_named(fleet: Fleet):
+    top = fleet.project("workspace", {"packages/codec/dist/index.js": ""}, "node_modules")
+    (top / "node_modules").mkdir()
+    (top / "node_modules/codec").symlink_to("../packages/codec")
+    script = "echo Error: Cannot find module \\'$PWD/node_modules/codec/dist/index.js\\'; false"
+    assert "add --with packages/codec/dist/index.js" in fleet.sh(top, script, code=1).err
