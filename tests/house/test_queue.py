@@ -11,7 +11,7 @@ import pytest
 from tests.queue import changes, memory
 from tests.queue.durations import read_slow_tests
 from tests.queue.memory import FileRecord, Memory
-from tests.queue.order import SHARDS, Queue, make_queue, shard_of
+from tests.queue.order import PROMISES, SHARDS, Queue, make_queue, shard_of
 from tests.queue.report import Report
 from tests.queue.result import Result
 from tests.queue.rooms import PACKAGES, ROOMS, ROOT, rooms_of
@@ -148,6 +148,21 @@ def test_files_without_time_are_named_and_neither_red_nor_remembered():
         "oldest pass: 7.0 hours ago; 3 files have no recorded pass",
         "3 passed, 0 failed",
     ]
+
+
+def test_the_promises_exist_and_go_first_whatever_has_changed_or_failed():
+    files = list_files(RUNS["full"])
+    remembered = Memory(files={files[0]: FileRecord(has_failed=True)})
+    queue = make_queue(files, ["node/base/storage/disk_budget.py", files[1]], remembered, "abc")
+    assert queue.files[: len(PROMISES)] == list(PROMISES)
+    assert sorted(queue.files) == sorted(files)
+
+
+@pytest.mark.parametrize(("tests_left", "is_red"), [({PROMISES[0]: 0}, False), ({PROMISES[0]: 1}, True), ({}, True)])
+def test_a_promise_that_does_not_finish_is_red(tests_left: dict[str, int], is_red: bool):
+    report = Report(Queue([PROMISES[0]], [], set()), Result(passed=1, tests_left=tests_left, is_cut=True), 0)
+    assert report.is_red == is_red
+    assert ("checks a promise" in report.text(Memory(), 0)) == is_red
 
 
 def test_a_run_without_a_passed_test_is_red():

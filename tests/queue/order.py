@@ -13,6 +13,18 @@ from tests.queue.memory import Memory
 from tests.queue.rooms import is_test_file, rooms_of
 from tests.queue.runs import FOLDERS, folder_of
 
+PROMISES = (
+    "tests/process/tasks/test_walk.py",
+    "tests/process/web/rights/test_effects.py",
+    "tests/process/web/rights/test_rows.py",
+    "tests/process/tasks/test_installs_differential.py",
+    "tests/process/tasks/test_crash_matrix.py",
+    "tests/released/test_released.py",
+    "tests/released/test_scripts.py",
+    "tests/released/test_update.py",
+    "tests/released/test_any.py",
+)
+"""The tests of promises that cross all rooms. Every run begins with them, and is red unless they finish."""
 SHARDS = 16
 """Parts into which the workflow divides the queue, to run them side by side."""
 OLDEST_SHARE = 1 / 4
@@ -76,7 +88,9 @@ def _share_time(urgent: Sequence[str], oldest: Sequence[str], memory: Memory) ->
 
 
 def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, commit: str) -> Queue:
-    """Order the files: last failures, changed files and those of changed rooms; between them the oldest passes."""
+    """Order the files: promises, last failures, changed files and changed rooms; between those the oldest passes."""
+    promises = [file for file in PROMISES if file in files]
+    files = [file for file in files if file not in PROMISES]
     changed = set(changed)
     sources = [path for path in changed if not is_test_file(path)]
     rooms = sorted({room for path in sources for room in rooms_of(path)})
@@ -96,4 +110,5 @@ def make_queue(files: Sequence[str], changed: Iterable[str], memory: Memory, com
     # The rooms take turns, so that a large one does not use up the time of the others.
     of_rooms = [file for turn in zip_longest(*by_room) for file in turn if file]
     oldest = sorted(set(files).difference(failed), key=oldest_then_by_lot)
-    return Queue([*failed, *_share_time([*edited, *of_rooms], oldest, memory)], rooms, {*edited, *of_rooms})
+    others = _share_time([*edited, *of_rooms], oldest, memory)
+    return Queue([*promises, *failed, *others], rooms, {*edited, *of_rooms})

@@ -5,7 +5,7 @@ from __future__ import annotations
 from dataclasses import dataclass, field, replace
 
 from tests.queue.memory import FileRecord, Memory
-from tests.queue.order import Queue
+from tests.queue.order import PROMISES, Queue
 from tests.queue.result import Result, file_of
 
 RERUNS_MAX = 3
@@ -23,7 +23,12 @@ class Report:
 
     @property
     def is_red(self) -> bool:
-        return bool(self.result.failed or self.result.problems or not self.result.passed)
+        return bool(self.result.failed or self.result.problems or not self.result.passed or self.unchecked_promises())
+
+    def unchecked_promises(self) -> list[str]:
+        """Return the files of promises that did not run to their end."""
+        complete = self.result.complete_files()
+        return [file for file in self.queue.files if file in PROMISES and file not in complete]
 
     def files_to_rerun(self) -> list[str]:
         """Return whole files: their tests share nodes, so an earlier test may have caused a failure."""
@@ -58,6 +63,7 @@ class Report:
         lines += [f"FLAKY {test}" for test in self.flaky]
         lines += [f"FAILED {test}" for test in result.failed]
         lines += [f"ERROR {problem}" for problem in result.problems]
+        lines += [f"ERROR {file} checks a promise, and did not finish" for file in self.unchecked_promises()]
         minutes = (now - self.begun_at) / 60
         lines.append(f"ran {len(result.complete_files())} of {len(self.queue.files)} files in {minutes:.0f} min")
         lines.append(self._rooms_line())
