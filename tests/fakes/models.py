@@ -13,7 +13,7 @@ stands in the prompt, one step a line. A step is played for every tool result th
     TOOL name {"json": 1}        calls any tool
     MCP name {"json": 1}         calls one of HiveMesh's tools, after ``init``
     HOLD name                    the next reply waits for ``Models.release(name)``
-    SAY text                     the last words (else ``done``)
+    SAY text                     the last words (else ``done``); for Codex, ``PLAN text`` at their end proposes a plan
 
 In a step, ``<<PATTERN>>`` stands for the group of that regular expression at its last match in the request, such as an
 id that the model has read. Agents of ``tests.fakes.recipes`` get the tool and the fields that they offer for a step.
@@ -50,6 +50,7 @@ class Models(ThreadingHTTPServer):
     Attributes:
         seen: Every request: path, headers and body.
         error: HTTP status with which every request for a reply fails; 0 for none.
+        fault: Another way in which they fail: ``stall``, ``login page``, ``revoked`` or ``refusal``; empty for none.
         failed: Number of requests that failed so.
         quota: Used percentage and time of the reset in seconds, by window (``5h``, ``7d``), which the headers of
             replies state. From 100 on, requests are refused.
@@ -63,6 +64,7 @@ class Models(ThreadingHTTPServer):
         super().__init__((HOST, 0), _Talk)
         self.seen: list[tuple[str, Mapping[str, str], Any]] = []
         self.error = 0
+        self.fault = ""
         self.failed = 0
         self.quota: dict[str, tuple[int, int]] = {}
         self.holding: set[str] = set()
@@ -192,6 +194,9 @@ class _Talk(BaseHTTPRequestHandler):
         elif status := self.server.error:
             self.server.failed += 1
             self._answer({"type": "error", "error": {"type": "api_error", "message": "the service is down"}}, status)
+        elif self.server.fault:
+            self.server.failed += 1
+            self._fail(self.server.fault, body)
         elif resets := [reset_s for used, reset_s in self.server.quota.values() if used >= 100]:
             kind = "rate_limit_error" if path.endswith("/messages") else "usage_limit_reached"
             self._answer(
@@ -213,6 +218,22 @@ class _Talk(BaseHTTPRequestHandler):
         else:
             self._answer({"error": {"type": "not_found_error", "message": path}}, 404)
 
+    def _fail(self, fault: str, body: Any) -> None:
+        if fault == "revoked":
+            error = {"type": "permission_error", "message": "OAuth token has been revoked"}
+            self._answer({"type": "error", "error": error}, 403 if "messages" in body else 401)
+        elif fault == "login page":
+            self._send_events("<html><body>Log in to the hotel's Wi-Fi</body></html>", "text/html")
+        elif "messages" in body:
+            events = _messages(body | {"tools": []}, self.server.hold)
+            events[-2]["delta"]["stop_reason"] = "refusal"
+            self._stream(events, stalls=fault == "stall")
+        else:
+            created = _responses({"input": []}, self.server.hold)[0]
+            response = created["response"] | {"incomplete_details": {"reason": "content_filter"}}
+            events = [created, {"type": "response.incomplete", "response": response}, {"type": "ping"}]
+            self._stream(events, stalls=fault == "stall")
+
     def end_headers(self) -> None:
         for name, value in _quota_headers(dict(self.server.quota)).items():
             self.send_header(name, str(value))
@@ -226,14 +247,17 @@ class _Talk(BaseHTTPRequestHandler):
         self.end_headers()
         self.wfile.write(data)
 
-    def _stream(self, events: list[dict[str, Any]]) -> None:
-        self._send_events("".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in events))
+    def _stream(self, events: list[dict[str, Any]], *, stalls: bool = False) -> None:
+        """Send events; a reply that stalls lacks the last two, and stays open until the agent hangs up."""
+        sent = events[:-2] if stalls else events
+        text = "".join(f"event: {event['type']}\ndata: {json.dumps(event)}\n\n" for event in sent)
+        self._send_events(text, missing_bytes=int(stalls))
 
-    def _send_events(self, text: str) -> None:
+    def _send_events(self, text: str, kind: str = "text/event-stream", missing_bytes: int = 0) -> None:
         data = text.encode()
         self.send_response(200)
-        self.send_header("content-type", "text/event-stream")
-        self.send_header("content-length", str(len(data)))
+        self.send_header("content-type", kind)
+        self.send_header("content-length", str(len(data) + missing_bytes))
         self.end_headers()
         self.wfile.write(data)
 
@@ -323,7 +347,7 @@ def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
     if word != "SAY":
         item = _codex_item(name, tools, *_codex_call(word, text))
     else:
-        content = [{"type": "output_text", "text": text, "annotations": []}]
+        content = [{"type": "output_text", "text": _with_plan(text), "annotations": []}]
         item = {"type": "message", "id": f"msg_{name}", "role": "assistant", "status": "completed", "content": content}
     usage = {
         "input_tokens": 1000,
@@ -349,6 +373,10 @@ def _responses(body: Any, hold: Callable[[str], None]) -> list[dict[str, Any]]:
             "response": response | {"status": "completed", "output": [item], "usage": usage},
         },
     ]
+
+
+def _with_plan(text: str) -> str:
+    return re.sub(r"PLAN (.*)", r"\n<proposed_plan>\n\1\n</proposed_plan>", text)
 
 
 def _completion(body: Any, hold: Callable[[str], None]) -> dict[str, Any]:
