@@ -24,8 +24,10 @@ from node.hooks.protocol import (
     ASK_AGAIN,
     BY_OWN_RULES,
     CONSULT,
+    COUNT,
     DIALOG_WAIT,
     IDLE,
+    MISSED_COUNT,
     OPEN_CALLS,
     PERMISSION_REQUEST,
     PRE_TOOL_USE,
@@ -40,6 +42,7 @@ from node.hooks.protocol import (
     UNCOUNTED,
     USER_PROMPT,
     WAS_UNCOUNTED,
+    WITHIN_LIMITS,
     hooks_address,
 )
 from node.hooks.report import parse_object_untrusted, recognise_agent, report_fields, text_of
@@ -51,6 +54,7 @@ if TYPE_CHECKING:
     from typing import Any, NoReturn
 
     from node.hooks.gate.call import Call
+    from node.hooks.gate.pauses import Count
 
 INPUT_BYTES_MAX = 16 << 20
 """Bytes of an agent's input that are parsed; a larger tool call asks, another event is dropped."""
@@ -158,8 +162,8 @@ class Hook:
     _context = ""
     """From the node, for the model's next request."""
     _is_task = False
-    _is_uncounted = False
-    """A limit had no count at the last decision."""
+    _missed_count: dict[str, Any] | None = None
+    """The count that a limit lacked at the last decision."""
     _was_uncounted = False
     _unsaved = ""
     """Why a prompt is about work without a copy."""
@@ -390,25 +394,31 @@ class Hook:
         self._compiled = read_compiled(gate_dir)
         if self._compiled is None and _never_had_rules(self._home):
             self._compiled = compile_rules((), protected=[self._home.data_dir])
-        self._is_uncounted = False
-        decision = check_call(
-            gate_dir,
-            self._compiled,
-            agent=self._agent,
-            session=report["session"],
-            cwd=report["cwd"] or os.getcwd(),
-            tool=report["tool"],
-            tool_input=tool_input,
-            remember=not self._dry,
-            count=self._count,
-            task=self._is_task,
-            claims=not self._is_task and not self._dry,
-            on_read=self._take_call,
-        )
+        self._missed_count = None
+
+        def check(count: Count) -> dict[str, Any]:
+            return check_call(
+                gate_dir,
+                self._compiled,
+                agent=self._agent,
+                session=report["session"],
+                cwd=report["cwd"] or os.getcwd(),
+                tool=report["tool"],
+                tool_input=tool_input,
+                remember=not self._dry,
+                count=count,
+                task=self._is_task,
+                claims=not self._is_task and not self._dry,
+                on_read=self._take_call,
+            )
+
+        decision = check(self._count)
         report["decision"] = {
             name: value[:TEXT_CHARS_MAX] if isinstance(value, str) else value for name, value in decision.items()
         }
-        if self._is_uncounted and decision["verdict"] == "ask":
+        if self._missed_count and decision["verdict"] == "ask":
+            report["decision"][MISSED_COUNT] = self._missed_count
+            report["decision"][WITHIN_LIMITS] = check(lambda lines, project: [])
             report["decision"][UNCOUNTED] = self._was_uncounted = True
         return text_of(decision, "verdict"), text_of(decision, "reason")
 
@@ -424,7 +434,8 @@ class Hook:
 
         self._watchdog.stop()
         reached = count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
-        self._is_uncounted = any("scope" not in limit for limit in reached)
+        if any("scope" not in limit for limit in reached):
+            self._missed_count = {"lines": [line["text"] for line in lines], "project": project}
         return reached
 
     def _setting(self, name: str, default: object) -> Any:
@@ -620,9 +631,9 @@ class Hook:
         if self._report["interactive"] is False:
             return
         # A node that wakes up must get a decision with a count.
-        reply = {} if self._is_uncounted and self._open_dialog() else self._ask_at_prompt()
+        reply = {} if self._missed_count and self._open_dialog() else self._ask_at_prompt()
         for _ in range(REPORTS_MAX):
-            if reply or not self._wait_for_node():
+            if reply.get("verdict") != ASK_AGAIN and (reply or not self._wait_for_node()):
                 break
             self._judge_prompt()
             reply = self._ask_at_prompt()
@@ -643,7 +654,7 @@ class Hook:
         # A silent node must not hold the agent up for ever.
         beside_dialog = self._report["interactive"] and not self._may_hide_dialog()
         reply = self._ask(wait_s if beside_dialog or holds_dialog else REPLY_S, max(wait_s, GATE_S))
-        return {} if reply.get("verdict") == ASK_AGAIN else reply
+        return {} if reply.get("verdict") == ASK_AGAIN and reply.get("text") != COUNT else reply
 
     def _open_dialog(self) -> str | None:
         return self._part.open_dialog(self._report)

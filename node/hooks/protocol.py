@@ -36,7 +36,13 @@ the node would not find removes it.
 WAS_UNCOUNTED = "was_uncounted"
 """Field of a decision about a call that was held for want of a count. Only a person may allow that call."""
 ASK_AGAIN = "again"
-"""Verdict with which a stopping node leaves a prompt to the next one."""
+"""Verdict with which a stopping node leaves a prompt to the next one. With the text COUNT, the node stays, and has the
+count that the prompt lacked.
+"""
+MISSED_COUNT = "missed_count"
+"""Field of a decision to ask, with the ``lines`` and the ``project`` for which its hook got no count."""
+WITHIN_LIMITS = "within_limits"
+"""Field of such a decision, with the one that holds if the count reaches no limit."""
 TRIGGERS_FILE = "triggers.json"
 """File in the gate's folder with the calls and errors at which lessons are told."""
 OPEN_CALLS = "open"

@@ -15,6 +15,7 @@ import trio
 from hive.redaction.redact import redact_secrets, strip_hidden
 from mesh.base.db import Database
 from node.base.agents.formats import sessions_of
+from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import PROSE_CHARS_MAX, Kind, Row, one_line
 from node.base.messages.sessions import SESSIONS_NAMED_MAX, TIME_MS_MAX, KnownSession, TurnPart
 from node.sessions.show import detail
@@ -63,6 +64,8 @@ class Source:
         """Remove the notes and lessons that the worker adds to a task's prompt; a search would find them in all."""
         if self.prompt and row.kind is Kind.PROMPT and row.text.startswith(f"{self.prompt}\n\n"):
             row.text = self.prompt
+        if row.kind is Kind.PROMPT:
+            row.text = as_written(row.text)
         return row
 
     def rows(self, read: ReadLines | None = None) -> Iterator[Row]:
@@ -140,7 +143,11 @@ class Conversations:
         for kept in () if paths else self.sandboxed(session):
             if (kept.known.agent, kept.known.session) == (agent, session):
                 positions = await trio.to_thread.run_sync(kept.transcripts)
-                prompt = [Row(Kind.PROMPT, kept.since_ms, text=kept.prompt[:PROSE_CHARS_MAX])] if kept.prompt else []
+                prompt = (
+                    [Row(Kind.PROMPT, kept.since_ms, text=as_written(kept.prompt)[:PROSE_CHARS_MAX])]
+                    if kept.prompt
+                    else []
+                )
                 subagents = store.as_subagents(one for one in positions if one.helper)
                 own = [one.path for one in positions if not one.helper]
                 return Source(agent, own[: detail.FILES_MAX], subagents, heard or prompt, kept.prompt.strip())

@@ -16,7 +16,6 @@ from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
-from node.base.agents.prompt_text import Author, prompt_for
 from node.base.config.policy_rules import duration_text
 from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
@@ -155,9 +154,8 @@ class TaskHandlers:
                 await call.event(
                     {"kind": "note", "text": f"agent: {agent} ({why})", "hint": "to use another, add --agent"}
                 )
-        author = Author.OTHER if call.agent else Author.PERSON
         agent_request = AgentRequest(
-            prompt_for(agent, call.text("prompt", bytes_max=ARGV_BYTES_MAX), author),
+            call.text("prompt", bytes_max=ARGV_BYTES_MAX),
             agent,
             call.optional_text("model") or "",
             call.optional_text("effort") or "",

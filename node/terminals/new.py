@@ -16,7 +16,6 @@ from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
 from node.base.agents.catalog import JOB_AGENTS
-from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
 from node.base.messages.access import ACCESS_REVISION, Access
@@ -109,7 +108,7 @@ class NewHandler:
         return TerminalSpec(
             agent,
             texts["name"],
-            prompt_for(agent, prompt, Author.OTHER if call.agent else Author.PERSON),
+            prompt,
             texts["model"],
             texts["effort"],
             texts["resume"],

@@ -20,6 +20,12 @@ _CONTROL = re.compile(r"[\x01-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f]")
 """An agent may drop these, and so uncover a command behind them."""
 _NAME = re.compile(r'@(?:"[^"]{0,4096}"|[^\s"]\S{0,4096}+(?<!\\)(?!\S))')
 """A whole mention."""
+_WHY = (
+    "\n\nHiveMesh has put a backslash before some @ signs above, so that they attach no file. "
+    "It is not part of the text or code."
+)
+_OWN = " The author's own backslashes are those before the signs number "
+_NOTE = re.compile(rf"{re.escape(_WHY)}(?:{_OWN}([0-9, ]+)\.)?")
 
 
 class Author(Enum):
@@ -35,7 +41,8 @@ class Author(Enum):
 def prompt_for(agent: str, text: str, author: Author, *, persons_words: str = "") -> str:
     """Return a person's text as it is, and any other so that the agent takes it as plain text.
 
-    A command gets a line before it, and a mention a backslash. A second pass changes nothing.
+    A command gets a line before it, and a mention a backslash, which a last line explains.
+    A second pass changes nothing.
 
     Args:
         agent: Its name; an unknown agent is taken to interpret all that any agent does.
@@ -54,8 +61,34 @@ def prompt_for(agent: str, text: str, author: Author, *, persons_words: str = ""
 
     text = _CONTROL.sub("\ufffd", text)
     if record.prompt_mention:
-        text = re.sub(record.prompt_mention, escape, text)
-    # Agents skip spaces and invisible characters before a command.
-    if re.match(rf"[^\w!-~]*+(?:{record.prompt_command})", text):
+        escaped = re.sub(record.prompt_mention, escape, text)
+        if escaped != text:
+            text = escaped + _note_for(text)
+    if _is_command(text, record.prompt_command):
         return _FIRST_LINE + text
     return text
+
+
+def as_written(prompt: str) -> str:
+    """Undo :func:`prompt_for`, for people's screens. The result must not become a prompt without another pass."""
+    if prompt.startswith(_FIRST_LINE) and _is_command(prompt.removeprefix(_FIRST_LINE), Agent.prompt_command):
+        prompt = prompt.removeprefix(_FIRST_LINE)
+    note = _NOTE.search(prompt)
+    if note is None:
+        return prompt
+    own = set((note[1] or "").split(", "))
+    pieces = prompt[: note.start()].split("@")
+    for index, piece in enumerate(pieces[:-1]):
+        if str(index + 1) not in own:
+            pieces[index] = piece.removesuffix("\\")
+    return "@".join(pieces) + prompt[note.end() :]
+
+
+def _note_for(text: str) -> str:
+    own = [str(number) for number, piece in enumerate(text.split("@")[:-1], 1) if piece.endswith("\\")]
+    return f"{_WHY}{_OWN}{', '.join(own)}." if own else _WHY
+
+
+def _is_command(text: str, command: str) -> bool:
+    # Agents skip spaces and invisible characters before a command.
+    return re.match(rf"[^\w!-~]*+(?:{command})", text) is not None

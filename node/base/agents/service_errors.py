@@ -1,6 +1,7 @@
 """Causes of the errors with which agents give up a turn, and the pauses before another try; no I/O.
 
-The HTTP status decides. Agents' own words count only where they name none, as after a failed connection.
+An agent's reader takes the cause from typed fields where it has some. Else the HTTP status decides, and without one
+the words do.
 """
 
 from __future__ import annotations
@@ -8,13 +9,16 @@ from __future__ import annotations
 import re
 from typing import Literal
 
-Cause = Literal["outage", "login", "other"]
+Cause = Literal["outage", "login", "refusal", "other"]
 
 FIRST_PAUSE_S = 60
 PAUSE_S_MAX = 30 * 60
 """Longest pause between two tries while a model's service fails."""
 _STATUS = re.compile(r'(?:^|API Error: |\bstatus:? |rejected \(|"code": ?)([45][0-9]{2})\b')
 _LOGIN = re.compile(r"run /login|sign in again|token has expired", re.IGNORECASE)
+_REFUSAL = re.compile(r"content.filter|(was|has been) flagged|usage polic", re.IGNORECASE)
+_INCOMPLETE = "Incomplete response returned"
+"""The service itself has ended the reply, although Codex words that as a lost connection."""
 _OUTAGE = re.compile(
     r"connection (error|failed|refused|reset|closed|lost)|(unable to|cannot) connect|stream disconnected|fetch failed"
     r"|error sending request|request timed out|\bE(CONN[A-Z]+|NOTFOUND|AI_AGAIN|TIMEDOUT|NETUNREACH|HOSTUNREACH)\b"
@@ -33,8 +37,10 @@ def cause_of(error: str, status: int | None = None) -> Cause:
         status = int(stated[1])
     if status == 401 or (status in (None, 403) and _LOGIN.search(error)):
         return "login"
+    if status in (None, 400) and _REFUSAL.search(error):
+        return "refusal"
     if status is None:
-        return "outage" if _OUTAGE.search(error) else "other"
+        return "outage" if _OUTAGE.search(error) and _INCOMPLETE not in error else "other"
     return "outage" if status in (0, 408, 429) or status >= 500 else "other"
 
 

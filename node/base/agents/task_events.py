@@ -7,6 +7,8 @@ import re
 from dataclasses import dataclass
 from typing import Any
 
+from node.base.agents.service_errors import Cause
+
 COUNT_MAX = 1 << 50
 """Highest number of tokens that is accepted; a higher one counts as 0."""
 CALLS_MAX = 64
@@ -68,11 +70,13 @@ class ModelReply:
         message: Id of the reply.
         tokens: Input, read from the cache, written to the cache for five minutes, written for an hour, and output so
             far.
+        cause: The kind of the error that stands in place of the reply; the final event may not repeat it.
     """
 
     message: str
     model: str
     tokens: tuple[int, int, int, int, int]
+    cause: Cause | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +90,7 @@ class AgentFinished:
         input_tokens: Input tokens of all kinds.
         denials: Number of denied permissions.
         kind: The agent's own code for the result.
-        http_status: Status of the request at which it gave up, if it states that apart; 0 if no reply came.
+        cause: The kind of the error, if the agent states it.
     """
 
     error: str
@@ -96,7 +100,7 @@ class AgentFinished:
     output_tokens: int
     denials: int
     kind: str
-    http_status: int | None = None
+    cause: Cause | None = None
 
 
 Event = SessionStarted | AgentText | ToolUsed | AgentWarning | ModelReply | AgentFinished

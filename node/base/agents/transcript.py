@@ -20,6 +20,7 @@ import msgspec
 from mesh.base import printable
 from mesh.base.codec import Range, Size
 from mesh.base.errors import PeerFault
+from node.base.agents.service_errors import Cause
 
 LINE_BYTES_MAX = 8 << 20
 """Bytes of one line of a transcript; a longer one is skipped and counted, and only its time is read if possible."""
@@ -236,7 +237,7 @@ class Row(msgspec.Struct, gc=False):
         dialog: Id of a call, and whether its permission dialog has opened or closed.
         by_goal: The session's goal has started this turn, and no prompt.
         goal_set_ms: Time at which the goal was set that is active from this line on.
-        http_status: Status of the request at which the agent gave up; 0 if no reply came.
+        cause: The kind of the error at which the agent gave up, if it states that.
         mid_turn: The prompt joined a running turn, and so says nothing about the session's state.
     """
 
@@ -281,7 +282,7 @@ class Row(msgspec.Struct, gc=False):
     dialog: tuple[str, bool] | None = None
     by_goal: bool = False
     goal_set_ms: int | None = None
-    http_status: int | None = None
+    cause: Cause | None = None
     mid_turn: bool = False
 
 

@@ -63,6 +63,7 @@ class AgentReport:
         denials: Number of denied permissions.
         session: The agent's id of the conversation; empty if it cannot be continued.
         outage: The error of the model's service or the network at which the agent ended or still waited, or empty.
+        is_refusal: That service has refused the content.
     """
 
     message: Annotated[str, Size(0, MESSAGE_BYTES_MAX)] = ""
@@ -72,3 +73,4 @@ class AgentReport:
     denials: Annotated[int, Range(0, 1 << 20)] = 0
     session: Annotated[str, Size(0, 64)] = ""
     outage: Annotated[str, Size(0, OUTAGE_BYTES_MAX)] = field(default="", metadata=LATER)
+    is_refusal: bool = field(default=False, metadata=LATER)

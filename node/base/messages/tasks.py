@@ -279,6 +279,7 @@ class AnswerBody:
         literal: A number in the answer to an agent's question is that number, and not one of the choices.
         picks: The answer to each question of an item that has ``asked``; ``reason`` then only sums them up.
         also: For a yes: the name of one of its item's ``lasting`` choices, or empty.
+        wakes: For an item with ``wakes``: the person may set agents to work from where they have answered.
     """
 
     worker: Id
@@ -292,6 +293,7 @@ class AnswerBody:
     literal: bool = field(default=False, metadata=LATER)
     picks: Picks = field(default=(), metadata=LATER)
     also: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
+    wakes: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

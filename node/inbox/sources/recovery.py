@@ -2,8 +2,9 @@
 
 from __future__ import annotations
 
+from collections import deque
 from contextlib import suppress
-from dataclasses import asdict, dataclass, replace
+from dataclasses import asdict, dataclass, field, replace
 from functools import partial
 from typing import Any
 
@@ -11,13 +12,17 @@ import trio
 
 from mesh.base.codec import Malformed
 from node.base.agents.registry import hook_of
+from node.base.agents.transcript import mapping
 from node.base.system.fast_json import dumps
 from node.hooks.count_before_limit import with_uncounted
 from node.hooks.event import HookEvent, parse_report_untrusted
 from node.hooks.kept_requests import REQUESTS, keep_request, request_name
-from node.hooks.protocol import COUNT, PERMISSION_REQUEST, UNCOUNTED, WAS_UNCOUNTED
+from node.hooks.protocol import COUNT, MISSED_COUNT, PERMISSION_REQUEST, UNCOUNTED, WAS_UNCOUNTED, WITHIN_LIMITS
 from node.hooks.server import Responder
 from node.hooks.unsaved import drop_notes, note_names, read_note
+
+RECOUNTS_MAX = 8
+"""Times that one prompt is judged anew, after pauses that double from a second; then it stays as it is."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,6 +31,7 @@ class Recovery:
 
     gate_dir: str
     respond: Responder
+    _recounted: deque[tuple[str, int]] = field(default_factory=lambda: deque(maxlen=512))
 
     def keep(self, event: HookEvent) -> None:
         """Store a request for the node's next start."""
@@ -51,14 +57,34 @@ class Recovery:
     async def counted(self, event: HookEvent) -> HookEvent:
         """Judge a call anew by all rules, if its hook got no count for a limit."""
         decision = event.decision or {}
-        if not decision.get(UNCOUNTED) or not event.complete or event.sandboxed:  # A sandbox has its own rules.
+        if not decision.get(UNCOUNTED) or not event.complete:
             return event
         # A yes to a dialog is final, and only a hook checks claims. One that waits beside its dialog judges by itself.
         if event.name == PERMISSION_REQUEST and (decision.get("consult") or hook_of(event.agent).answers == "beside"):
             return event
         with trio.CancelScope(shield=True):  # The item is needed even if its hook has given up waiting.
-            decision = await trio.to_thread.run_sync(self._judge, event)
+            if not event.sandboxed:
+                decision = await trio.to_thread.run_sync(self._judge, event)
+            elif await self._is_within_limits(event):
+                # Only its hook can apply a sandbox's rules, so that has sent their verdict along.
+                decision = mapping(decision.get(WITHIN_LIMITS)) or decision
         return replace(event, decision={**decision, WAS_UNCOUNTED: True})
+
+    async def wait_counted(self, event: HookEvent) -> None:
+        """Wait until a prompt's hook can have the count that it has missed; for any other prompt, until cancelled."""
+        prompt = event.session, event.at_ms
+        tries = self._recounted.count(prompt)
+        if tries >= RECOUNTS_MAX or {UNCOUNTED, MISSED_COUNT}.isdisjoint(event.decision or {}):
+            await trio.sleep_forever()
+        self._recounted.append(prompt)
+        await trio.sleep(2**tries - 1)
+        await self._is_within_limits(event)
+
+    async def _is_within_limits(self, event: HookEvent) -> bool:
+        """Make the count that a hook has missed, however long that takes."""
+        missed = mapping((event.decision or {}).get(MISSED_COUNT))
+        reply = await self.respond(replace(event, name=COUNT, tool_input=missed))
+        return reply.verdict == "allow" and (reply.tool_input or {}).get("lines") == missed.get("lines")
 
     def _judge(self, event: HookEvent) -> dict[str, Any]:
         from node.hooks.gate.check import check_call

@@ -18,7 +18,7 @@ from node.base.messages.inbox import DIALOG, PASS, THERE, ItemAdvice
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
 from node.base.supervisor import contained
 from node.hooks.event import HookEvent, HookReply
-from node.hooks.protocol import ASK_AGAIN, WAS_UNCOUNTED
+from node.hooks.protocol import ASK_AGAIN, COUNT, WAS_UNCOUNTED
 from node.inbox.items.call_text import USER_INPUT_TOOL, call_text_untrusted
 from node.inbox.items.dialog import call_key, closes, has_run
 from node.inbox.items.open_items import LIFE_MS, OPEN_MAX, OpenItem, OpenItems
@@ -205,6 +205,8 @@ class SessionInbox:
             async with trio.open_nursery() as nursery:
                 if opinion.later is not None:
                     nursery.start_soon(self._add_later, one, event, opinion.later)
+                if is_beside:
+                    nursery.start_soon(self._judge_anew, one, event)
                 await self._wait_answer(one, deadline, may_hold=may_hold)
                 nursery.cancel_scope.cancel()
         advice = one.item.body.advice
@@ -221,6 +223,13 @@ class SessionInbox:
                 reply.on_taken(got)
 
         return replace(reply, on_taken=taken)
+
+    async def _judge_anew(self, prompt: OpenItem, event: HookEvent) -> None:
+        """Send a prompt back to its hook when the count is there that it has waited for."""
+        await self._recovery.wait_counted(event)
+        if not prompt.closed.is_set():
+            prompt.reply = HookReply(ASK_AGAIN, COUNT)
+            self._items.expire(prompt, "withdrawn")
 
     async def _add_later(self, one: OpenItem, event: HookEvent, later: Callable[[], Awaitable[Opinion]]) -> None:
         opinion = await later()

@@ -31,6 +31,9 @@ def on_ended(turn: Turn, lead_turn: LeadTurn, pending: Pending, event: Ended | F
         lead_turns.taint(turn, event.outside)
         if event.is_outage:
             return
+        if event.is_refusal:
+            _on_lost(turn, lead_turn, "refused", event.reason)
+            return
     if isinstance(event, Failed) or event.outcome != "ok":
         _on_lost(turn, lead_turn, "failed" if isinstance(event, Failed) else event.outcome, event.reason)
         return

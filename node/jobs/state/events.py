@@ -57,6 +57,7 @@ class Ended(_Result, frozen=True, kw_only=True):
             words such as ``the program uv`` or ``the module hypothesis``. Equal for the same cause.
         diagnosis: Sentences for the user about ``lacks``, with the remedy if one is known.
         is_outage: The agent failed because its model's service or the network did.
+        is_refusal: That service has refused the content, so only a person has the turn repeated.
     """
 
     outcome: Literal["ok", "failed", "timed_out", "stalled", "over_budget", "cancelled", "lost", "limited", "refused"]
@@ -83,6 +84,7 @@ class Ended(_Result, frozen=True, kw_only=True):
     diagnosis: str = ""
     left_out: str = ""
     is_outage: bool = False
+    is_refusal: bool = False
 
 
 class Judged(_Result, frozen=True, kw_only=True):

@@ -37,7 +37,7 @@ def signature(*texts: str) -> str:
     return hashlib.sha256(text.encode(errors="replace")).hexdigest()[:16]
 
 
-def fail(turn: Turn, step: Step, failure: Failure, *, is_final: bool = False) -> None:
+def fail(turn: Turn, step: Step, failure: Failure, *, is_final: bool = False, is_refusal: bool = False) -> None:
     """Take a step one rung up after a failed attempt.
 
     Args:
@@ -45,6 +45,7 @@ def fail(turn: Turn, step: Step, failure: Failure, *, is_final: bool = False) ->
         step: The step.
         failure: The reason.
         is_final: No further attempt of the writer can help, so the rungs of retries are left out.
+        is_refusal: The model's service has refused the content, so the lead is left out too.
     """
     job = turn.job
     is_repeated = step.failure is not None and bool(failure.signature) and step.failure.signature == failure.signature
@@ -56,7 +57,7 @@ def fail(turn: Turn, step: Step, failure: Failure, *, is_final: bool = False) ->
     ]
     # A planned job, and a fallback that the user named, have stronger rungs for just this case.
     is_stuck = is_repeated and not job.is_planned and (bool(step.plan.run) or models.fallback_of(job, step) is None)
-    if failure.kind in ("pinned", "control", "red_before"):
+    if is_refusal or failure.kind in ("pinned", "control", "red_before"):
         ask_person(turn, step)
     elif budget.is_spent(step):
         ask_person(turn, step, f"Its budget of ${step.plan.budget_usd:.2f} is used up; `retry` grants it once more.")

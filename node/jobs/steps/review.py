@@ -103,6 +103,8 @@ def on_result(turn: Turn, step: Step, pending: Pending, event: Ended | Judged | 
         )
     elif isinstance(event, Failed):
         _without_verdict(turn, step, pending, event.reason, may_repeat=check.tries > 0 and check.kind == "review")
+    elif event.is_refusal:
+        _without_verdict(turn, step, pending, event.reason)
     elif event.outcome in checks.NO_VERDICT:
         _without_verdict(
             turn,

@@ -272,7 +272,9 @@ def _fail(turn: Turn, step: Step, pending: Pending, event: Ended) -> None:
     if event.outcome == "over_budget" and step.plan.budget_usd is not None and not step.plan.size:
         step.spent_usd = max(step.spent_usd, step.plan.budget_usd)
     mark = event.signature if step.plan.run and event.signature else escalation.signature(reason, output)
-    escalation.fail(turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark))
+    escalation.fail(
+        turn, step, Failure("agent", reason, output[-4096:], f"the {who}", mark), is_refusal=event.is_refusal
+    )
 
 
 def _needs_test(job: Job, step: Step, stage: str) -> bool:

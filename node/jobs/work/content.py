@@ -35,7 +35,6 @@ DIFF_BYTES_MAX = 64 << 20
 """Size of a diff that is read; of a larger one only the files are named."""
 PROMPT_FILE, INPUT_FILE = "prompt.md", "stdin"
 _CUT = f"\n\nThis prompt is cut here. Read all of it in $HOME/{PROMPT_FILE} before you do anything else."
-_ESCAPED = "\n\nHiveMesh has put a backslash before some @ signs in this prompt. It is not part of the text or code."
 _CONTROL = re.compile(r"[\x00-\x08\x0b-\x1f\x7f-\x9f\u2028\u2029\u202a-\u202e\u2066-\u2069]")
 _PIECE = re.compile(rf"(?s:.{{1,{TEXT_CHARS_MAX - 1}}}(?:\n|\Z)|.{{1,{TEXT_CHARS_MAX - 1}}},)|.+")
 """A part of a text that can be redacted at once, up to the end of a line or else a comma; or a longer line."""
@@ -87,8 +86,7 @@ async def content_of(context: TaskContext, site: JobSite, action: RunAgent | Run
     prompt = "".join(inline(part, texts[part]) if isinstance(part, Quote) else part for part in action.prompt).replace(
         "\0", "?"
     )
-    plain = prompt_for(agent, prompt, Author.OTHER, persons_words=site.persons_words)
-    prompt = plain + _ESCAPED if plain.count("\\@") > prompt.count("\\@") else plain
+    prompt = prompt_for(agent, prompt, Author.OTHER, persons_words=site.persons_words)
     if len(prompt.encode("utf-8", "replace")) > PROMPT_BYTES_MAX:
         files[PROMPT_FILE] = prompt
         prompt = truncate(prompt, PROMPT_BYTES_MAX - len(_CUT)) + _CUT

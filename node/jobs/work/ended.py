@@ -117,6 +117,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
         left_out=_left_out(task),
         lacks=lacks,
         is_outage=bool(outage),
+        is_refusal=agent is not None and agent.is_refusal and outcome == "failed",
         diagnosis=lacks and _diagnosis(started_of(context, action, task).name, task, lacks),
     )
 

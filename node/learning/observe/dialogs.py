@@ -13,7 +13,7 @@ from dataclasses import replace
 from hive.unit import APPROVE, DENY
 from node.base.agents.calls import QUESTION_TOOLS, tool_call
 from node.hooks.event import HookEvent
-from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE
+from node.hooks.protocol import PERMISSION_REQUEST, PRE_TOOL_USE, UNCOUNTED, WAS_UNCOUNTED
 from node.inbox.items.dialog import call_key
 from node.sessions.status.summary import SessionState
 from node.sessions.transcripts.call_tracker import PATCH_SINCE
@@ -81,7 +81,14 @@ class Dialogs:
 
 def teaches(event: HookEvent) -> bool:
     """Return whether an answer to a call is a permission, about a call that is known as a whole."""
-    return event.complete and bool(event.tool) and event.tool not in QUESTION_TOOLS and not asks_about_claim(event)
+    if asks_about_claim(event) or waited_for_count(event):
+        return False
+    return event.complete and bool(event.tool) and event.tool not in QUESTION_TOOLS
+
+
+def waited_for_count(event: HookEvent) -> bool:
+    """Return whether a call was held because a limit had no count; the answer may be about that, and not the call."""
+    return not {UNCOUNTED, WAS_UNCOUNTED}.isdisjoint(event.decision or {})
 
 
 def asks_about_claim(event: HookEvent) -> bool:

@@ -29,7 +29,7 @@ from node.hooks.event import HookEvent
 from node.hooks.protocol import PRE_TOOL_USE
 from node.hooks.undo.undone_calls import UNDONE, read_undone
 from node.hooks.unsaved import drop_notes
-from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches
+from node.learning.observe.dialogs import Dialogs, asks_about_claim, teaches, waited_for_count
 from node.learning.observe.languages import languages_of
 from node.learning.observe.repositories import first_folders, repository_at
 from node.sessions.transcripts import failures_and_corrections, store
@@ -95,6 +95,17 @@ class Observer:
             self.answered_automatically(event)  # If Codex asks, the hook answers without the node.
         elif event.name == PRE_TOOL_USE and event.call_id and asks_about_claim(event):
             self.answered_automatically(event)
+        elif waited_for_count(event):
+            for call_id in self._ids_of(event):
+                self.answered_automatically(replace(event, call_id=call_id))
+
+    def _ids_of(self, event: HookEvent) -> list[str]:
+        """List the calls that an event may be about; after a restart, only the transcript has the id of a prompt."""
+        evidence = self._watcher.evidence(event.agent, event.session)
+        if event.call_id or evidence is None:
+            return [event.call_id]
+        transcripts = [evidence.seen, *(subagent.seen for subagent in evidence.subagents)]
+        return [call.call_id for seen in transcripts for call in seen.open_calls if call.tool == event.tool] or [""]
 
     def answered(self, event: HookEvent, allowed: bool, words: str = "") -> None:
         """Take an answer that a person gave in the inbox."""

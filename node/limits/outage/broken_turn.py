@@ -4,10 +4,9 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass
-from typing import Literal
 
 from node.base.agents.registry import title_of
-from node.base.agents.service_errors import Cause, cause_of
+from node.base.agents.service_errors import cause_of
 from node.inbox.items.choices import Asked, Choice
 from node.limits.quota.question import DISMISS
 from node.sessions.status.fold import Evidence
@@ -18,6 +17,7 @@ CONTINUE = "continue"
 _HEADLINES = {
     "outage": "{agent} has stopped: its model's service or the network failed",
     "login": "{agent} needs a new login on {machine}",
+    "refusal": "{agent} has stopped: its model's service refused the content",
     "other": "{agent} has stopped at an error of its model's service",
     "died": "{agent} died during a turn on {machine}",
 }
@@ -33,7 +33,7 @@ class BrokenTurn:
     """
 
     body: SessionBody
-    cause: Cause | Literal["died"]
+    cause: str
     at_ms: int
     error: str = ""
 
@@ -58,7 +58,7 @@ def broken_turn(body: SessionBody, evidence: Evidence) -> BrokenTurn | None:
     if "api_error" not in body.health or body.turn_status != "your_turn":
         return None
     error = seen.failure or body.last_words or ""
-    return BrokenTurn(body, cause_of(error, seen.failure_status), at_ms, error)
+    return BrokenTurn(body, seen.failure_cause or cause_of(error, seen.failure_status), at_ms, error)
 
 
 def headline(turn: BrokenTurn, machine: str) -> str:
@@ -73,6 +73,10 @@ def question_of(turn: BrokenTurn, machine: str) -> Asked:
     lines.append(time.strftime("The turn began on %a %d %b at %H:%M:%S %Z.", time.localtime(turn.at_ms // 1000)))
     if turn.cause == "login":
         lines.append(f"The login has expired or is not valid. Log in to {title_of(turn.body.agent)} on {machine}.")
+    dismiss = Choice(DISMISS, "The session stays as it is.")
+    if turn.cause == "refusal":
+        lines.append("This is not tried again. Write to the session, or start a new one.")
+        return Asked("\n".join(lines), (dismiss,))
     lines.append("How should the work go on?")
     if turn.cause == "died":
         go_on = Choice(CONTINUE, f"The session continues in a terminal on {machine}.")
@@ -80,4 +84,4 @@ def question_of(turn: BrokenTurn, machine: str) -> Asked:
         go_on = Choice(RETRY, "It tries again now, and then at growing intervals for up to a day.")
     else:
         go_on = Choice(RETRY, "It tries once more.")
-    return Asked("\n".join(lines), (go_on, Choice(DISMISS, "The session stays as it is.")))
+    return Asked("\n".join(lines), (go_on, dismiss))

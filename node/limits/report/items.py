@@ -8,6 +8,7 @@ from dataclasses import dataclass, replace
 from typing import Any
 
 from mesh.base.names import NodeId
+from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import one_line
 from node.base.journal.store import Entry
 from node.base.messages.report import NUMBER_MAX, TEXT_BYTES_MAX, ReportItem
@@ -137,7 +138,11 @@ def _of_tasks(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIte
         ):
             continue
         spec, result = task.spec, task.result
-        what = spec.agent.prompt if spec.agent else shlex.join(word.decode(errors="replace") for word in spec.argv)
+        what = (
+            as_written(spec.agent.prompt)
+            if spec.agent
+            else shlex.join(word.decode(errors="replace") for word in spec.argv)
+        )
         why = (
             ""
             if task.state == "done"

@@ -8,6 +8,7 @@ import trio
 
 from hive.redaction.redact import redact
 from node.base.agents.pricing import cost_of
+from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import one_line
 from node.base.messages.sessions import KnownSession
 from node.limits.spend.ledger import FleetLedger
@@ -51,7 +52,7 @@ class TaskSessions:
 
     def _session(self, task: Task, prompt: str) -> SandboxSession:
         body, folder = session_of(task, None).body, self.context.folder_of(task.key)
-        title = one_line(redact(task.spec.step.label if task.spec.step else prompt[:500]), 120)
+        title = one_line(redact(task.spec.step.label if task.spec.step else as_written(prompt)[:500]), 120)
         last_ms = task.ended_ms or self.context.now_ms()
         known = KnownSession(body.agent, body.session, task.spec.project or None, title, last_ms, body.repository)
         session = SandboxSession(known, prompt=prompt, since_ms=task.created_ms)

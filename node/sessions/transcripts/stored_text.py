@@ -8,6 +8,7 @@ from collections.abc import Callable
 
 from hive.observation.text import without_split_secrets
 from node.base.agents.plain_words import goal_of
+from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import TEXT_CHARS_MAX, fit, one_line
 
 SUBJECT_BYTES_MAX = 2_048
@@ -18,8 +19,8 @@ _PASTED = re.compile(r'</?pasted_content id="\w*">')
 
 
 def without_notes(prompt: str) -> str:
-    """Remove the notes that an agent or an editor puts before a prompt, such as ``<ide_opened_file>``."""
-    return _TAGGED.sub("", prompt, count=1)
+    """Remove the notes that an agent, an editor or HiveMesh adds to a prompt, such as ``<ide_opened_file>``."""
+    return as_written(_TAGGED.sub("", prompt, count=1))
 
 
 def without_paste_marks(prompt: str) -> str:

@@ -162,7 +162,8 @@ class TranscriptState:
         errors: Number of tool calls that failed, without those that the user refused.
         closed: The agent ended the session in order, as after ``/exit``, and no turn has begun since.
         failure: Error with which the agent gave up its last turn, such as an API that stayed down.
-        failure_status: Its HTTP status, if the agent states that apart.
+        failure_status: Its HTTP status, in a state that version 0.6.0 stored.
+        failure_cause: Its kind, if the agent states that.
         subagent: Id of the sub-agent whose transcript this is.
         started_by: Id of the sub-agent that started this one; None if the session itself did.
         started_in: Id of the tool call that started this sub-agent.
@@ -227,6 +228,7 @@ class TranscriptState:
     requested: Annotated[str, Size(0, 800)] | None = field(default=None, metadata=LATER)
     goal_ms: Annotated[int, TIME] | None = field(default=None, metadata=LATER)
     failure_status: Annotated[int, TOKENS] | None = field(default=None, metadata=LATER)
+    failure_cause: Annotated[str, Size(0, 16)] | None = field(default=None, metadata=LATER)
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
@@ -318,7 +320,7 @@ class TranscriptReducer:
             state.closed,
             state.failure,
         )
-        self.failure_status = state.failure_status
+        self.failure_cause = state.failure_cause
         self.finished = {call.call_id: call for call in state.finished}
         self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
         self.speed, self.spawned_ms = state.speed, state.spawned_ms
@@ -607,7 +609,7 @@ class TranscriptReducer:
             self.tracker.refused |= kind is Kind.INTERRUPTED
             if row.failed:
                 self.failure = row.text or "the model's API failed"
-                self.failure_status = row.http_status
+                self.failure_cause = row.cause
             if self.event == Kind.LIMIT:
                 return
         elif kind is Kind.RETRY and (self.final or self.event in (Kind.ENDED, Kind.INTERRUPTED)):
@@ -691,7 +693,7 @@ class TranscriptReducer:
             errors=self.errors,
             closed=self.closed,
             failure=redacted_line(self.failure, self._stored.failure, 200, redact),
-            failure_status=self.failure_status if self.failure else None,
+            failure_cause=self.failure_cause if self.failure else None,
             subagent=_fit(self.subagent, 64),
             started_by=_fit(self.started_by, 64),
             started_in=self.started_in,

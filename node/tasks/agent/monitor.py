@@ -16,7 +16,7 @@ from hive.redaction.redact import redact
 from mesh.base.printable import truncate
 from node.base.agents.event_stream import EventParser
 from node.base.agents.pricing import PRICES, ModelTotal, PriceTable, estimate_micro
-from node.base.agents.service_errors import cause_of
+from node.base.agents.service_errors import Cause, cause_of
 from node.base.agents.task_events import (
     AgentFinished,
     AgentText,
@@ -79,6 +79,7 @@ class AgentAccount:
         self._finished: AgentFinished | None = None
         self._denials = 0
         self._warning = ""
+        self._reply_cause: Cause | None = None
         self.session = ""
         """Id that the agent gave the conversation."""
         self.steps = 0
@@ -103,6 +104,7 @@ class AgentAccount:
             elif isinstance(event, SessionStarted):
                 self.session = event.session
             elif isinstance(event, ModelReply):
+                self._reply_cause = event.cause
                 self._count(event)
             elif isinstance(event, ToolUsed):
                 self.steps += 1
@@ -157,12 +159,22 @@ class AgentAccount:
             output_tokens=_added(finished.output_tokens, before.output_tokens, TOKENS_MAX) if finished else 0,
             denials=min(1 << 20, self._denials),
             outage=truncate(self._outage(), OUTAGE_BYTES_MAX),
+            is_refusal=self._cause() == "refusal",
         )
 
     def _outage(self) -> str:
         error = self._finished.error if self._finished else self._warning
-        status = self._finished.http_status if self._finished else None
-        return redact(error) if cause_of(error, status) == "outage" else ""
+        return redact(error) if self._cause() == "outage" else ""
+
+    def _cause(self) -> Cause | None:
+        finished = self._finished
+        if finished is None:
+            return cause_of(self._warning)
+        if not finished.error:
+            return None
+        if self._reply_cause not in (None, "other"):
+            return self._reply_cause
+        return finished.cause or self._reply_cause or cause_of(finished.error)
 
     def final_state(self, code: int, machine: str = "its machine") -> tuple[str, str, str]:
         """Derive the final state of the task from the agent's own report.
@@ -181,7 +193,7 @@ class AgentAccount:
             word, text = next(((word, text) for kind, word, text in _REASONS if kind == finished.kind), ("agent", ""))
             if COST_LIMIT_REACHED in finished.error:
                 word, text = _BUDGET_USED
-            if word == "agent" and cause_of(finished.error, finished.http_status) == "login":
+            if word == "agent" and self._cause() == "login":
                 word = "login_over"
                 text = (
                     f"the agent's login on {machine} has expired or is not valid ({finished.error}); "

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import one_line
 from node.base.messages.tasks import WaitingBody
 from node.hooks.gate.projects.identity import identity_of_roots
@@ -26,7 +27,7 @@ def session_of(task: Task, asked: WaitingBody | None) -> SessionState:
         cwd=None,
         branch=None,
         model=one_line(agent_request.model, 64) or None,
-        title=one_line(task.spec.step.label if task.spec.step else agent_request.prompt, 120),
+        title=one_line(task.spec.step.label if task.spec.step else as_written(agent_request.prompt), 120),
         status="needs_you" if asked else "working",
         since_ms=since_ms,
         waiting_for=one_line(asked.command, 240) if asked else None,

@@ -23,6 +23,7 @@ from hive.redaction.redact import redact
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import TaskId
 from mesh.base.printable import escaped_exactly, one_line
+from node.base.agents.prompt_text import as_written
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
@@ -434,7 +435,7 @@ class Results:
         git, tip = self._context.own_git, task.result.tip
         if task.spec.agent is None or not (task.result.uncommitted and repository.user_name and repository.user_email):
             return tip
-        title = one_line(redact(task.spec.agent.prompt).strip().partition("\n")[0], TITLE_CHARS_MAX)
+        title = one_line(redact(as_written(task.spec.agent.prompt)).strip().partition("\n")[0], TITLE_CHARS_MAX)
         user = dict.fromkeys(("GIT_AUTHOR_NAME", "GIT_COMMITTER_NAME"), repository.user_name)
         user |= dict.fromkeys(("GIT_AUTHOR_EMAIL", "GIT_COMMITTER_EMAIL"), repository.user_email)
         args = ["commit-tree", f"{tip}^{{tree}}"]

@@ -16,6 +16,7 @@ import trio
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
+from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
 from node.base.git.history import History
 from node.base.git.parallel import run_both
@@ -88,6 +89,7 @@ from node.tasks.requester.validate import (
 )
 from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
+from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Files
 from node.tasks.state.events import OfferSending
@@ -214,6 +216,18 @@ class Draft:
     snapshot: Snapshot | None = None
     ignored: list[str] | None = None
     task: Task | None = None
+
+
+def _with_plain_prompt(request: RunRequest) -> RunRequest:
+    """Prepare the prompt of a task or terminal according to its author; raises Usage if it becomes too long."""
+    spec = request.agent or request.terminal
+    if spec is None or not spec.prompt:
+        return request
+    prompt = prompt_for(spec.agent, spec.prompt, Author.OTHER if request.calling_agent else Author.PERSON)
+    check_prompt(prompt)
+    if isinstance(spec, AgentSpec):
+        return dataclasses.replace(request, agent=dataclasses.replace(spec, prompt=prompt))
+    return dataclasses.replace(request, terminal=dataclasses.replace(spec, prompt=prompt))
 
 
 class TaskSubmitter:
@@ -378,6 +392,7 @@ class TaskSubmitter:
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
         context = self._context
+        request = _with_plain_prompt(request)
         command = () if request.agent else checked_command(request.argv)
         request = dataclasses.replace(request, artifacts=checked_patterns(request.artifacts))
         timeout_s = checked_seconds(request.timeout_s, context.settings.timeout_s)

@@ -17,6 +17,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId, base32
 from mesh.base.printable import truncate
+from node.base.agents.prompt_text import as_written
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
 from node.base.messages.ignored import IgnoredFiles
@@ -280,7 +281,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         "kind": "agent" if agent_request else "run",
         "agent": agent_request.agent if agent_request else None,
         "argv": [argument.decode("utf-8", "replace") for argument in task.spec.argv],
-        "prompt": agent_request.prompt if agent_request else None,
+        "prompt": as_written(agent_request.prompt) if agent_request else None,
         "exit_code": task.exit_code,
         "created_at": rfc3339(task.created_ms),
         "started_at": rfc3339(task.started_ms),
@@ -334,7 +335,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
         shown["title"] = task.spec.step.label
     if (terminal := task.spec.terminal) is not None:
         state = task.terminal or TerminalState(terminal.name)
-        shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": terminal.prompt or None}
+        shown |= {"kind": "terminal", "agent": terminal.agent, "prompt": as_written(terminal.prompt) or None}
         shown["timeout_s"] = task.spec.timeout_s if task.agent_depth else None
         shown |= {"title": state.name or None, "attempt": state.attempt, "session": state.session or None}
     return shown

@@ -1,10 +1,19 @@
-"""The status of a failed request, as Claude Code states it in its transcript and its headless output."""
+"""The cause of a failed request, as Claude Code states it in its transcript and its headless output."""
 
 from __future__ import annotations
 
+from node.base.agents.service_errors import Cause, cause_of
 
-def http_status(status: object, kind: object) -> int | None:
-    """Return the status; 0 if no reply came, and None if it is not stated."""
+
+def stated_cause(text: str, *, error: object, api_error: object, status: object, stop_reason: object) -> Cause | None:
+    """Read the typed fields of an error; None if they tell nothing, as in old versions."""
+    if stop_reason == "refusal":
+        return "refusal"
+    if error == "authentication_failed":
+        return "login"
+    # A network's login page is an unexpected response.
+    if error == "server_error" or api_error in ("connection_failed", "stream_idle_timeout", "unexpected_response"):
+        return "outage"
     if type(status) is int and 400 <= status < 600:
-        return status
-    return 0 if kind == "connection_failed" else None
+        return cause_of(text, status)
+    return "other" if error in ("invalid_request", "billing_error", "max_output_tokens") else None

@@ -4,7 +4,8 @@ from __future__ import annotations
 
 from typing import Any
 
-from node.base.agents.claude.errors import http_status
+from node.base.agents.claude.errors import stated_cause
+from node.base.agents.service_errors import Cause
 from node.base.agents.task_events import (
     CALLS_MAX,
     AgentFinished,
@@ -57,9 +58,16 @@ def read_line(found: Any) -> list[Event]:
             output_tokens=sum(as_count(one.get("outputTokens")) for one in models),
             denials=len(denials) if isinstance(denials, list) else 0,
             kind=as_text(found.get("subtype"))[:100],
-            http_status=http_status(found.get("api_error_status"), found.get("api_error")),
+            cause=_cause(error, found, found.get("stop_reason")) if error else None,
         )
     ]
+
+
+def _cause(text: str, found: Any, stop_reason: object) -> Cause | None:
+    status = found.get("api_error_status")
+    return stated_cause(
+        text, error=found.get("error"), api_error=found.get("api_error"), status=status, stop_reason=stop_reason
+    )
 
 
 def _reply(found: Any) -> list[Event]:
@@ -76,7 +84,8 @@ def _reply(found: Any) -> list[Event]:
         write_1h,
         as_count(usage.get("output_tokens")),
     )
-    events: list[Event] = [ModelReply(as_text(message["id"])[:200], as_text(message["model"])[:200], tokens)]
+    cause = None if found.get("parent_tool_use_id") else _cause("", found, message.get("stop_reason"))
+    events: list[Event] = [ModelReply(as_text(message["id"])[:200], as_text(message["model"])[:200], tokens, cause)]
     for part in message["content"][:CALLS_MAX]:
         if part["type"] == "text" and not found.get("parent_tool_use_id") and as_text(part["text"]).strip():
             events.append(AgentText(as_text(part["text"]).strip()))

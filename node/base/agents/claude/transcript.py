@@ -14,7 +14,7 @@ from msgspec import UNSET
 from msgspec.structs import replace
 
 from node.base.agents.calls import tool_call
-from node.base.agents.claude.errors import http_status
+from node.base.agents.claude.errors import stated_cause
 from node.base.agents.claude.records import Block, Counts, Record, Reference, load_record_untrusted
 from node.base.agents.parts.sessions import STATUS_BYTES_MAX
 from node.base.agents.pricing import WEB_SEARCH, priced_name
@@ -303,8 +303,14 @@ def _failure(record: Record, text: str) -> Row:
     quota = mapping(record.quota_limits)
     is_rejected = record.error == "rate_limit" and "resetsAt" in quota and quota.get("status") in (None, "rejected")
     if not is_rejected and not names_used_up_quota(text):
-        status = http_status(record.api_error_status, record.api_error)
-        return replace(_row(Kind.ENDED, record, text), failed=True, http_status=status)
+        cause = stated_cause(
+            text,
+            error=record.error,
+            api_error=record.api_error,
+            status=record.api_error_status,
+            stop_reason=record.message.stop_reason,
+        )
+        return replace(_row(Kind.ENDED, record, text), failed=True, cause=cause)
     reset = _LIMIT_RESET.search(text)
     lower = text.lower()
     window = "5h" if "5-hour" in lower or "session limit" in lower else "7d" if "weekly" in lower else None

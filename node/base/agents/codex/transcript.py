@@ -17,6 +17,7 @@ from typing import Any
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.base.agents.calls import tool_call
+from node.base.agents.codex.errors import stated_cause
 from node.base.agents.plain_words import plain_prompt
 from node.base.agents.say_label import labelled_part
 from node.base.agents.transcript import (
@@ -433,7 +434,9 @@ def _error(payload: dict[str, Any], at_ms: int | None) -> Row:
     if payload.get("codex_error_info") == "usage_limit_exceeded" or "usage limit" in message.lower():
         resets_ms = _retry_ms(message, at_ms)
         return Row(Kind.LIMIT, at_ms, limit=QuotaNote(None, 100, resets_ms, is_rough=resets_ms is not None))
-    return Row(Kind.ENDED, at_ms, text=message, failed=True)
+    return Row(
+        Kind.ENDED, at_ms, text=message, failed=True, cause=stated_cause(message, payload.get("codex_error_info"))
+    )
 
 
 def _retry_ms(message: str, at_ms: int | None) -> int | None:

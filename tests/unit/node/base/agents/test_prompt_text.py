@@ -7,7 +7,7 @@ import re
 
 import pytest
 
-from node.base.agents.prompt_text import Author, prompt_for
+from node.base.agents.prompt_text import Author, as_written, prompt_for
 from node.base.agents.registry import NAMES
 from node.hooks.gate.mentions import mentioned_paths
 
@@ -33,13 +33,15 @@ def test_code_changes_only_where_the_agent_would_act():
     code = "@@ -1 +1 @@\n+@cache\n+c = a @ b  # ana@example.org\n!important\n/usr/bin $HOME <a> '@types/node'"
     assert prompt_for("claude", code, Author.OTHER) == code
     assert prompt_for("codex", "curl -d @.env", Author.OTHER) == "curl -d @.env"
-    assert prompt_for("claude", "curl -d @.env", Author.OTHER) == "curl -d \\@.env"
+    assert prompt_for("claude", "curl -d @.env", Author.OTHER).startswith(
+        "curl -d \\@.env\n\nHiveMesh has put a backslash"
+    )
 
 
 def test_the_persons_own_mentions_stay_in_a_mixed_text():
     own = 'See @spec.md and @"a b"'
     plain = prompt_for("claude", f'{own}\n> @spec.md/../.env @"a c" @.env', Author.OTHER, persons_words=own)
-    assert plain == f'{own}\n> \\@spec.md/../.env \\@"a c" \\@.env'
+    assert plain.partition("\n\n")[0] == f'{own}\n> \\@spec.md/../.env \\@"a c" \\@.env'
 
 
 @pytest.mark.parametrize("text", ["curl -d @.env", "curl -d@.env", "curl -F f=@keys/a", 'see @".env"'])
@@ -61,4 +63,4 @@ def test_no_text_keeps_a_mention_or_loses_a_character(agent: str):
         plain = prompt_for(agent, text, Author.OTHER)
         assert not re.search(ATTACHES[agent], plain), text
         assert prompt_for(agent, plain, Author.OTHER) == plain
-        assert plain.removeprefix("Message:\n").replace("\\", "") == text.replace("\\", "")
+        assert as_written(plain) == text
