@@ -131,6 +131,14 @@ def is_secret_name(name: str) -> bool:
     return any(fnmatchcase(name, pattern) for part, pattern in _NAME_PARTS if part in name)
 
 
+def secret_paths(paths: list[str]) -> list[str]:
+    """Select the paths whose last name looks secret. One search of all their text spares most of them the check."""
+    text = "\0".join(paths).lower()
+    parts = [part for part in (max(pattern.split("*"), key=len) for pattern in FILE_NAMES) if part in text]
+    likely = {path for part in parts for path in paths if part in path.lower()}
+    return [path for path in likely if is_secret_name(path.rpartition("/")[2])]
+
+
 def is_home_secret(path: str) -> bool:
     """Check whether a path leads to a key or login of a home folder, which may be a copy at any depth."""
     path = f"/{path.lower()}/"

@@ -174,6 +174,7 @@ async def _merge(
         "untested": _untested(job, done, trouble, is_rebased=bool(checked or job.head)),
         "skipped_hooks": list(done.skipped_hooks),
         "unsigned": done.is_unsigned,
+        "warning": done.warning or None,
         **done.written.json(as_text),
     }
 

@@ -21,17 +21,22 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.system.remove import remove_folder, remove_parts
+from node.hooks.undo.output_copies import adopt
+from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
-from node.tasks.state.lease import UNFETCHED_D_MAX
+from node.tasks.state.lease import UNFETCHED_D_MAX, known_until_ms
 from node.tasks.state.result import applied_ref_of
-from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, REQUESTED, WORKED, Task, folder_name
+from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, OUTPUT_ONLY, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.left_work import has_files, has_restored_files, has_work
+from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import clear_work, is_kept, kept_parts, sweep_uncollected
 from node.tasks.worker.workspace.discard import delete_old_notes, discard_taken, save_discarded
-from node.tasks.worker.workspace_parts import WORKSPACE
+from node.tasks.worker.workspace.output import list_files
+from node.tasks.worker.workspace.stable_folder import WORKSPACE_NAME
+from node.tasks.worker.workspace_parts import IGNORED_FILES, WORKSPACE
 
 SWEEP_S = 3_600.0
 """Interval at which old tasks are deleted."""
@@ -41,6 +46,7 @@ BATCH = 100
 ORPHAN_S = 10.0
 """Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
 MANY, START_S = 10_000, 2.0
+_EXPIRED = "its log and its result were deleted"
 
 _log = logging.getLogger(__name__)
 
@@ -77,9 +83,12 @@ async def sweep_old(context: TaskContext) -> None:
     ):
         for task in filter(Results(context).must_stay, found):
             await _delete_output(context, task)
-        old = [task for task in found if not _is_in_use(context, task) and await _release(context, task)]
-        await _delete(context, old)
-        kept, removed = kept + len(found) - len(old), removed + len(old)
+        due = [task for task in found if task.reason != OUTPUT_ONLY or not _has_output(context, task)]
+        unused = [task for task in due if not _is_in_use(context, task)]
+        old = [task for task in unused if await _release(context, task, is_expired=True)]
+        deleted = await _delete(context, old, keeps_records=True)
+        kept, removed = kept + len(found) - deleted, removed + deleted
+        await trio.lowlevel.checkpoint()
     if removed:
         _log.info("%d old tasks were removed", removed)
 
@@ -93,13 +102,15 @@ async def _delete_output(context: TaskContext, task: Task) -> None:
         await context.store.put(dataclasses.replace(present, output_bytes=0))
 
 
-async def delete_early(context: TaskContext, task: Task, *, is_replaced: bool = False, is_chosen: bool = False) -> None:
+async def delete_early(
+    context: TaskContext, task: Task, *, is_replaced: bool = False, is_chosen: bool = False, keeps_record: bool = False
+) -> None:
     """Delete a task that has ended, with the same care as an old one unless a later run has replaced its result.
 
     One that a person has chosen does not wait for the day after its result was applied or dismissed.
     """
     if not _is_in_use(context, task) and (is_replaced or await _release(context, task, is_chosen=is_chosen)):
-        await _delete(context, [task])
+        await _delete(context, [task], keeps_records=keeps_record)
 
 
 def has_only_copy(task: Task) -> bool:
@@ -114,13 +125,40 @@ def _is_in_use(context: TaskContext, task: Task) -> bool:
     return has_executor(context.folder_of(task.key), task.inode) or is_kept(context.folder_of(task.key))
 
 
-async def _release(context: TaskContext, task: Task, *, is_chosen: bool = False) -> bool:
+def _has_output(context: TaskContext, task: Task) -> bool:
+    """Return whether ``apply --artifact`` may still find files of a task."""
+    has_artifacts = task.key.side == REQUESTED and task.spec.artifacts
+    may_have = task.started_ms is not None and bool(task.left or task.spec.workspace or has_artifacts)
+    return may_have and context.now_ms() < known_until_ms(task, context.settings.keep_d)
+
+
+def _save_artifacts(context: TaskContext, task: Task) -> None:
+    """Move the artifacts that were never applied to the store; call it in a thread."""
+    folder = context.folder_of(task.key).resolve()
+    files = folder / "artifacts.part" / "files"
+    if unapplied := list_files(folder / "artifacts", lambda path, name: False, read_applied(folder)):
+        move_files(folder / "artifacts", files, unapplied)
+    if found := list_files(files, lambda path, name: False):
+        what = f"the artifacts of task {task.text_id[:12]}"
+        store, path, project = str(context.undo_dir), str(folder / IGNORED_FILES), task.spec.project
+        copy = adopt(store, str(files.parent), found, path=path, what=what, project=project, series=folder.name)
+        sentence = f"{what} were never applied, and stay for 14 more days: hivemesh undo {copy.id}"
+        context.evicted.append((context.now_ms(), sentence, copy.id))
+
+
+async def _release(context: TaskContext, task: Task, *, is_chosen: bool = False, is_expired: bool = False) -> bool:
     """Set aside the changes of an old task that never reached the user's repository; False if the task must stay."""
     folder, results = context.folder_of(task.key), Results(context)
     # The day is for `apply --undo` and a change of mind, when the task had expired before the decision.
     is_just_decided = context.now_ms() - results.decided_ms(task) < DAY_MS
     if results.must_stay(task) or (is_just_decided and not is_chosen):
         return False
+    if is_expired and task.result and task.result.artifacts:
+        try:
+            await trio.to_thread.run_sync(_save_artifacts, context, task)
+        except OSError as error:
+            context.tell_set_aside(f"the artifacts in {folder} cannot be saved for undo, and stay: {error.strerror}")
+            return False
     if task.key.side == WORKED:
         is_untaken = bool(task.result_bytes) and not task.fetched_ms and context.is_mine(task.key.requester)
     else:
@@ -138,14 +176,25 @@ def _was_not_collected(task: Task) -> bool:
     return task.key.side == WORKED and (task.spec.terminal is not None or task.reason == "restored")
 
 
-async def _delete(context: TaskContext, tasks: list[Task]) -> None:
+async def _delete(context: TaskContext, tasks: list[Task], *, keeps_records: bool) -> int:
+    """Delete tasks, and return the number of deleted records. With ``keeps_records``, those that output needs stay."""
+    deleted = []
     for task in tasks:
+        folder = context.folder_of(task.key)
         await _delete_applied_ref(context, task)
-        discard_taken(context, context.folder_of(task.key), "evicted")
-        await remove_folder(context.folder_of(task.key), task.inode)
+        discard_taken(context, folder, "evicted")
+        if keeps_records and _has_output(context, task):
+            names = {path.name for path in folder.glob("*")}
+            await remove_parts(folder, names - {WORKSPACE_NAME, APPLIED_FILES}, task.inode)
+            emptied = dataclasses.replace(task, result=None, result_bytes=0, output_bytes=0, agent=None, answers=())
+            await context.store.put(dataclasses.replace(emptied, reason=OUTPUT_ONLY, detail=_EXPIRED))
+            continue
+        await remove_folder(folder, task.inode)
         if task.key.side == WORKED:
             context.clusters.forget(folder_name(task.key))
-    await context.store.forget([task.key for task in tasks])
+        deleted.append(task.key)
+    await context.store.forget(deleted)
+    return len(deleted)
 
 
 async def _delete_applied_ref(context: TaskContext, task: Task) -> None:

@@ -44,6 +44,7 @@ from node.tasks.requester.validate import checked_ports
 from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
+from node.tasks.state.install_end import find_notice_end
 from node.tasks.state.output_reader import Frame, Gap
 from node.tasks.state.part_rows import fold_parts, run_of
 from node.tasks.state.task import REQUESTED, Key, Task
@@ -434,6 +435,8 @@ class TaskHandlers:
                     answers.at = piece.end
                     continue
                 start = piece.offset
+                if not start and (notice_end := find_notice_end(self.tasks.context.folder_of(key))):
+                    await call.event({"kind": "notice", "until": notice_end})
                 install_end = self.tasks.tracker.install_end(key)
                 if start < install_end and call.operation != "logs":
                     await call.event({"kind": "install", "until": install_end})

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import os
+import posixpath
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
@@ -15,7 +16,7 @@ from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from node.base.agents.registry import names_with
-from node.base.git.repository import Repository
+from node.base.git.repository import Repository, find_repository
 from node.base.git.unpack import is_case_sensitive
 from node.base.journal.journal import Journal
 from node.base.messages.tasks import ARGUMENTS_MAX, ARGV_BYTES_MAX, is_from_plain_folder
@@ -28,6 +29,7 @@ from node.sessions.callers import sessions_of
 from node.sessions.watcher import Watcher
 from node.tasks.apply.apply import on_disk
 from node.tasks.apply.artifacts import gather_artifacts, plan_artifacts, write_artifacts
+from node.tasks.apply.ignored_at_home import move_away_hint
 from node.tasks.apply.plan import check_plan, name_some
 from node.tasks.apply.receive_files import Received
 from node.tasks.requester.resume import newest_task
@@ -143,14 +145,12 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
         task = await results.load(task.key, cwd)
         earlier = [] if undo else _earlier(tasks, task)
         if branch is not None:
-            commit = await results.branch(task, cwd, branch)
+            commit, warning = await results.branch(task, cwd, branch)
             repository = await results.find(task, cwd)
-            command, later = (
-                await results.cherry_pick_command(task, repository, branch),
-                await results.find_run_later(task, repository),
-            )
+            command = None if warning else await results.cherry_pick_command(task, repository, branch)
+            later = await results.find_run_later(task, repository)
             made = {"task": task.text_id, "branch": branch, "commit": commit, "command": command}
-            return made | {"runs_later": later, "earlier": earlier}
+            return made | {"runs_later": later, "earlier": earlier, "warning": warning or None}
         if not undo:
             _check_no_follow_up(tasks, task)
         job = await results.plan(task, cwd, undo=undo)
@@ -180,15 +180,13 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
                 task = await results.with_ref(task, job.repository)
             if refused.reason == "conflict" and task.result and task.result.ref:
                 command = await results.cherry_pick_command(task, job.repository)
-                raise Refused(
-                    refused.message,
-                    reason=refused.reason,
-                    hint=f"to resolve the conflicts with git, in {job.repository.top}: {command}",
-                ) from None
+                hint = await move_away_hint(tasks.context.own_git, job.repository, task.result.tip)
+                hint = hint or f"to resolve the conflicts with git, in {job.repository.top}: {command}"
+                raise Refused(refused.message, reason=refused.reason, hint=hint) from None
             raise
         paths = [os.fsdecode(change.path) for change in job.plan.changes]
         worked = (0, 0) if undo else (task.created_ms, task.ended_ms or task.created_ms)
-        await _check_edits(tasks, call, gate, job.repository, paths, worked)
+        await _check_edits(tasks, call, gate, job.repository, job.repository.top, paths, worked)
         written = await results.carry_out(job)
     assert task.result is not None
     commits = task.result.commits - task.result.uncommitted
@@ -197,16 +195,24 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
 
 
 async def _check_edits(
-    tasks: Tasks, call: Call, gate: EditGate | None, repository: Repository, paths: list[str], worked: tuple[int, int]
+    tasks: Tasks,
+    call: Call,
+    gate: EditGate | None,
+    repository: Repository | None,
+    top: Path,
+    paths: list[str],
+    worked: tuple[int, int],
 ) -> None:
     """Refuse files that another has claimed, and for an agent those that the gate does not let it edit."""
-    await tasks.context.brakes.check_result(
-        ResultCheck(repository.repository_id, repository.project, paths, *worked, call)
-    )
+    if repository:
+        claimed = [posixpath.relpath(top / path, repository.top) for path in paths]
+        await tasks.context.brakes.check_result(
+            ResultCheck(repository.repository_id, repository.project, claimed, *worked, call)
+        )
     if call.agent is not None:
         if gate is None:
             raise Refused("an agent cannot apply changes here", reason="gate", hint=RUN_IT_YOURSELF)
-        await gate.check(call.agent, str(repository.top), paths)
+        await gate.check(call.agent, str(top), paths)
 
 
 async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate | None = None) -> object:
@@ -215,10 +221,17 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
     patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
     async with results.lock:
         task = await results.load_ended(task.key, _cwd(call))
-    if not task.origin:
-        hint = f"hivemesh show {task.text_id[:12]} names the folder with its artifacts"
+    cwd, folder = _cwd(call), context.folder_of(task.key)
+    repository: Repository | None
+    if task.origin:
+        repository = await results.find(task, cwd)
+        top = repository.top
+    elif cwd and not call.flag("after_run"):
+        repository = await find_repository(context.own_git, cwd)
+        top = cwd
+    else:
+        hint = "use hivemesh apply --artifact in the folder that is to get its files"
         raise Usage("that task was sent without files, so it has no work tree", hint=hint)
-    repository, folder = await results.find(task, _cwd(call)), context.folder_of(task.key)
     # A person's workspace may have what an agent must not read.
     may_fetch = (call.agent is None or task.agent_depth > 0) and not call.flag("after_run")
     async with results.fetching.hold(task.key):
@@ -230,21 +243,34 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
                     context, task, patterns, folder / _RECEIVED, may_fetch=may_fetch
                 )
                 async with results.lock:
-                    return await _write_received(tasks, call, gate, task, repository, received) | {"notes": notes}
+                    return await _write_received(tasks, call, gate, task, repository, top, received) | {"notes": notes}
         finally:
             with trio.CancelScope(shield=True):
                 await remove_parts(folder, (_RECEIVED,))
 
 
 async def _write_received(
-    tasks: Tasks, call: Call, gate: EditGate | None, task: Task, repository: Repository, received: Received
+    tasks: Tasks,
+    call: Call,
+    gate: EditGate | None,
+    task: Task,
+    repository: Repository | None,
+    top: Path,
+    received: Received,
 ) -> dict[str, object]:
-    context, top = tasks.context, repository.top
+    context = tasks.context
     if call.flag("after_run"):
         # Files that git knows came with the changes, merged with what the user has edited meanwhile.
         for path in await tasks.results.files_in_git(task):
             received.files.pop(path, None)
-    known = await tasks.results.known_run_later(task, repository)
+    known = []
+    if repository:
+        known = [
+            posixpath.relpath(repository.top / path, top)
+            for path in await tasks.results.known_run_later(task, repository)
+        ]
+    if not task.origin:  # The folder may be a home, whose hidden files and programs no list has.
+        known += ["bin", "Library", *{os.fsdecode(path.split(b"/")[0]) for path in received.files if path[:1] == b"."}]
     case_sensitive = is_case_sensitive(context.folder_of(task.key))
     plan = await trio.to_thread.run_sync(
         partial(plan_artifacts, top, received.files, known, case_sensitive=case_sensitive)
@@ -261,10 +287,10 @@ async def _write_received(
         for path, written_ms in received.older.items():
             if (stamp := plan.seen.get(path)) and stamp.changed_ns // 1_000_000 > written_ms:
                 kept.append(os.fsdecode(path))
-                del plan.seen[path]
+                del plan.seen[path], received.files[path]
     paths, worked = list(map(os.fsdecode, plan.seen)), (task.created_ms, task.ended_ms or task.created_ms)
-    await _check_edits(tasks, call, gate, repository, paths, worked)
-    copy = await write_artifacts(context.undo_dir, top, received.files, plan, f"apply {task.text_id[:12]} --artifact")
+    await _check_edits(tasks, call, gate, repository, top, paths, worked)
+    copy = await write_artifacts(context, task, top, received.files, plan)
     if paths:
         with suppress(OSError):
             period = range(os.lstat(top / paths[0]).st_mtime_ns, os.lstat(top / paths[-1]).st_ctime_ns + 1)

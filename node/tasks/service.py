@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.clock import Now
+from mesh.base.clock import Now, rfc3339
 from mesh.base.crypto import Entropy, SigningKey
 from mesh.base.db import Database
 from mesh.base.errors import NOT_FOUND, Usage
@@ -74,6 +74,7 @@ from node.tasks.space.notices import why_task_is_gone
 from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import CancelAsked
+from node.tasks.state.lease import DAY_MS
 from node.tasks.state.output_reader import READ_BYTES, LogReader, Piece, log_end
 from node.tasks.state.repository_identity import follow_repositories
 from node.tasks.state.result import result_json
@@ -81,7 +82,7 @@ from node.tasks.state.run_times import RunTimes
 from node.tasks.state.space_signals import SpaceSignals
 from node.tasks.state.start_conditions import StartConditions
 from node.tasks.state.store import TaskStore
-from node.tasks.state.task import FINAL, REQUESTED, WORKED, Key, Task, task_json
+from node.tasks.state.task import FINAL, OUTPUT_ONLY, REQUESTED, WORKED, Key, Task, task_json
 from node.tasks.worker.capacity import CapacityServer
 from node.tasks.worker.liveness import end_expelled, end_unreachable
 from node.tasks.worker.queue import TaskQueue
@@ -89,6 +90,7 @@ from node.tasks.worker.receive_env import EnvReceiver, end_without_variables
 from node.tasks.worker.receive_input import InputReceiver
 from node.tasks.worker.runner import LessonSource
 from node.tasks.worker.server import TaskServer
+from node.tasks.worker.workspace.discard import with_live_task
 from node.tasks.worker.workspace.send_files import FileSender
 from node.tasks.worker.workspace.stable_folder import find_renamed
 
@@ -248,7 +250,7 @@ class Tasks:
         tasks = [
             self._counted(task)
             for task in self._context.store.recent(since_ms)
-            if task.spec.terminal is None and not task.is_echo
+            if task.spec.terminal is None and not task.is_echo and task.reason != OUTPUT_ONLY
         ]
         if with_kept:
             keys = {task.key for task in tasks}
@@ -275,10 +277,15 @@ class Tasks:
         waits = task.state == "accepted"
         artifacts = self._context.folder_of(task.key) / "artifacts"
         found = list_files(artifacts) if task.result and task.result.artifacts else []
+        expires_ms = (task.ended_ms or 0) + self._context.settings.keep_d * DAY_MS
+        if task.left:
+            copies = tuple(with_live_task(self._context, copy) for copy in task.left.set_aside)
+            task = dataclasses.replace(task, left=dataclasses.replace(task.left, set_aside=copies))
         return task_json(self.with_wait(task), self.machine_name) | {
             "result": result_json(task.result, found),
             "ahead": (self._tracker if ours else self._queue).ahead(task.key) if waits else None,
             "artifacts_in": str(artifacts) if found else None,
+            "artifacts_until": rfc3339(expires_ms) if found else None,
             "hint": None,
             **self._cancelled_there(task),
             "applied_in": self.results.applied_in(task),

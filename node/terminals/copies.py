@@ -7,6 +7,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
+from mesh.base.printable import truncate
 from node.base.messages.terminals import OrderDone
 from node.base.messages.transfer import ResultChunk
 from node.base.operations.call import Call
@@ -63,7 +64,9 @@ class Copies:
             await fetch_changes(self.terminals, self.results, task)
             async with self.results.lock:
                 task = await self.results.load(task.key, None)
-                return OrderDone(await self.results.own_branch(task), files=(task.detail,) if task.detail else ())
+                name, warning = await self.results.own_branch(task)
+                notes = (task.detail, warning and truncate(f"Warning: {warning}", 1_024))
+                return OrderDone(name, files=tuple(filter(None, notes)))
         version = await self._version(task, copy)
         if act == "dismiss":
             await self.results.dismiss(task, version)

@@ -44,7 +44,10 @@ PROJECTS = ("shop", "blog", "model")
 
 @dataclass(frozen=True)
 class Play:
-    """The amounts of one play; sizes are multiples of ``unit_bytes``. A ``budget_bytes`` of 0 is the default."""
+    """The amounts of one play; sizes are multiples of ``unit_bytes``. A ``budget_bytes`` of 0 is the default.
+
+    A script runs ``builds_a_day`` builds without a workspace, an hour apart.
+    """
 
     days: int
     runs: int
@@ -52,6 +55,7 @@ class Play:
     sessions: int
     unit_bytes: int
     budget_bytes: int = 0
+    builds_a_day: int = 0
 
 
 def play(folder: Path, amounts: Play) -> dict[str, Any]:
@@ -216,6 +220,14 @@ def run_build(laptop: Node, top: Path, number: int, unit_bytes: int, *, leaves_r
     return "warm" in laptop.run(*words, cwd=top, timeout_s=300).out
 
 
+def run_scripted_build(laptop: Node, top: Path, unit_bytes: int) -> None:
+    """Build 10 units without a workspace. One report has a new name each time, as has a file in ``/tmp``."""
+    script = f"mkdir dist reports; head -c {10 * unit_bytes} /dev/zero > dist/app"
+    script += "; seq 5000 | tee reports/junit.xml reports/$HIVEMESH_TASK.html $(mktemp) > ~/coverage.txt"
+    task = laptop.ask("run", "mini", "--", "sh", "-ec", script, cwd=top)
+    assert (task["state"], task["workspace"]) == ("done", None), task
+
+
 def _play(folder: Path, amounts: Play, patch: pytest.MonkeyPatch) -> dict[str, Any]:
     clock, chance = ShiftedClock(patch), random.Random(78)
     patch.setattr(Console, "is_typed", lambda _: True)
@@ -223,15 +235,20 @@ def _play(folder: Path, amounts: Play, patch: pytest.MonkeyPatch) -> dict[str, A
         laptop, mini = (Machine(network.node(name), amounts, patch) for name in ("laptop", "mini"))
         network.pair(laptop.node, mini.node)
         tops = [repository(laptop.node, name) for name in PROJECTS]
-        for top in tops:
-            (top / ".gitignore").write_text("dist/\n*.db\n")
+        scripted = repository(laptop.node, "nightly")
+        for top in (*tops, scripted):
+            (top / ".gitignore").write_text("dist/\nreports/\n*.db\n")
             git(laptop.node, top, "add", "-A")
             git(laptop.node, top, "commit", "-qm", "ignore")
         # Runs come in pairs, as when a person fixes what the first one showed.
         run_days = sorted(2 * [chance.randrange(amounts.days) for _ in range(amounts.runs // 2)])
         was_warm = []
         for day in range(amounts.days):
-            clock.advance(23)
+            for hour in range(amounts.builds_a_day):
+                clock.advance(min(hour, 1))
+                until("the machines see each other", lambda: laptop.node.sees(mini.node))
+                run_scripted_build(laptop.node, scripted, amounts.unit_bytes)
+            clock.advance(24 - max(amounts.builds_a_day, 1))
             for number in range(amounts.calls * day // amounts.days, amounts.calls * (day + 1) // amounts.days):
                 put_call(laptop, chance.choice(tops), number, amounts.unit_bytes)
             for number in range(amounts.sessions * day // amounts.days, amounts.sessions * (day + 1) // amounts.days):
@@ -258,6 +275,7 @@ def _play(folder: Path, amounts: Play, patch: pytest.MonkeyPatch) -> dict[str, A
         [stored] = laptop.node.ask("self", "disk", "laptop")["machines"]
         return {
             "runs": len(was_warm),
+            "scripted_builds": amounts.days * amounts.builds_a_day,
             "warm_runs": sum(was_warm),
             "results_left": len(was_warm) // 2,
             "results_waiting": sum(row["count"] for row in stored["stored"] if row["kind"] == "results"),

@@ -13,6 +13,12 @@ import sys
 from pathlib import Path
 
 NAMESPACES = ("unshare", "--mount", "--net", "--pid", "--kill-child", "--mount-proc")
+OVER_DEFAULT, OVER_LIMIT, SHORT_DISK = SITUATIONS = (
+    "kept over the default budget",
+    "deleted for a set limit",
+    "deleted for a short disk",
+)
+"""A walk that never met one of these has not tested the rule."""
 
 
 def find_violations(folder: Path, seed: int, *options: str) -> list[str]:
@@ -27,4 +33,4 @@ def find_violations(folder: Path, seed: int, *options: str) -> list[str]:
     assert not done.stderr, done.stderr
     report = json.loads(done.stdout.splitlines()[-1])
     assert report["counts"]["fetches"] > 0
-    return report["violations"]
+    return report["violations"] + [f"nothing was {name}" for name in SITUATIONS if not report["counts"].get(name)]

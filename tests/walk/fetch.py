@@ -36,7 +36,7 @@ class Fetcher:
         if time.time() < content.source_until_s:
             return
         yield from self._search_copies(content)
-        if content.kind == Kind.OUTPUT:
+        if content.is_in_workspace:
             # The workspace has outlived its task, and giving it up saves the output.
             content.holder.run("self", "disk", "--free", "workspaces", "--project", content.project.top.name, "--yes")
             settle()

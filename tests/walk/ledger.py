@@ -16,6 +16,8 @@ TASK_D = 7
 FOREVER = float("inf")
 SHORT_BYTES = 450_000_000
 """Free space below which a disk of the walk may count as short: the manual's 400 MB, and the files of a step."""
+BUDGET_BYTES = 1_000_000_000
+"""The default budget of the walk's disks."""
 
 
 class Kind(StrEnum):
@@ -41,6 +43,7 @@ class Content:
         folder: Where HiveMesh said that they lie.
         ballast_bytes: The size of a file beside them, which is too large to fetch at each step.
         is_older_version: A later run of the project has written the same path.
+        is_in_workspace: A run wrote them into a kept workspace.
         is_in_ref: They are in the person's repository.
         copy: The id by which ``undo`` fetched them last.
     """
@@ -56,6 +59,7 @@ class Content:
     folder: Path | None = None
     ballast_bytes: int = 0
     is_older_version: bool = False
+    is_in_workspace: bool = False
     is_in_ref: bool = False
     copy: str = ""
 
@@ -69,9 +73,14 @@ class Pressure:
 
     is_short: bool = False
     exceeded: frozenset[str] = frozenset()
+    is_over_default: bool = False
 
     def __or__(self, other: Pressure) -> Pressure:
-        return Pressure(self.is_short or other.is_short, self.exceeded | other.exceeded)
+        return Pressure(
+            self.is_short or other.is_short,
+            self.exceeded | other.exceeded,
+            self.is_over_default or other.is_over_default,
+        )
 
 
 def why_forbidden(
@@ -85,6 +94,8 @@ def why_forbidden(
         return ""
     if now_s - lost.since_s < DAY_S:
         return "it was in its first day"
+    if lost.is_older_version and not lost.is_in_workspace and pressure.is_over_default:
+        return ""
     if lost.kind == Kind.DELETED and any(setting.startswith("undo.") for setting in pressure.exceeded):
         return ""
     if not lacks_space:

@@ -7,6 +7,9 @@ import shlex
 import signal
 import time
 from collections.abc import Callable
+from dataclasses import replace
+from datetime import datetime
+from itertools import product
 from pathlib import Path
 
 from tests.walk.clock import DAY_S
@@ -67,11 +70,15 @@ def _run(world: World, project: Project, script: str, ending: str, *options: str
     noted = world.folder / "task"
     noted.unlink(missing_ok=True)
     script += f"printf $HIVEMESH_TASK > {noted}; "
-    words = (*options, "--auto-setup" if project.top.name == "site" else "--no-setup", "--yes", "--", "sh", "-ec")
+    words = (*options, "--auto-setup" if project.top.name == "site" else "--no-setup", "--yes", "--", "sh", "-e")
+    waits = f"touch {world.folder}/waiting; sleep 600"
+    last = {"succeeds": "true", "fails": "false", "is killed": "kill -9 $$", "is cancelled": waits}[ending]
+    file = world.folder / "run.sh"  # So all runs have the same command.
+    file.write_text(script + last)
     if ending == "is cancelled":
-        return _cancel_when_waiting(world, project, *words, f"{script}touch {world.folder}/waiting; sleep 600")
-    last = {"succeeds": "true", "fails": "false", "is killed": "kill -9 $$"}[ending]
-    ran = project.run("run", "mini", *words, script + last, answer=world.chance.choice(["", "n", "n"]))
+        return _cancel_when_waiting(world, project, *words, str(file))
+    answer = world.chance.choice(["", "n", "n"]) if options else ""
+    ran = project.run("run", "mini", *words, str(file), answer=answer)
     assert noted.exists(), ran
     return noted.read_text()
 
@@ -80,24 +87,44 @@ def _any_ending(world: World) -> str:
     return world.chance.choice(["succeeds", "succeeds", "fails", "is killed", "is killed", "is cancelled"])
 
 
-def _train(world: World, project: Project, path: str, ballast_bytes: int = 0) -> None:
+def _train(world: World, project: Project, path: str, ballast_bytes: int = 0, *, has_workspace: bool = True) -> None:
     ending = _any_ending(world)
-    option = world.chance.choice(["--warm", "--warm", "--fresh"])
-    world.say(f"a run {option} in {_name(project)} writes {path} and {ballast_bytes} bytes more, and {ending}")
+    options = [world.chance.choice(["--warm", "--warm", "--fresh"])] if has_workspace else []
+    outside = world.chance.choice(["", "", "", "home/runs/model.pt", "tmp/exp/model.pt"])
+    world.say(f"a run {options} in {_name(project)} writes {path}, {outside!r} and {ballast_bytes} bytes, and {ending}")
     files = world.invent(path)
     resumed = world.folder / "resumed"
     script = f"cat {path} > {resumed} 2>&1 || true; {_writing(files)}"
     if ballast_bytes:
         script += f"fallocate -l {ballast_bytes + world.number} {path}.weights; "
-    world.note_pressure(world.mini, ballast_bytes)
     now_s = time.time()
-    task = _run(world, project, script, ending, option)
+    output = Content(Kind.OUTPUT, files, project, world.mini, now_s, now_s + COPY_S)
+    written = [output]
+    if outside:
+        written.append(replace(output, files=world.invent(outside)))
+        script += _writing(written[1].files).replace(" home/", " $HOME/").replace(" tmp/", " $TMPDIR/")
+    world.note_pressure(world.mini, ballast_bytes)
+    output.source = _run(world, project, script, ending, *options)
+    output.source_until_s = output.until_s - SLACK_S
+    output.ballast_bytes = ballast_bytes
+    output.is_in_workspace = has_workspace
     world.forget("overwritten by the person's command", lambda content: content.is_in(resumed.read_text()))
-    for older in world.of_kind(Kind.OUTPUT):
-        older.is_older_version |= older.project == project and path in older.files
-    output = Content(Kind.OUTPUT, files, project, world.mini, now_s, now_s + COPY_S, task, ballast_bytes=ballast_bytes)
-    output.source_until_s = now_s + _task_s(*world.machines) - SLACK_S
-    world.ledger.append(output)
+    for older, new in product(world.of_kind(Kind.OUTPUT), written):
+        is_same_place = (older.project, older.is_in_workspace) == (project, new.is_in_workspace)
+        older.is_older_version |= is_same_place and older.files.keys() == new.files.keys()
+    world.ledger += written
+    stated = project.ask("task", "show", output.source).get("left_until")
+    if not stated or abs(datetime.fromisoformat(stated).timestamp() - output.until_s) > SLACK_S:
+        world.fail(f"the term of {path} is stated as {stated}")
+
+
+def train_without_workspace(world: World) -> None:
+    project = world.chance.choice([world.projects[0], world.projects[0], world.projects[2]])
+    _train(world, project, "ckpt/last.pt", has_workspace=False)
+
+
+def train_without_repository(world: World) -> None:
+    _train(world, world.without_git, "result.csv", has_workspace=False)
 
 
 def train(world: World) -> None:
@@ -140,7 +167,7 @@ def build(world: World) -> None:
     shown = project.ask("task", "show", task)
     result = Content(Kind.RESULT, change, project, world.laptop, now_s, FOREVER, task, FOREVER)
     result.is_in_ref = bool(shown["result"]["ref"])
-    artifact = Content(Kind.ARTIFACT, model, project, world.laptop, now_s, now_s + _task_s(world.laptop), task)
+    artifact = Content(Kind.ARTIFACT, model, project, world.laptop, now_s, now_s + _task_s(world.laptop) + COPY_S, task)
     artifact.folder = Path(shown["artifacts_in"])
     world.ledger += [result, artifact]
 
@@ -246,17 +273,22 @@ def remove_terminal(world: World) -> None:
         _note_set_aside(work)
 
 
+def _finish_job(world: World, project: Project, keeper: Machine, files: dict[str, str]) -> str:
+    plan = world.folder / "plan.toml"
+    plan.write_text(f'[[task]]\nname = "write"\non = "mini"\nrun = "{_writing(files)}"\n')
+    options = ["--on", "mini"] if keeper is world.mini else []
+    job = project.ask("job", "start", "--file", str(plan), "--detach", "--yes", *options)["job"]
+    until("the job is ready", lambda: settle() or keeper.ask("job", "show", job)["state"] == "ready")
+    return job
+
+
 def run_job(world: World) -> None:
     project = world.chance.choice(world.projects)
     keeper = world.chance.choice(world.machines)
     world.say(f"a job of {_name(project)} gets ready on {keeper.name}")
     files = world.invent(f"feature{world.number}.txt")
-    plan = world.folder / "plan.toml"
-    plan.write_text(f'[[task]]\nname = "write"\non = "mini"\nrun = "{_writing(files)}"\n')
-    options = ["--on", "mini"] if keeper is world.mini else []
     now_s = time.time()
-    job = project.ask("job", "start", "--file", str(plan), "--detach", "--yes", *options)["job"]
-    until("the job is ready", lambda: settle() or keeper.ask("job", "show", job)["state"] == "ready")
+    job = _finish_job(world, project, keeper, files)
     work = Content(Kind.JOB, files, project, keeper, now_s, now_s + JOB_S, job, now_s + JOB_S)
     work.is_in_ref = keeper is world.laptop
     world.ledger.append(work)
@@ -267,6 +299,53 @@ def discard_job(world: World) -> None:
     world.say(f"the person discards the job {work.source[:12]}")
     work.holder.ask("job", "discard", work.source, "--yes")
     _note_set_aside(work)
+
+
+def _follow_git_advice(project: Project, *words: str) -> str:
+    """Run a command and the git command that it advises, if any; returns what it printed."""
+    ran = project.run(*words)
+    printed = ran.out + ran.err
+    if advice := re.search(r"hivemesh (job accept \S+ --into NEW-BRANCH), then (git .*)", printed):
+        project.run(*advice[1].split())
+        project.shell(f"{advice[2]}; git branch -D NEW-BRANCH")
+    elif advice := re.search(r": ((?:cd .* && )?git .*)", printed):
+        project.shell(advice[1])
+    return printed
+
+
+def _meet_ignored_file(world: World, *, is_job: bool) -> None:
+    """Take a result with a file that only the person's own clone ignores, and do as HiveMesh advises."""
+    project = world.chance.choice(world.projects)
+    name = f"local{world.number}.cfg"
+    rules = world.chance.choice([".git/info/exclude", "~/.config/git/ignore"])
+    world.say(f"a {'job' if is_job else 'run'} of {_name(project)} writes {name}, which {rules} ignores")
+    own, theirs = world.invent(name), world.invent(name)
+    project.shell(f"mkdir -p {Path(rules).parent}; echo {name} >> {rules}; {_writing(own)}")
+    if is_job:
+        taking = ("job", "accept", _finish_job(world, project, world.laptop, theirs))
+    else:
+        taking = ("apply", _run(world, project, _writing(theirs), "succeeds"))
+    branching = (*taking, "--into" if is_job else "--branch")
+    for words in (taking, (*branching, name)):
+        printed = _follow_git_advice(project, *words)
+        if own[name] not in project.shell(f"cat {name}"):
+            world.fail(f"the advice of `{' '.join(words)}` has replaced {name}")
+            return
+    project.shell(f"git merge -q {name}; git rm -q {name}; git commit -qm local")
+    copy = re.search(r"hivemesh undo (\w+)", printed)
+    if not copy or project.run("undo", copy[1]).code or own[name] not in project.shell(f"cat {name}; rm {name}"):
+        world.fail(f"the merge has replaced {name}, and no copy was named")
+    elif not is_job:
+        _follow_git_advice(project, *branching, f"{name}-again")
+        assert theirs[name] in project.shell(f"cat {name}")
+
+
+def apply_over_ignored_file(world: World) -> None:
+    _meet_ignored_file(world, is_job=False)
+
+
+def accept_over_ignored_file(world: World) -> None:
+    _meet_ignored_file(world, is_job=True)
 
 
 def clone_anew(world: World) -> None:
@@ -353,21 +432,21 @@ def lower_setting(world: World) -> None:
     used_bytes = machine.used_bytes()
     if machine.run("config", "set", name, str(value), answer=answer).code:
         return
-    if name == "tasks.keep_d":
-        for output in world.of_kind(Kind.OUTPUT):
-            output.source_until_s = min(output.source_until_s, output.since_s + value * DAY_S - SLACK_S)
     if answer:
         world.check()  # Nobody said yes, so the new limit excuses no loss yet.
     machine.settings[name] = value
     world.note_pressure(machine, max(0, used_bytes - machine.used_bytes()))
     for content in world.of_kind(Kind.ARTIFACT):
         if not content.copy:
-            content.until_s = min(content.until_s, content.since_s + _task_s(content.holder))
+            content.until_s = min(content.until_s, content.since_s + _task_s(content.holder) + COPY_S)
 
 
 def fill_disk(world: World) -> None:
+    _fill(world, _any_machine(world))
+
+
+def _fill(world: World, machine: Machine) -> None:
     """Leave little more room than a task needs."""
-    machine = _any_machine(world)
     world.say(f"the disk of {machine.name} fills")
     machine.resize_disk(machine.used_bytes() + 300_000_000)
     world.note_pressure(machine)
@@ -397,6 +476,41 @@ def pass_time(world: World) -> None:
     _pass_hours(world, hours)
 
 
+def _leave_large_output(world: World, ballast_bytes: int) -> None:
+    """Let a large only copy get older than a day, on a machine with room and without limits."""
+    make_room(world)
+    world.check()
+    _train(world, world.projects[1], f"ckpt/{world.number}.pt", ballast_bytes, has_workspace=False)
+    world.say("26 hours pass")
+    _pass_hours(world, 26)
+    world.check()
+
+
+def exceed_budgets(world: World) -> None:
+    """Exceed the default budget, and then a set one, each with nothing else to excuse a loss."""
+    lasting = [content for content in world.ledger if content.until_s > time.time() + 2 * DAY_S]
+    is_over = any(content.ballast_bytes == OVER_BUDGET_BYTES for content in lasting)
+    _leave_large_output(world, LARGE_BYTES if is_over else OVER_BUDGET_BYTES)
+    world.say("a script sets disk.bytes_max to 100 MB on mini")
+    world.mini.settings["disk.bytes_max"] = 100_000_000
+    world.note_pressure(world.mini)
+    world.mini.ask("config", "set", "disk.bytes_max", "100000000")
+
+
+def run_short(world: World) -> None:
+    _leave_large_output(world, LARGE_BYTES)
+    _fill(world, world.mini)
+
+
+def take_holiday(world: World) -> None:
+    """Leave output and an artifact for longer than their tasks are kept."""
+    make_room(world)
+    train(world)
+    build(world)
+    world.say("8 days pass")
+    _pass_hours(world, 8 * 24)
+
+
 def restart(world: World) -> None:
     machine = _any_machine(world)
     number = world.chance.choice([signal.SIGTERM, signal.SIGKILL])
@@ -407,9 +521,11 @@ def restart(world: World) -> None:
 
 
 DECK = (
-    *[train] * 6,
-    *[pass_time] * 7,
-    *[train_large, build, delete_files, lower_setting] * 2,
+    *[train, pass_time] * 5,
+    *[train_without_workspace] * 3,
+    *[train_large, train_without_repository, apply_over_ignored_file, accept_over_ignored_file],
+    *[exceed_budgets, run_short, take_holiday],
+    *[build, delete_files, lower_setting] * 2,
     *[look_at_terminal, remove_terminal, free_caches] * 2,
     *[cancel_install, apply_result, delete_database, work_in_terminal, run_job, discard_job, clone_anew, lose_laptop],
     *[delete_secret, free_copies, purge_secret, fill_disk, make_room, restart],

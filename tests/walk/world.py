@@ -8,9 +8,10 @@ from collections import Counter
 from collections.abc import Callable
 from pathlib import Path
 
-from tests.walk.clock import Clock
+from tests.walk import OVER_DEFAULT, OVER_LIMIT, SHORT_DISK
+from tests.walk.clock import DAY_S, Clock
 from tests.walk.fetch import Fetcher
-from tests.walk.ledger import SHORT_BYTES, Content, Kind, Pressure, why_forbidden
+from tests.walk.ledger import BUDGET_BYTES, SHORT_BYTES, Content, Kind, Pressure, why_forbidden
 from tests.walk.machines import Machine, Project, settle, until
 
 SLACK_S = 1_800
@@ -52,6 +53,8 @@ class World:
         self.laptop = Machine(self.folder, f"laptop{self.number}", 7001 + self.number)
         self.laptop.ask("join", self.mini.ask("invite")["link"])
         self.projects = [_make_project(self.laptop, path) for path in ("first/app", "second/app", "site")]
+        self.without_git = Project(self.laptop, self.laptop.user / "loose")
+        self.without_git.top.mkdir()
         self.wait_for_link()
 
     @property
@@ -90,7 +93,8 @@ class World:
         """Measure a disk before HiveMesh can react. A limit may be exceeded if the whole disk holds more."""
         used_bytes = machine.used_bytes() + coming_bytes
         exceeded = frozenset(name for name, limit in machine.settings.items() if "bytes" in name and used_bytes > limit)
-        pressure = Pressure(machine.free_bytes() - coming_bytes < SHORT_BYTES, exceeded)
+        is_over_default = used_bytes > BUDGET_BYTES and "disk.bytes_max" not in machine.settings
+        pressure = Pressure(machine.free_bytes() - coming_bytes < SHORT_BYTES, exceeded, is_over_default)
         self._pressures[machine] = self._pressures.get(machine, pressure) | pressure
 
     def check(self) -> None:
@@ -114,6 +118,11 @@ class World:
                 self._note_violation(content, reason)
             else:
                 allowed.append(content)
+                self.counts[SHORT_DISK] += pressure.is_short and not pressure.exceeded
+                self.counts[OVER_LIMIT] += bool(pressure.exceeded) and not pressure.is_short
+        if earlier.get(self.mini, Pressure()) | self._pressures[self.mini] == Pressure(is_over_default=True):
+            large = [content for content in self.ledger if content.ballast_bytes and not content.is_in_workspace]
+            self.counts[OVER_DEFAULT] += any(time.time() - content.since_s > DAY_S for content in large)
         self._confirmed.clear()
         if allowed:
             self._check_told(allowed)
@@ -127,7 +136,9 @@ class World:
         for content in deleted:
             owner = content.project.machine if content.project.machine in self.machines else content.holder
             [entries] = [listed["deleted"] for listed in lists[owner] if listed["name"] == content.holder.name]
-            projects = {entry["project"] for entry in entries if entry["reason"] not in ("expired", "chosen")}
+            projects = {
+                entry["project"] or "loose" for entry in entries if entry["reason"] not in ("expired", "chosen")
+            }
             if "--deleted" in warnings[owner] and content.project.top.name in projects:
                 self.counts["deleted by the rule"] += 1
             else:
@@ -135,7 +146,10 @@ class World:
 
     def _note_violation(self, content: Content, reason: str) -> None:
         path, text = min(content.files.items())
-        violation = f"{content.kind} is lost, but {reason}: {path} with {text}"
+        self.fail(f"{content.kind} is lost, but {reason}: {path} with {text}")
+
+    def fail(self, violation: str) -> None:
+        """Note a broken promise, and walk on."""
         self.violations.append(f"{self._step}: {violation}")
         print(f"  VIOLATION: {violation}")
 

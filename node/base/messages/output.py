@@ -54,6 +54,7 @@ class OutputCopy:
         folder: The folder in which that task started, where its patterns begin.
         replaced_files: Number of the files whose earlier saved version was deleted, which only version 0.5.0 does.
         older_id: Id of the copy with the versions that these files replace; else empty.
+        until_ms: The end of its term; 0 from versions before 0.7.0.
     """
 
     id: _Word
@@ -63,6 +64,7 @@ class OutputCopy:
     paths: LeftPaths
     replaced_files: _Number = field(default=0, metadata=LATER)
     older_id: _Word = field(default="", metadata=LATER)
+    until_ms: _Time = field(default=0, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +87,7 @@ class LeftOutput:
         early_ms: The time from which lack of space will delete some of these files; 0 if they fit.
         drops_older: Lack of space is about to delete older versions of output.
         deleted: What was deleted since the task's end.
+        until_ms: The time until which ``tree`` can be fetched at least; 0 from versions before 0.7.0.
     """
 
     tree: LeftPaths
@@ -93,6 +96,7 @@ class LeftOutput:
     early_ms: _Time = field(default=0, metadata=LATER)
     drops_older: bool = field(default=False, metadata=LATER)
     deleted: DeletedOutput | None = field(default=None, metadata=LATER)
+    until_ms: _Time = field(default=0, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -137,11 +141,15 @@ class FilesEnd:
 
 @dataclass(frozen=True, slots=True)
 class DeletionNotice:
-    """Notice of deleted output, which the receiver confirms by repeating it. ``task`` is empty if that has expired."""
+    """Notice of deleted output, which the receiver confirms by repeating it. ``task`` is empty if that has expired.
+
+    With ``is_last``, the newest versions of files that could be fetched have reached the end of their term.
+    """
 
     task: Annotated[bytes, Size(0, 16)]
     attempt: Annotated[int, Range(1, 100)]
     deleted: DeletedOutput
+    is_last: bool = field(default=False, metadata=LATER)
 
 
 OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd, 424: DeletionNotice})

@@ -396,12 +396,14 @@ class Output:
         offset: Number of bytes of both streams before this part.
         stream: 1 for standard output, 2 for standard error.
         install_bytes: Number of bytes at the start of ``data`` that automatic installs wrote.
+        notice_bytes: The same for HiveMesh's own lines, in the first part.
     """
 
     offset: Offset
     stream: Annotated[int, Range(1, 2)]
     data: Annotated[bytes, Size(1, OUTPUT_BYTES_MAX)]
     install_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = field(default=0, metadata=LATER)
+    notice_bytes: Annotated[int, Range(0, OUTPUT_BYTES_MAX)] = field(default=0, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -29,14 +29,22 @@ NEVER = 1 << 62
 REPOSITORIES, DEPENDENCIES, WORKSPACES = CACHES = "repositories", "dependencies", "workspaces"
 TASKS, RESULTS, OTHER = "tasks", "results", "other"
 OUTPUT, COPIES, REPLACED, SNAPSHOTS = "output", "copies", "replaced", "snapshots"
+TERMINALS, WORKTREES = "terminals", "worktrees"
 """Kinds of items, by the words of ``self disk``."""
+REMOVALS = {
+    TERMINALS: ("ended terminals", "hivemesh terminal remove {}"),
+    WORKTREES: ("work trees of ended terminals", "hivemesh terminal remove {} --worktree"),
+    RESULTS: ("kept trees and unapplied results", "hivemesh self disk --free {}"),
+}
+"""The kinds that only a person deletes, each with its description and the command for an id."""
 
 DISPOSABLE, REPLACEABLE, OLDER, LOG, ONLY_COPY, PROMISED, UNAPPLIED, FIXED = range(8)
 """The worth of an item; the lower one goes first.
 
-``DISPOSABLE`` is an agent's workspace, ``OLDER`` saved output of which a later version was saved too, and ``LOG`` an
-ended task with what it printed. ``PROMISED`` is a copy from before there was a budget, which only its own bound deletes
-early. Only a person deletes the ``UNAPPLIED``, and nobody the ``FIXED``, such as a database or a cache in use.
+``DISPOSABLE`` is an agent's workspace, or a run's file that a later run of its command has saved again. ``OLDER`` is
+any other older version, and ``LOG`` an ended task with what it printed. ``PROMISED`` is a copy from before there was a
+budget, which only its own bound deletes early.
+Only a person deletes the ``UNAPPLIED``, and nobody the ``FIXED``, such as a database or a cache in use.
 """
 
 EXPIRED, OVER_BOUND, OVER_BUDGET, CHOSEN, SUPERSEDED = "expired", "limit", "budget", "chosen", "replaced"
@@ -52,6 +60,7 @@ class Item(NamedTuple):
         at_ms: When a copy was made, or a cache was last used.
         part: Its name within the path, if that has several items.
         id: The id by which a person knows it.
+        runs: For the files of a run, the number of copies that its command has left, from this one on.
     """
 
     key: str
@@ -63,11 +72,17 @@ class Item(NamedTuple):
     expires_ms: int = NEVER
     part: str = ""
     id: str = ""
+    runs: int = 0
 
     @property
     def is_only_copy(self) -> bool:
         """True if it has files that may exist nowhere else."""
-        return self.worth in (OLDER, ONLY_COPY, PROMISED, UNAPPLIED)
+        return self.runs > 0 or self.worth in (OLDER, ONLY_COPY, PROMISED, UNAPPLIED)
+
+    @property
+    def is_cache(self) -> bool:
+        """True if it can be made again."""
+        return self.worth <= REPLACEABLE and not self.runs
 
     def is_young(self, now_ms: int) -> bool:
         """Return whether its first day protects it from every limit."""
@@ -80,6 +95,7 @@ class Bound(NamedTuple):
     Attributes:
         first: A kind that goes before the others.
         by_project: Only the project that has the most loses items, so that none pushes out a smaller one.
+        of_runs: It counts the files of runs, which no other bound does.
     """
 
     kinds: tuple[str, ...]
@@ -87,6 +103,7 @@ class Bound(NamedTuple):
     count_max: int = NEVER
     first: str = ""
     by_project: bool = False
+    of_runs: bool = False
 
     def load(self, items: Sequence[Item]) -> float:
         """Return the part of the bound that some items fill."""
@@ -149,15 +166,18 @@ def plan_deletions(
     """Choose what has expired, then what exceeds its own bound, then what exceeds the budget or the room.
 
     What stays may still exceed them, since some items are never chosen. ``kept_bytes`` limits the caches and the older
-    versions together. A budget that no person has set takes only caches. The ``spared`` items count for neither.
-    They may also exceed the room, by at most ``lent_bytes``.
+    versions together. A budget that no person has set takes only caches and what goes before them. The ``spared``
+    items count for neither. They may also exceed the room, by at most ``lent_bytes``.
     """
     left = sorted(items, key=lambda item: (item.worth, item.at_ms, item.key, item.part))
     plan = [Deletion(item, EXPIRED) for item in left if item.worth < UNAPPLIED and item.expires_ms <= now_ms]
     left = _without(left, plan)
     for bound in bounds:
         counted = [item for item in left if item.kind in bound.kinds and item.worth < UNAPPLIED]
+        counted = [item for item in counted if bool(item.runs) == bound.of_runs]
         choose = _from_largest_project if bound.by_project else _beyond_bound
+        if bound.of_runs:
+            choose = _from_frequent_commands
         plan += [Deletion(item, OVER_BOUND) for item in choose(counted, bound, now_ms)]
         left = _without(left, plan)
 
@@ -169,7 +189,7 @@ def plan_deletions(
     allowed = [item for item in counted if item.worth <= worth_max]
     for item in _choose(allowed, total_bytes(counted) - budget_bytes, now_ms):
         # A budget can wait until the first day of a large copy is over, so nothing else goes in its place.
-        if item.worth <= REPLACEABLE or now_ms - item.at_ms >= YOUNG_MS:
+        if item.is_cache or now_ms - item.at_ms >= YOUNG_MS:
             plan.append(Deletion(item, OVER_BUDGET))
 
     left = _without(left, plan)
@@ -187,7 +207,9 @@ def plan_deletions(
 def _choose(items: list[Item], excess_bytes: int, now_ms: int) -> list[Item]:
     """Choose the items of least worth that free some space. Besides caches, none is chosen that does not help."""
     chosen = []
-    ordered = sorted(items, key=lambda item: (_rank(item), item.is_young(now_ms), item.kind != OUTPUT, item.at_ms))
+    # What a frequent command has left goes first, so that it pushes out nothing else.
+    ordered = sorted(items, key=lambda item: (item.is_young(now_ms), item.kind != OUTPUT, item.at_ms))
+    ordered.sort(key=lambda item: (_rank(item), -max(item.runs, 1)))
     for (worth, is_small), of_rank in groupby(ordered, _rank):
         group = list(of_rank)
         helpful_bytes = excess_bytes // 2 if is_small else min(excess_bytes // 10, FEW_BYTES)
@@ -199,7 +221,7 @@ def _choose(items: list[Item], excess_bytes: int, now_ms: int) -> list[Item]:
                 excess_bytes -= item.size_bytes
     # The last one may free so much that earlier ones can stay.
     for item in sorted(chosen, key=lambda item: (-item.worth, item.size_bytes)):
-        if item.worth > REPLACEABLE and item.kind != SNAPSHOTS and excess_bytes + item.size_bytes <= 0:
+        if not item.is_cache and item.kind != SNAPSHOTS and excess_bytes + item.size_bytes <= 0:
             chosen.remove(item)
             excess_bytes += item.size_bytes
     return chosen
@@ -227,6 +249,12 @@ def _beyond_bound(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:
             chosen.append(item)
             used_bytes -= item.size_bytes
     return chosen
+
+
+def _from_frequent_commands(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:
+    """Choose the items beyond a number. Nothing goes in place of one that is in its first day."""
+    ordered = sorted(items, key=lambda item: (item.worth, -item.runs, item.size_bytes))
+    return [item for item in ordered[: -bound.count_max] if not item.is_young(now_ms)]
 
 
 def _from_largest_project(items: list[Item], bound: Bound, now_ms: int) -> list[Item]:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Callable
 from pathlib import Path
 
+DISK_WARN_BYTES = 1 << 30
 DISK_FREE_BYTES_MIN = 200 * 1_000_000
 """Free space below which no new task is accepted; running tasks continue."""
 FreeBytes = Callable[[Path], int]

@@ -189,7 +189,7 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
     for note in found.get("notes", ()):
         console.warn(shown(note))
     if count := found.get("left_out"):
-        kinds = "links, .git, unreadable folders and an agent's secret files"
+        kinds = "links, .git, unreadable folders and secret files"
         console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
     if older := found.get("older"):
         console.warn(f"warning: older than this task, which did not write it: {_some(older)}")
@@ -217,7 +217,10 @@ def _print_applied(console: Console, found: Any) -> None:
             console.note(
                 f"check these files first, because programs run them later without asking: {_some(later)}", quotes=True
             )
-        console.text(f"created branch {shown(found['branch'])}; to add its changes to yours: {shown(found['command'])}")
+        if found.get("warning"):
+            console.warn(f"warning: {shown(found['warning'])}")
+        advice = f"; to add its changes to yours: {shown(found['command'])}" if found["command"] else ""
+        console.text(f"created branch {shown(found['branch'])}{advice}")
     else:
         _list_files(console, found)
         _print_losses(console, found)

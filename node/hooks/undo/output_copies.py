@@ -65,6 +65,7 @@ def adopt(
     what: str,
     project: str | None,
     is_repeat: bool = False,
+    series: str = "",
 ) -> Adopted:
     """Make a folder the copy of a workspace by renaming it, which needs no space however large it is.
 
@@ -76,6 +77,7 @@ def adopt(
         what: The command or event, for the list.
         project: For the list.
         is_repeat: The files that the same event saved last time exist elsewhere, and are not kept.
+        series: That of a run's files. The run's end waits for this, so they are compared with no others.
 
     Returns:
         The copy. Its id is that of the workspace's earlier copy, so that a hint with that id still works.
@@ -84,7 +86,8 @@ def adopt(
         OSError: The disk failed; the folder stays.
     """
     now_ms = time.time_ns() // 1_000_000
-    copies = [copy for copy in list_copies(store) if copy.kind == OUTPUT and copy.is_budgeted and not copy.is_older]
+    listed = [] if series else [copy for copy in list_copies(store) if not copy.series]
+    copies = [copy for copy in listed if copy.kind == OUTPUT and copy.is_budgeted and not copy.is_older]
     similar = [copy for copy in copies if copy.project == project and copy.path != path][:_COPIES_COMPARED_MAX]
     others = [(copy, read_manifest(copy)) for copy in copies if copy.path == path or copy in similar]
     others = [(copy, manifest) for copy, manifest in others if "sizes" in manifest]
@@ -94,7 +97,8 @@ def adopt(
     manifest["sizes"] = {
         name: status.st_size for name, status in files.items() if stat.S_ISREG(status.st_mode) and status.st_nlink == 1
     }
-    _share_equal(folder, manifest, [(copy, theirs) for copy, theirs in others if copy.path != path])
+    if not series:
+        _share_equal(folder, manifest, [(copy, theirs) for copy, theirs in others if copy.path != path])
     merged = []
     for copy, theirs in others:
         if copy.path == path:
@@ -105,6 +109,7 @@ def adopt(
     sizes = manifest["sizes"] | {name: status.st_size for name, status in files.items()}
     names = sorted(manifest["files"], key=lambda name: -sizes.get(name, 0))
     about = {"what": what, "project": project, "path": path, "by": "hivemesh", "is_budgeted": True}
+    about |= {"series": series, "is_announced": True}
     replace_file(f"{folder}/manifest.json", dumps(manifest).encode(), durable=False)
     write_object(f"{folder}/about.json", about | {"files": names[:NAMES_MAX], "files_count": len(names)}, durable=False)
     id_ = merged[0][0].id if merged else new_id()
@@ -167,10 +172,11 @@ def _keep_older(copy: Copy, manifest: dict[str, Any], names: set[str]) -> str:
 
 def mark_older(copy: Copy) -> None:
     """Note that a later version of each file of a copy was saved; raises OSError."""
-    _update_about(copy, {"is_older": True, "what": f"{copy.what} (older version)"})
+    update_about(copy, {"is_older": True, "what": f"{copy.what} (older version)"})
 
 
-def _update_about(copy: Copy, fields: dict[str, Any]) -> None:
+def update_about(copy: Copy, fields: dict[str, Any]) -> None:
+    """Change some fields of a copy; raises OSError."""
     path = f"{copy.folder}/about.json"
     write_object(path, (read_object(path) or {}) | fields, durable=False)
 
@@ -252,8 +258,11 @@ def _remove_files(copy: Copy, manifest: dict[str, Any], names: set[str]) -> None
         for name in names:
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(name)) as (at, last):
                 os.unlink(last, dir_fd=at)
+        for folder in sorted({above for name in names for above in _folders_above(name)}, reverse=True):
+            with suppress(OSError), inner_place(top, os.fsencode(folder)) as (at, last):  # It has other files.
+                os.rmdir(last, dir_fd=at)
     for name in names:
-        for table in ("files", "sizes", "carried", "written"):
+        for table in ("files", "sizes", "carried", "written", "older"):
             manifest.get(table, {}).pop(name, None)
         manifest.get("marks", {}).pop(os.path.join(copy.path, name), None)
     if not manifest["files"] and not any(name.endswith(".pack") for name in os.listdir(copy.folder)):
@@ -262,4 +271,5 @@ def _remove_files(copy: Copy, manifest: dict[str, Any], names: set[str]) -> None
     replace_file(f"{copy.folder}/manifest.json", dumps(manifest).encode(), durable=False)
     listed = [name for name in copy.files if name not in names] or list(manifest["files"])[:NAMES_MAX]
     count = max(len(listed), copy.files_count - len(names))
-    _update_about(copy, {"files": listed, "files_count": count, "fingerprint": ""})
+    newest_bytes = copy.newest_bytes if manifest.get("older") else 0
+    update_about(copy, {"files": listed, "files_count": count, "fingerprint": "", "newest_bytes": newest_bytes})

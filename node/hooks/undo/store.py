@@ -61,7 +61,10 @@ class Copy(NamedTuple):
         fingerprint: Equal for copies of the same, unchanged files.
         left_out: Names that were not saved, with a key of ``REASONS``; at most ``NAMES_MAX`` of ``left_out_count``.
         is_budgeted: The disk budget may delete it early, which it may not do to the copies of earlier versions.
-        is_older: It is output, and a later version of each of its files was saved too.
+        is_older: A later version of each of its files exists.
+        newest_bytes: If that holds only for some, the size of the others.
+        series: Equal for the files that runs of one command have left in one place.
+        is_announced: Only the node deletes it after its term, since it must tell the owner.
     """
 
     id: str
@@ -79,6 +82,9 @@ class Copy(NamedTuple):
     left_out_count: int = 0
     is_budgeted: bool = False
     is_older: bool = False
+    newest_bytes: int = 0
+    series: str = ""
+    is_announced: bool = False
 
     @property
     def size_bytes(self) -> int:
@@ -205,7 +211,7 @@ def make_room(
     _delete_leftovers(store, now_ms)
     alike = []
     for stored in _stored(store):
-        if stored.id != spared and now_ms - stored.at_ms >= KEPT_MS:
+        if stored.id != spared and now_ms - stored.at_ms >= KEPT_MS and not _read(stored).is_announced:
             delete_copy(_read(stored), EXPIRED, now_ms)
         elif not stored.kind:
             alike.append(stored)

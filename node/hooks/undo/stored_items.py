@@ -9,6 +9,7 @@ from contextlib import suppress
 from typing import Any
 
 from node.base.storage.disk_budget import (
+    DISPOSABLE,
     FIXED,
     NEVER,
     OLDER,
@@ -32,21 +33,30 @@ from node.hooks.undo.store import KEPT_MS, Copy, delete_copy, list_copies, read_
 
 LOCK_S = 2.0
 """Wait for a work tree's snapshots while a hook uses them; after it, they stay until the next plan."""
+_OLDER_PART = "older"
 
 _log = logging.getLogger(__name__)
 
 
-def copy_items(copy: Copy, size_bytes: int) -> list[Item]:
+def copy_items(copy: Copy, size_bytes: int, runs: int = 1) -> list[Item]:
     """Describe a copy of some size. The files that it has from each earlier copy are an item of their own age."""
     worth = ONLY_COPY if copy.is_budgeted else PROMISED
-    if copy.kind == OUTPUT and os.path.lexists(f"{copy.folder}/files/{TASK_MARK}"):
+    if copy.kind == OUTPUT and not copy.series and os.path.lexists(f"{copy.folder}/files/{TASK_MARK}"):
         worth = UNAPPLIED
     project = copy.project or ("" if copy.kind == OUTPUT else os.path.basename(copy.path))
     whole = Item(copy.folder, copy.kind, project, size_bytes, copy.at_ms, worth, id=copy.id)
-    if copy.kind != OUTPUT or worth != ONLY_COPY:
+    if worth != ONLY_COPY:
         return [whole]
+    if copy.is_announced:
+        whole = whole._replace(expires_ms=copy.expires_at_ms, runs=runs if copy.series else 0)
+    older = whole._replace(worth=DISPOSABLE if copy.series else OLDER)
     if copy.is_older:
-        whole = whole._replace(worth=OLDER)
+        whole = older
+    elif copy.newest_bytes:
+        newest = whole._replace(size_bytes=min(copy.newest_bytes, size_bytes))
+        return [newest, older._replace(size_bytes=size_bytes - newest.size_bytes, part=_OLDER_PART)]
+    if copy.kind != OUTPUT or copy.series:
+        return [whole]
     manifest, earlier = read_manifest(copy), dict[int, int]()
     for name, at_ms in manifest.get("carried", {}).items():
         earlier[at_ms] = earlier.get(at_ms, 0) + manifest["sizes"].get(name, 0)
@@ -101,17 +111,21 @@ def delete_stored(deletions: Iterable[Deletion], now_ms: int) -> None:
             _log.warning("snapshots in %s were not deleted: %s", folder, error)
 
 
-def files_of_part(manifest: Mapping[str, Any], part: str) -> list[str]:
+def files_of_part(copy: Copy, manifest: Mapping[str, Any], part: str) -> list[str]:
     """List the files of a copy that belong to one of its items."""
-    carried = manifest.get("carried", {})
-    return [name for name in manifest.get("files", ()) if str(carried.get(name, "")) == part]
+    parts = manifest.get("carried", {})
+    if copy.newest_bytes and not copy.is_older:
+        parts = dict.fromkeys(manifest.get("older", ()), _OLDER_PART)
+    return [name for name in manifest.get("files", ()) if str(parts.get(name, "")) == part]
 
 
 def _delete_from_copy(copy: Copy, part: str, reason: str, now_ms: int) -> None:
     manifest = read_manifest(copy)
     if not part and not manifest.get("carried"):
         delete_copy(copy, reason, now_ms)
-    elif names := files_of_part(manifest, part):
+    elif names := files_of_part(copy, manifest, part):
+        if part == _OLDER_PART:
+            copy = copy._replace(what=f"{copy.what} (older version)")
         drop_files(copy, names, reason, now_ms)
 
 

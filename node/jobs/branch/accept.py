@@ -30,6 +30,7 @@ from node.jobs.branch.skipped_hooks import find_skipped
 from node.jobs.branch.target import Target, branch_tip, find_target, publishing_commands
 from node.jobs.state.update import Update
 from node.tasks.apply.change import Written
+from node.tasks.apply.ignored_at_home import move_away_hint, save_endangered
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.plan import MergePlan, runs_later
 
@@ -52,6 +53,7 @@ class Accepted:
         untested_edits: Further files in which the work tree does.
         skipped_hooks: The user's git hooks that a commit would have run.
         is_unsigned: Git is set to sign commits, and these are not signed.
+        warning: Names the ignored files that a merge of the branch would replace.
     """
 
     branch: str
@@ -66,6 +68,7 @@ class Accepted:
     untested_edits: Sequence[str] = ()
     skipped_hooks: Sequence[str] = ()
     is_unsigned: bool = False
+    warning: str = ""
 
 
 async def relocated(job_branch: JobBranch, cwd: Path | None) -> JobBranch:
@@ -219,7 +222,7 @@ class _Session:
         repository = here if here is not None and here.objects == self._repository.objects else self._repository
         checkout = Checkout(self._job_branch, repository, self._scratch)
         change = await checkout.plan(await self._since(repository.head or ""), self._end, self._order)
-        self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+        await self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree", repository)
         await self._runs_later(repository, [os.fsdecode(one.path) for one in change.plan.changes], yes_executes)
         await agree(str(repository.top), change.plan)
         with trio.CancelScope(shield=True):
@@ -247,10 +250,10 @@ class _Session:
         changed = {one.path for one in await self._objects.changes(delivery.since, self._end)}
         held = [path for path in trees.held if path in changed]
         if change is not None:
-            self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree")
+            await self._refuse_conflicts(list(map(os.fsdecode, change.plan.conflicts)), "your work tree", repository)
         elif held:
             await self._refuse_held(held, target, commits)
-        self._refuse_conflicts(trees.conflicts, target.name)
+        await self._refuse_conflicts(trees.conflicts, target.name, repository)
         files = await self._objects.changes(trees.before, trees.after)
         paths = [
             *(one.path for one in files),
@@ -272,6 +275,7 @@ class _Session:
         else:
             commit = await commits.write(delivery, trees, message, signature, with_merge=bool(target.tip))
         written = Written()
+        warning = await save_endangered(self._job_branch.context, repository, commit) if commit and not checkout else ""
         with trio.CancelScope(shield=True):
             if checkout is not None and change is not None:
                 written = await checkout.write(change, self._end, f"job accept {self._job}")
@@ -297,6 +301,7 @@ class _Session:
             [path for path in edits if path not in untested],
             hooks,
             signs,
+            warning,
         )
 
     async def _as_written(self, commits: Commits, original: str, tip: str) -> str:
@@ -350,9 +355,9 @@ class _Session:
         """Return the last commit of the job's branch that the target has accepted, or the base."""
         return await self._job_branch.last_accepted(self._order, tip)
 
-    def _refuse_conflicts(self, paths: Sequence[str], other: str) -> None:
+    async def _refuse_conflicts(self, paths: Sequence[str], other: str, repository: Repository) -> None:
         if paths:
-            hint = (
+            hint = await move_away_hint(self._git, repository, self._end) or (
                 f"to resolve them with git: hivemesh job accept {self._job} --into NEW-BRANCH, "
                 "then git merge NEW-BRANCH"
             )
@@ -364,13 +369,15 @@ class _Session:
         """Refuse changes that neither a commit nor a work tree can take."""
         base = self._job_branch.base
         alone = await commits.trees(Delivery(base.commit, self._end, base.head))
-        self._refuse_conflicts([path for path in held if path not in alone.held], target.name)
+        await self._refuse_conflicts([path for path in held if path not in alone.held], target.name, self._repository)
         message = (
             f"the job's changes of {named(held)} build on your uncommitted work, or are in a submodule or under a "
             "filter such as LFS; nothing was changed"
         )
         switch = f"git switch {'' if target.tip else '-c '}{shlex.quote(target.name)}"
         hint = f"commit your work first; or {switch} and repeat this command, which then leaves these files uncommitted"
+        if target.tip:
+            hint = await move_away_hint(self._git, self._repository, target.tip) or hint
         raise Refused(message, reason="uncommitted", hint=hint)
 
     async def _runs_later(self, repository: Repository, paths: list[str], is_agreed: bool) -> list[str]:

@@ -262,7 +262,7 @@ class Handover:
             raise Refused(
                 f"{self._context.directory.me.name} runs no new files of {sender.label} without asking",
                 reason="policy",
-                hint=f"merge with git: hivemesh job accept {id_[:12]} --into NEW-BRANCH, then git merge NEW-BRANCH",
+                hint=f"to merge it yourself, put it on a branch: hivemesh job accept {id_[:12]} --into NEW-BRANCH",
             )
         await send_document(channel, {"result": {}})
         await self._take_pack(receive_parts(channel), base, update.commit)

@@ -10,6 +10,7 @@ from typing import Literal
 import trio
 
 from hive.redaction.redact import redact
+from mesh.base.clock import rfc3339
 from mesh.base.names import base32
 from mesh.base.printable import escaped_exactly
 from node.base.messages.steps import StepReport
@@ -123,7 +124,7 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
 
 
 def _left_out(task: Task) -> str:
-    """Name the ignored files of an agent that do not look like build output, with the command that fetches them."""
+    """Name the ignored files of a step that do not look like build output, with the command that fetches them."""
     left = task.left.tree.largest if task.left else ()
     paths = [one for one in left if not is_named_like_output(os.fsdecode(one.path))]
     if not paths:
@@ -132,7 +133,8 @@ def _left_out(task: Task) -> str:
     command = shlex.join(["hivemesh", "apply", task.text_id[:12], *options])
     more = " and others" if task.left and task.left.tree.more else ""
     names = ", ".join(escaped_exactly(os.fsdecode(one.path)) for one in paths)
-    return f"git ignores {names}{more}; to fetch: {command}"
+    term = f" until {str(rfc3339(task.left.until_ms))[:10]}" if task.left and task.left.until_ms else ""
+    return f"git ignores {names}{more}; to fetch{term}: {command}"
 
 
 def _diagnosis(machine: str, task: Task, lacks: str) -> str:

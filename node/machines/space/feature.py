@@ -11,6 +11,7 @@ from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
 from node.base.peers.purposes import PURPOSE_DELETED, PURPOSE_SESSION_ENDED, PURPOSE_SPACE
 from node.base.supervisor import Supervisor
+from node.base.system.free_space import DISK_WARN_BYTES
 from node.hooks.feature import HOOKS
 from node.tasks.feature import TASKS
 from node.tasks.space.notices import run_sender
@@ -28,6 +29,11 @@ def _report_budget(node: Node, nursery: Supervisor) -> None:
 
     async def doctor(handler: OperationHandler, call: Call) -> object:
         checks: Any = await handler(call)
+        if tasks.context.free_bytes(tasks.context.folder) < DISK_WARN_BYTES:
+            async with keeper.paused():
+                removable = await keeper.find_removable()
+            for found, command in removable:
+                checks = [*checks, Check("space", "warn", found, f"for the largest: {command}", "disk")._asdict()]
         excess = keeper.excess()
         return [*checks, Check("budget", "warn", *excess, "disk")._asdict()] if excess else checks
 

@@ -34,7 +34,7 @@ from node.base.peers.channels import Conversation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SPACE
 from node.base.peers.rights import SPEAK, RightSettings, may
-from node.base.storage.disk_budget import total_bytes
+from node.base.storage.disk_budget import REMOVALS, total_bytes
 from node.base.supervisor import Supervisor
 from node.hooks.gate.projects.identity import identify
 from node.hooks.gate.work_tree import resolved
@@ -197,6 +197,8 @@ class SpaceHandlers:
 
 def _unknown(word: str) -> Usage:
     hint = f"name an id from hivemesh undo --all, or one of: {', '.join(FREED_KINDS)}"
+    if word in REMOVALS:
+        return Usage(f"{word} are removed one by one", hint=REMOVALS[word][1].format("ID"))
     return Usage(f"{word[:40]!r} is neither a kind nor the id of something stored", hint=hint)
 
 

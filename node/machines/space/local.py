@@ -93,7 +93,7 @@ class LocalSpace:
             if isinstance(request, AskDeleted):
                 return await self._list_deleted(now_ms)
             if isinstance(request, AskSpace):
-                rows = _grouped(items)
+                rows = _grouped([*items, *await self._keeper.ended_terminals()])
                 rows += [await _ref_row(one, list(one.refs)) for one in await self._repositories(cwd) if one.refs]
             elif isinstance(request, FreeSpace):
                 rows = await self._free(request, items, cwd)

@@ -33,6 +33,7 @@ from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
 from node.hooks.undo.replaceable import check_replaceable
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
+from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
 from node.tasks.apply.originals import FOLDER
 from node.tasks.apply.plan import MergePlan, runs_later
@@ -386,11 +387,11 @@ class Results:
         if head is not None and not head.unmerged:
             await remove_parts(folder, ("result",), task.inode)
 
-    async def branch(self, task: Task, cwd: Path | None, name: str) -> str:
+    async def branch(self, task: Task, cwd: Path | None, name: str) -> tuple[str, str]:
         """Create a branch with the result's commit; an existing branch is never changed.
 
         Returns:
-            Id of the commit.
+            Id of the commit, and the warning of :func:`save_endangered`.
 
         Raises:
             Usage: The name is not valid for a branch.
@@ -410,24 +411,28 @@ class Results:
         await self._copy_kept(task, repository)
         try:
             commit = await self._as_users_commit(task, repository)
+            warning = await save_endangered(self._context, repository, commit)
             await git.run(["update-ref", f"refs/heads/{name}", commit, len(commit) * "0"], cwd=repository.top)
         except GitFailed as failed:
             why = "a branch with that name exists" if "already exists" in failed.text else last_line(failed.text)
             raise Refused(f"the branch cannot be created: {why}", reason="branch", hint="choose another name") from None
         await self.dismiss(task)
-        return commit
+        return commit, warning
 
-    async def own_branch(self, task: Task) -> str:
-        """Put a terminal's result on ``hivemesh/ID``, and return the name. No branch moves: later work gets ``-2``."""
+    async def own_branch(self, task: Task) -> tuple[str, str]:
+        """Put a terminal's result on ``hivemesh/ID``; returns name and warning. Later work gets ``-2``."""
         assert task.result is not None
         stem = f"hivemesh/{task.text_id[:12]}"
         args = ["for-each-ref", "--format=%(refname:lstrip=2) %(objectname)", f"refs/heads/{stem}*"]
-        listed = await self._context.own_git.run(args, cwd=(await self.find(task, None)).top)
+        repository = await self.find(task, None)
+        listed = await self._context.own_git.run(args, cwd=repository.top)
         tips = dict(os.fsdecode(line).split(" ") for line in listed.splitlines())
         names = [stem, *(f"{stem}-{number}" for number in range(2, len(tips) + 2))]
         name = next(name for name in names if tips.get(name) in (None, task.result.tip))
-        await (self.dismiss(task) if name in tips else self.branch(task, None, name))
-        return name
+        if name not in tips:
+            return name, (await self.branch(task, None, name))[1]
+        await self.dismiss(task)
+        return name, await save_endangered(self._context, repository, task.result.tip)
 
     async def _as_users_commit(self, task: Task, repository: Repository) -> str:
         """Return a result's commit; what an agent left uncommitted gets the user's name, and the prompt as a title."""

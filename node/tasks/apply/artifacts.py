@@ -19,8 +19,10 @@ from trio.to_thread import run_sync
 from mesh.base.errors import Refused, Unreachable, Usage
 from node.base.system.disk import read_start
 from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss
+from node.hooks.undo.older_versions import mark_older_files
 from node.hooks.undo.own_writes import own_writes
-from node.hooks.undo.store import Copy
+from node.hooks.undo.store import Copy, list_copies
+from node.tasks.apply.applied_files import find_unchanged, record_applied
 from node.tasks.apply.plan import name_some, runs_later
 from node.tasks.apply.receive_files import Received, receive_files
 from node.tasks.apply.work_tree import FileChanged, FileStamp, WorkTree
@@ -29,7 +31,7 @@ from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words, folders_of
 from node.tasks.state.set_aside import keep_only_copies
-from node.tasks.state.task import Task
+from node.tasks.state.task import OUTPUT_ONLY, Task
 from node.tasks.worker.workspace.files import DEPENDENCIES
 from node.tasks.worker.workspace.output import list_files
 
@@ -65,6 +67,10 @@ async def gather_artifacts(
         raise Usage("--artifact needs a path or pattern", hint="such as --artifact 'dist/*.whl'")
     patterns, notes = checked_patterns(from_top(typed, task.spec.folder)), []
     folder = context.folder_of(task.key) / "artifacts"
+    if task.reason == OUTPUT_ONLY:
+        for copy in await run_sync(list_copies, str(context.undo_dir)):
+            if copy.series == context.folder_of(task.key).name:
+                folder = Path(copy.folder, "files")
     try:
         matches, was_asked = matcher(patterns), matcher(from_top(task.spec.artifacts, task.spec.folder))
     except ValueError as error:
@@ -72,8 +78,9 @@ async def gather_artifacts(
     returned = await run_sync(lambda: list(filter(matches, list_files(folder, lambda path, name: False))))
     is_whole = not task.spec.access.as_me  # Its result has only the files that it wrote.
     missing = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), returned)))]
-    received = Received()
-    if missing and (task.spec.workspace or task.left) and may_fetch:
+    received = Received(deleted=task.left.deleted if task.left and not returned else None)
+    is_on_worker = task.spec.workspace or (task.left and (task.left.tree.largest or task.left.tree.more))
+    if missing and is_on_worker and may_fetch:
         try:
             received = await receive_files(context, task, missing, scratch)
         except (Unreachable, Refused) as error:
@@ -95,11 +102,11 @@ async def gather_artifacts(
 
 def _why_nothing(task: Task, received: Received, *, may_fetch: bool) -> str:
     if not (task.spec.workspace or task.left):
-        return "it kept no workspace; run it again with --artifact or --warm"
+        return "it left no such files; to get caches or dependencies, run it again with --artifact"
     if not may_fetch:
         return "an agent gets no files from the workspace of a person's task"
-    if received.left_out and task.spec.agent:
-        return "an agent's files that look secret stay on the worker, as do links and unreadable folders"
+    if received.left_out and (task.spec.agent or not task.spec.workspace):
+        return "files that look secret stay on the worker, as do links and unreadable folders"
     if received.left_out:
         return "links and unreadable folders are not sent; name the files themselves"
     if task.spec.folder:
@@ -157,7 +164,7 @@ def _is_foreign(file: Path, own: bytes) -> bool:
 
 
 async def write_artifacts(
-    undo_dir: Path, top: Path, files: Mapping[bytes, Path], plan: ArtifactPlan, what: str
+    context: TaskContext, task: Task, top: Path, files: Mapping[bytes, Path], plan: ArtifactPlan
 ) -> Copy | None:
     """Write the planned files, and return the copy of those that they replace.
 
@@ -165,13 +172,21 @@ async def write_artifacts(
         Refused: Those cannot be set aside, or one was changed meanwhile.
         OSError: The disk failed; the same command continues.
     """
+    undo_dir = context.undo_dir
+    what = f"apply {task.text_id[:12]} --artifact"
     replaced = [os.path.join(top, os.fsdecode(path)) for path, stamp in plan.seen.items() if stamp]
     copy = await keep_only_copies(undo_dir, Loss(replaced, DELETED | {BUILD_OUTPUT}), what) if replaced else None
 
     def write() -> None:
+        written = {}
         with own_writes(str(undo_dir), str(top), replaced), WorkTree(top) as tree:
             for path, stamp in plan.seen.items():
                 tree.put(path, files[path], stamp)
+                written[path] = tree.stamp(path)
+        if copy:
+            unchanged = find_unchanged(context.folder, plan.seen)
+            mark_older_files(copy, {os.path.relpath(top / path, copy.path) for path in unchanged})
+        record_applied(context.folder_of(task.key), files, written)
 
     try:
         await run_sync(write)

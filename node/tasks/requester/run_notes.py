@@ -282,7 +282,9 @@ def _without_told(task: Mapping[str, Any], told: Told) -> dict[str, Any]:
             news[field] = None
     # Other copies may be the only ones, so each is named.
     news["output_set_aside"] = [
-        copy for copy in task["output_set_aside"] if copy["reason"] != "returned" or _has_new_path("copy", copy, told)
+        copy
+        for copy in task["output_set_aside"]
+        if copy["reason"] not in ("returned", "outside") or _has_new_path("copy", copy, told)
     ]
     return news
 

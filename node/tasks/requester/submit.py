@@ -528,7 +528,8 @@ class TaskSubmitter:
             raise Refused(
                 f"less than {DISK_FREE_BYTES_MIN // 1_000_000} MB of disk space are free on this machine",
                 reason="disk_full",
-                hint="free some disk space; for HiveMesh's part of it: hivemesh self disk",
+                hint="free some disk space; for HiveMesh's part of it: hivemesh self disk"
+                + context.space.ways_to_free(),
             )
 
     async def _find_repository(self, request: RunRequest) -> Repository | None:

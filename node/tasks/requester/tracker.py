@@ -69,6 +69,7 @@ from node.tasks.state.events import (
     TaskLost,
     WorkerReported,
 )
+from node.tasks.state.install_end import record_notice_end
 from node.tasks.state.lease import LastSeen, is_given_up, lease_is_over
 from node.tasks.state.result import ImportedResult
 from node.tasks.state.start_conditions import NODE_STARTING, Wait
@@ -585,6 +586,8 @@ class TaskTracker:
             while True:
                 message = await receive_message(channel)
                 if isinstance(message, Output | OutputGap):
+                    if isinstance(message, Output) and not message.offset:
+                        record_notice_end(self._context.folder_of(task.key), message.notice_bytes)
                     receiver.take_untrusted(message)
                     if isinstance(message, Output) and message.install_bytes:
                         self._note_install_output(task.key, message)

@@ -26,6 +26,7 @@ from node.base.storage.disk_budget import (
     FEW_BYTES,
     FIXED,
     IDLE_MS,
+    LARGE_BYTES,
     LOG,
     NEVER,
     OLDER,
@@ -34,10 +35,12 @@ from node.base.storage.disk_budget import (
     OUTPUT,
     OVER_BOUND,
     OVER_BUDGET,
+    REMOVALS,
     REPLACEABLE,
     RESULTS,
     SNAPSHOTS,
     TASKS,
+    UNAPPLIED,
     WORKSPACES,
     YOUNG_MS,
     Bound,
@@ -50,20 +53,20 @@ from node.base.storage.disk_budget import (
     total_bytes,
 )
 from node.base.system.cache import remove_aside
+from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.base.wakeup import Wakeup
 from node.hooks.undo.budget_check import note_check
 from node.hooks.undo.deleted import Deleted, list_deleted, naming, seen_ms
 from node.hooks.undo.snapshots.prune import fit_space
 from node.hooks.undo.stored_items import delete_stored
-from node.tasks.apply.apply import Results
 from node.tasks.gc import delete_early, let_node_start, sweep_old
 from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.space.limits import SpaceLimits
 from node.tasks.space.notices import announce, find_losses, received_lines
 from node.tasks.space.survey import Survey, find_task, used_ms
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import REQUESTED, Task
+from node.tasks.state.task import OUTPUT_ONLY, REQUESTED, Task
 from node.tasks.worker.uncollected import MARK, sweep_uncollected
 from node.tasks.worker.workspace import lifecycle
 from node.tasks.worker.workspace.discard import discard_kept, output_in, save_discarded
@@ -93,6 +96,7 @@ class Totals(NamedTuple):
         room_bytes: The space that leaves the person enough of the disk.
         largest: The kind that takes the most, of those that a person can free.
         at_work_bytes: The part of the used space that does not count for the budget yet.
+        sole_bytes: The part that may exist nowhere else, without older versions.
     """
 
     used_bytes: int
@@ -101,6 +105,7 @@ class Totals(NamedTuple):
     free_bytes: int
     largest: str
     at_work_bytes: int
+    sole_bytes: int
 
     @property
     def limit_bytes(self) -> int:
@@ -127,6 +132,7 @@ class SpaceKeeper:
         self._unseen: list[str] = []
         self._changed_ms = 0
         self.totals: Totals | None = None
+        self.ended_terminals = self._survey.ended_terminals
 
     async def run(self) -> None:
         """Check now, after changes and every hour, until cancelled."""
@@ -200,6 +206,19 @@ class SpaceKeeper:
         context.space.ended_callers -= ended
         await run_sync(note_check, store, context.now_ms())
         await self.read_deleted()
+        is_full = context.free_bytes(context.folder) < DISK_FREE_BYTES_MIN
+        context.space.removable = await self.find_removable() if is_full else []
+
+    async def find_removable(self) -> list[tuple[str, str]]:
+        """Describe the large things that only a person deletes, each with its command; no check may run meanwhile."""
+        items = [*await self.ended_terminals(), *await self._survey.list_items()]
+        found = []
+        for kind, (words, command) in REMOVALS.items():
+            of_kind = [item for item in items if item.kind == kind]
+            if total_bytes(of_kind) >= LARGE_BYTES:
+                largest = max(of_kind, key=lambda item: item.size_bytes)
+                found.append((f"{words} take {_size(total_bytes(of_kind))}", command.format(largest.id[:12])))
+        return found
 
     async def _next_plan(self, tried: set[tuple[str, str]]) -> list[Deletion]:
         """Plan for what can be made again, and only when nothing of that is left, for the only copies."""
@@ -270,13 +289,7 @@ class SpaceKeeper:
         items += await run_sync(_output_of_workspaces, items, now_ms)
         before = self._limits()
         after = before.with_setting(key, value)
-        losses = after.losses(items, now_ms) - before.losses(items, now_ms)
-        for item in items:
-            expires_now = after.keep_d <= (now_ms - item.at_ms) / DAY_MS < before.keep_d
-            task = find_task(context, item.key) if expires_now and item.kind in (TASKS, RESULTS) else None
-            if task and task.result and task.result.artifacts and not Results(context).must_stay(task):
-                losses.add(item)
-        return losses
+        return after.losses(items, now_ms) - before.losses(items, now_ms)
 
     def _totals(self, items: Sequence[Item], running_bytes: int = 0) -> Totals:
         context, used_bytes = self._context, total_bytes(items)
@@ -288,7 +301,9 @@ class SpaceKeeper:
         for item in items:
             sizes[item.kind] += item.size_bytes if item.worth != FIXED or item.kind == SNAPSHOTS else 0
         largest = next((kind for kind, size in sizes.most_common(1) if size), "")
-        return Totals(used_bytes, budget_bytes, room_bytes, free_bytes, largest, total_bytes(self._at_work(items)))
+        sole_bytes = total_bytes(item for item in items if LOG < item.worth <= UNAPPLIED or item.kind == SNAPSHOTS)
+        at_work_bytes = total_bytes(self._at_work(items))
+        return Totals(used_bytes, budget_bytes, room_bytes, free_bytes, largest, at_work_bytes, sole_bytes)
 
     @asynccontextmanager
     async def paused(self) -> AsyncIterator[None]:
@@ -327,7 +342,8 @@ class SpaceKeeper:
         await save_discarded(context)
         await remove_aside(context.mirrors.folder)
         await announce(context, losses)
-        if outputs := [item for item, reason in stored if item.kind == OUTPUT and reason in (OVER_BOUND, OVER_BUDGET)]:
+        early = [item for item, reason in stored if reason in (OVER_BOUND, OVER_BUDGET)]
+        if outputs := [item for item in early if item.kind == OUTPUT and item.worth >= OLDER]:
             context.space.news = (
                 f"for lack of space, {context.directory.me.name} deleted {_size(total_bytes(outputs))} of old output "
                 "that was saved for undo; the list: hivemesh self disk --deleted. "
@@ -339,10 +355,15 @@ class SpaceKeeper:
             return
         if item.kind == RESULTS:
             await remove_parts(Path(item.key), (MARK,), task.inode)
-        await delete_early(context, task, is_replaced=item.kind == RESULTS, is_chosen=reason == CHOSEN)
-        if context.store.get(task.key) is not None:
-            return
         artifacts = task.result.artifacts if task.result else 0
+        is_chosen = reason == CHOSEN
+        keeps_record = not (is_chosen or artifacts)
+        await delete_early(
+            context, task, is_replaced=item.kind == RESULTS, is_chosen=is_chosen, keeps_record=keeps_record
+        )
+        present = context.store.get(task.key)
+        if present and present.reason != OUTPUT_ONLY:
+            return
         what = "the result of a task" if item.kind == RESULTS or artifacts else "the printed output of a task"
         entry = Deleted(
             task.text_id[:12],
@@ -397,7 +418,8 @@ class SpaceKeeper:
         totals = self.totals
         if totals is None:
             return None
-        if totals.used_bytes - totals.at_work_bytes > totals.budget_bytes:
+        counted_bytes = totals.used_bytes - totals.at_work_bytes if self._limits().budget_bytes else totals.sole_bytes
+        if counted_bytes > totals.budget_bytes:
             limit = f"its budget of {_size(totals.budget_bytes)}"
         elif totals.used_bytes > max(totals.room_bytes, FEW_BYTES):
             limit = f"a disk with {_size(totals.free_bytes)} free has room for"

@@ -49,6 +49,7 @@ class SpaceLimits(NamedTuple):
             Bound(CACHES, self.kept_bytes, first=WORKSPACES),
             Bound((COPIES,), self.copies_bytes, COPIES_MAX, by_project=True),
             Bound((OUTPUT,), count_max=COPIES_MAX),
+            Bound((OUTPUT,), count_max=COPIES_MAX, of_runs=True),
         ]
 
     def losses(self, items: Sequence[Item], now_ms: int, room_bytes: int = NEVER) -> set[Item]:

@@ -1,7 +1,7 @@
 """Tells the owner of saved output that it was deleted: in the records of its tasks, and in ``status`` at home.
 
 Beside the list of deleted copies, a file ``to-MACHINE-TASK`` waits until that machine has confirmed its notice. There,
-``from-MACHINE`` has the last notice of each worker.
+``from-MACHINE`` has the last notice of each worker. Names end in ``-last`` for output whose term is over.
 """
 
 from __future__ import annotations
@@ -28,6 +28,8 @@ from node.base.peers.on_demand import is_reachable
 from node.base.peers.purposes import PURPOSE_DELETED
 from node.base.storage.disk_budget import (
     DAY_MS,
+    EXPIRED,
+    ONLY_COPY,
     OUTPUT,
     OVER_BOUND,
     OVER_BUDGET,
@@ -41,18 +43,20 @@ from node.hooks.undo.deleted import DELETED, LISTED_D, list_deleted
 from node.hooks.undo.output_copies import file_sizes, read_manifest
 from node.hooks.undo.store import read_copy
 from node.hooks.undo.stored_items import files_of_part
+from node.tasks.apply.applied_files import read_applied
+from node.tasks.space.survey import find_task
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.stable_folder import workspace_name
-from node.tasks.worker.workspace_parts import IGNORED_FILES
+from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
 RETRY_S = 10.0
 ANSWER_S = 60.0
 
-Losses = list[tuple[Key | None, DeletedOutput]]
-"""Files with the task that had them; None if no such task is recorded any more."""
+Losses = list[tuple[Key | None, DeletedOutput, bool]]
+"""Files with the task that had them, or None if that is not recorded any more, and the notice's ``is_last``."""
 
 
 async def find_losses(context: TaskContext, plan: Sequence[Deletion]) -> Losses:
@@ -61,14 +65,15 @@ async def find_losses(context: TaskContext, plan: Sequence[Deletion]) -> Losses:
     if not outputs:
         return []
     tasks = [task for task in context.store.recent(0) if task.key.side == WORKED and task.final]
+    by_path: dict[str, list[Task]] = {}
+    for path in await run_sync(lambda: [Path(read_copy(item.key).path) for item, _ in outputs]):
+        if path.name == IGNORED_FILES and (owner := find_task(context, str(path.parent))):
+            by_path[str(path)] = [owner]
 
     def find() -> Losses:
-        by_path: dict[str, list[Task]] = {}
         for task in tasks:
-            folder = context.folder_of(task.key)
-            name = workspace_name(folder)
-            path = place_of(context, name) / "tree" if name else folder.resolve() / IGNORED_FILES
-            by_path.setdefault(str(path), []).append(task)
+            if name := workspace_name(context.folder_of(task.key)):
+                by_path.setdefault(str(place_of(context, name) / "tree"), []).append(task)
         losses: Losses = []
         for deletion in outputs:
             with suppress(OSError):  # It is gone already.
@@ -82,31 +87,41 @@ def _losses_by(deletion: Deletion, tasks: dict[str, list[Task]], now_ms: int) ->
     item, reason = deletion
     copy = read_copy(item.key)
     manifest = read_manifest(copy)
-    sizes = file_sizes(copy, files_of_part(manifest, item.part))
+    sizes = file_sizes(copy, files_of_part(copy, manifest, item.part))
     files = group_files(sizes, folders_of(sizes))
     written = {os.fsencode(name): at_ms for name, at_ms in manifest.get("written", {}).items()}
+    is_last = reason == EXPIRED and item.worth == ONLY_COPY and not copy.path.endswith(OTHER_FILES)
     losses: Losses = []
     for task in tasks.get(copy.path, ()):
         if not task.started_ms or task.started_ms > item.at_ms:
             continue
-        if own := [file for file in files if written.get(file.path, 0) <= (task.ended_ms or 0)]:
-            losses.append((task.key, DeletedOutput(now_ms, reason, bounded(own))))
-    if files and not losses and reason in (OVER_BOUND, OVER_BUDGET):
-        return [(None, DeletedOutput(now_ms, reason, bounded(files)))]
+        if own := [file for file in files if copy.series or written.get(file.path, 0) <= (task.ended_ms or 0)]:
+            losses.append((task.key, DeletedOutput(now_ms, reason, bounded(own)), is_last))
+    if files and not losses and (is_last or reason in (OVER_BOUND, OVER_BUDGET)):
+        return [(None, DeletedOutput(now_ms, reason, bounded(files)), is_last)]
     return losses
 
 
 async def announce(context: TaskContext, losses: Losses) -> None:
     """Record losses for their tasks and requesters. Without a task, all of the owner's machines are told."""
-    for key, deleted in losses:
+    me = context.directory.me.node
+    own = [
+        member.node
+        for member in context.directory.members()
+        if member.mine and member.is_in and "member" in member.roles
+    ]
+    for key, deleted, is_last in losses:
+        notice = DeletionNotice(b"", 1, deleted, is_last)
+        receivers = {me, *own}
         if key and (task := context.store.get(key)):
-            notice = DeletionNotice(key.task, key.attempt, _with_earlier(task, deleted))
+            notice = DeletionNotice(key.task, key.attempt, _with_earlier(task, deleted), is_last)
+            receivers = {key.requester}
             await _record(context, task, notice.deleted)
-            await _save(context, f"to-{key.requester.hex()}-{task.text_id}", notice)
-            continue
-        for member in context.directory.members():
-            if member.mine and member.is_in and "member" in member.roles:
-                await _save(context, f"to-{member.node.hex()}", DeletionNotice(b"", 1, deleted))
+        for node in receivers:
+            if node == me:
+                await _take(context, me, notice)
+            else:
+                await _save(context, f"to-{node.hex()}-{notice.task.hex()}", notice)
     context.space.untold.set()
 
 
@@ -122,6 +137,8 @@ async def _record(context: TaskContext, task: Task, deleted: DeletedOutput) -> N
 
 
 async def _save(context: TaskContext, name: str, notice: DeletionNotice) -> None:
+    if notice.is_last:
+        name += "-last"
     make_folders(str(context.undo_dir / DELETED), durable=False)
     await run_sync(lambda: replace_file(context.undo_dir / DELETED / name, encode(notice), durable=True))
 
@@ -165,23 +182,29 @@ async def receive_notice(context: TaskContext, incoming: Incoming) -> None:
     """Store a worker's notice, and confirm it."""
     message = OUTPUT_MESSAGES.decode_untrusted(incoming.request, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)
     notice = expected(DeletionNotice, message)
-    worker = incoming.channel.peer
+    await _take(context, incoming.channel.peer, notice)
+    await incoming.channel.send(OUTPUT_MESSAGES.encode(notice))
+
+
+async def _take(context: TaskContext, worker: NodeId, notice: DeletionNotice) -> None:
     task = context.store.get(Key(REQUESTED, context.directory.me.node, TaskId(notice.task), notice.attempt))
     if task and task.final and task.worker == worker:
         await _record(context, task, notice.deleted)
-    if notice.deleted.reason in (OVER_BOUND, OVER_BUDGET) and worker != context.directory.me.node:
+    applied = read_applied(context.folder_of(task.key)) if task else {}
+    is_applied = applied and all(os.fsdecode(file.path) in applied for file in notice.deleted.paths.largest)
+    is_early = notice.deleted.reason in (OVER_BOUND, OVER_BUDGET) and worker != context.directory.me.node
+    if is_early or (notice.is_last and not is_applied):
         # Whether the person has seen it is told by this machine's clock.
         await _save(
             context, f"from-{worker.hex()}", replace(notice, deleted=replace(notice.deleted, at_ms=context.now_ms()))
         )
-    await incoming.channel.send(OUTPUT_MESSAGES.encode(notice))
 
 
 def received_lines(context: TaskContext, since_ms: int) -> list[str]:
     """Return a line for ``status`` about each worker that has deleted output since some time."""
     return [
-        f"{member.label} deleted saved output before its term, such as {name_largest(notice.deleted.paths)}; "
-        "all of it: hivemesh self disk --deleted"
+        f"{member.label} deleted saved output {'after' if notice.is_last else 'before'} its term, "
+        f"such as {name_largest(notice.deleted.paths)}; all of it: hivemesh self disk --deleted"
         for _, member, notice in _saved(context, "from")
         if notice.deleted.at_ms > since_ms
     ]

@@ -7,6 +7,7 @@ from __future__ import annotations
 
 import os
 import stat
+from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
@@ -33,12 +34,15 @@ from node.base.storage.disk_budget import (
     REPOSITORIES,
     RESULTS,
     TASKS,
+    TERMINALS,
     UNAPPLIED,
     WORKSPACES,
+    WORKTREES,
     Item,
 )
 from node.base.system.cache import Usage, measure
 from node.base.system.files import read_plain
+from node.hooks.undo.older_versions import rank_runs
 from node.hooks.undo.store import list_copies
 from node.hooks.undo.stored_items import copy_items, snapshot_items
 from node.tasks.apply.apply import Results
@@ -141,6 +145,21 @@ class Survey:
         here = [folder for folder in folders if folder.parent == self._context.folder]
         return await run_sync(lambda: sum(measure(folder).size_bytes for folder in here))
 
+    async def ended_terminals(self) -> list[Item]:
+        """Measure the terminals that have ended and were not removed. They do not count for the budget."""
+        items = []
+        for task in self._context.store.terminals(WORKED):
+            if task.final and task.terminal:
+                folders = {
+                    TERMINALS: str(self._context.folder_of(task.key)),
+                    WORKTREES: os.fsdecode(task.terminal.worktree),
+                }
+                project = task.terminal.project or task.spec.project
+                for kind, folder in folders.items():
+                    usage = await run_sync(measure, folder, abandon_on_cancel=True)
+                    items.append(Item(folder, kind, project, usage.size_bytes, 0, UNAPPLIED, id=task.text_id))
+        return list({item.key: item for item in items if item.size_bytes}.values())
+
     async def _mirrors_of_saved_work(self) -> set[Path]:
         """Find the mirrors that an unfetched result needs, or a repository that a version before 0.6.0 has saved."""
         context = self._context
@@ -223,11 +242,13 @@ class Survey:
     def _copies(self) -> Iterator[Item]:
         """List the copies, newest first. A shared file counts for the newest, since that keeps it longest."""
         counted: set[int] = set()
-        for copy in list_copies(str(self._context.undo_dir), with_routine=True):
+        runs = Counter[str]()
+        for copy in rank_runs(list_copies(str(self._context.undo_dir), with_routine=True), self._known):
+            runs[copy.series] += 1
             usage = self._remember(copy.folder, (_modified_ns(copy.folder),)).usage
             shared_bytes = sum(size for inode, size in usage.linked.items() if inode not in counted)
             counted.update(usage.linked)
-            yield from copy_items(copy, usage.single_bytes + shared_bytes)
+            yield from copy_items(copy, usage.single_bytes + shared_bytes, runs[copy.series])
 
     def _task_sizes(self, live: set[str]) -> dict[str, int]:
         """Measure the ended tasks, by their folders' names. They can be many, so only a number is kept of each."""
@@ -254,8 +275,10 @@ class Survey:
             return item._replace(worth=FIXED)
         if is_kept(Path(folder)) or _is_unapplied(context, task):
             return item._replace(kind=RESULTS, worth=UNAPPLIED)
-        if (task.result and task.result.artifacts) or (task.left and task.left.tree.largest):
-            item = item._replace(worth=ONLY_COPY)  # `apply --artifact` needs the task on both machines.
+        # Most plain runs leave a file, and their logs must push out no only copy.
+        has_output = task.left and task.left.tree.largest and (task.spec.workspace or task.spec.agent)
+        if has_output or (task.result and task.result.artifacts):
+            item = item._replace(worth=ONLY_COPY)
         # The record of another person's task counts against their limits.
         return item if context.is_mine(task.key.requester) else item._replace(worth=FIXED)
 

@@ -6,7 +6,7 @@ from collections import Counter
 
 from mesh.base.db import Connection
 from mesh.base.names import NodeId
-from node.tasks.state.task import WORKED
+from node.tasks.state.task import OUTPUT_ONLY, WORKED
 
 
 def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, int]:
@@ -20,11 +20,12 @@ def count_unfinished(connection: Connection, requester: NodeId) -> tuple[int, in
     return row[0], row[1]
 
 
-def count_tasks(connection: Connection, side: str, requester: NodeId) -> int:
-    """Count the tasks of one side and one requester, ended ones included."""
-    row = connection.execute("SELECT count(*) FROM task WHERE side = ? AND requester = ?", (side, requester)).fetchone()
-    assert row is not None
-    return int(row[0])
+def count_tasks(connection: Connection, side: str, requester: NodeId, with_expired: bool = True) -> int:
+    """Count the tasks of one side and one requester, ended ones included. Leaving out the expired ones is slow."""
+    query = "SELECT count(*) FROM task WHERE side = ? AND requester = ?"
+    if not with_expired:
+        query += f" AND reason <> '{OUTPUT_ONLY}'"
+    return int(connection.execute(query, (side, requester)).get)
 
 
 def count_by_state(connection: Connection) -> Counter[tuple[str, str]]:

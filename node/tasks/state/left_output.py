@@ -30,9 +30,11 @@ def folders_of(paths: Iterable[str]) -> set[str]:
 def group_files(sizes: Mapping[str, int], shared: Container[str]) -> list[LeftPath]:
     """Group files by their outermost folder that is not ``shared`` with other things; the largest group is first."""
     groups = defaultdict[str, list[int]](list)
+    outermost = {"": ""}
+    for folder in sorted(folders_of(sizes)):
+        outermost[folder] = outermost[folder.rpartition("/")[0]] or ("" if folder in shared else f"{folder}/")
     for path, size in sizes.items():
-        own = [folder for folder in parents(path) if folder not in shared]
-        groups[f"{own[-1]}/" if own else path].append(size)
+        groups[outermost[path.rpartition("/")[0]] or path].append(size)
     found = [LeftPath(os.fsencode(path), len(each), min(sum(each), COUNT_MAX)) for path, each in groups.items()]
     return sorted(found, key=lambda one: (-one.size_bytes, one.path))
 
@@ -77,6 +79,7 @@ def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
         "output_goes_at": rfc3339(left.early_ms) if left.early_ms else None,
         "older_output_goes": left.drops_older,
         "left": _paths_json(left.tree, folder),
+        "left_until": rfc3339(left.until_ms) if left.until_ms else None,
         "lost_in_home": _paths_json(left.home),
         "output_set_aside": [
             {
@@ -85,6 +88,7 @@ def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
                 "task": one.task or None,
                 "replaced_files": one.replaced_files,
                 "older_id": one.older_id or None,
+                "until": rfc3339(one.until_ms) if one.until_ms else None,
                 **(_paths_json(one.paths, one.folder) or {}),
             }
             for one in left.set_aside

@@ -25,6 +25,7 @@ class SpaceSignals:
         forecast: Adds to the report of a task what the budget will do to its output.
         untold: Set when a notice of deleted output waits to be sent.
         news: A sentence about deleted output, for the user of the next task.
+        removable: On a full disk, what only a person deletes, each with its size and the command.
         sessions: The agents here that have a workspace, by its worker and its ``caller``.
         new_session: Set when that table gets an entry.
         ended_callers: The ``caller`` of each workspace here whose session has ended, until it is given up.
@@ -36,6 +37,7 @@ class SpaceSignals:
     forecast: Callable[[Task, LeftOutput], Awaitable[LeftOutput]] | None = None
     untold: Wakeup = field(default_factory=Wakeup)
     news: str = ""
+    removable: list[tuple[str, str]] = field(default_factory=list)
     sessions: dict[tuple[NodeId, bytes], CallingAgent] = field(default_factory=dict)
     new_session: Wakeup = field(default_factory=Wakeup)
     ended_callers: set[str] = field(default_factory=set)
@@ -44,6 +46,10 @@ class SpaceSignals:
         """Ask for a check of the budget."""
         self.is_urgent |= is_urgent
         self.changed.set()
+
+    def ways_to_free(self) -> str:
+        """Return the end of a refusal for a full disk."""
+        return "".join(f"; {found}, for the largest: {command}" for found, command in self.removable)
 
     def take_news(self) -> str:
         """Return the news once."""

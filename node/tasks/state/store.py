@@ -30,7 +30,17 @@ from node.tasks.state.holds import SCHEMA as HOLD_SCHEMA
 from node.tasks.state.holds import StoredHolds, hold_on, put_holds, read_holds
 from node.tasks.state.result import TaskResult
 from node.tasks.state.start_conditions import is_braked, passes_hold
-from node.tasks.state.task import FOLDER_CHARS, REQUESTED, WORKED, Key, Task, TerminalState, folder_name, spec_digest
+from node.tasks.state.task import (
+    FOLDER_CHARS,
+    OUTPUT_ONLY,
+    REQUESTED,
+    WORKED,
+    Key,
+    Task,
+    TerminalState,
+    folder_name,
+    spec_digest,
+)
 
 SCHEMA = (
     """
@@ -330,7 +340,7 @@ def terminal_tasks(connection: Connection, side: str) -> list[Task]:
 
 def task_origins(connection: Connection) -> dict[str, str]:
     """Read the work trees from which tasks were sent, by the tasks' ids."""
-    rows = connection.execute("SELECT text_id, origin FROM task WHERE origin <> x''")
+    rows = connection.execute("SELECT text_id, origin FROM task WHERE origin <> x'' AND reason <> ?", (OUTPUT_ONLY,))
     return {id_: os.fsdecode(origin) for id_, origin in rows}
 
 
@@ -674,9 +684,9 @@ class TaskStore:
         """Count a requester's unfinished tasks on this worker, and those of them that wait for approval."""
         return self._database.read(lambda connection: count_unfinished(connection, requester))
 
-    def count(self, side: str, requester: NodeId) -> int:
+    def count(self, side: str, requester: NodeId, *, with_expired: bool = True) -> int:
         """Count every recorded task of one side and one requester."""
-        return self._database.read(lambda connection: count_tasks(connection, side, requester))
+        return self._database.read(lambda connection: count_tasks(connection, side, requester, with_expired))
 
     def count_jobs(self, before_ms: int = -1) -> int:
         """Count the jobs that are unfinished or watched, and those that finished before a time."""

@@ -58,6 +58,10 @@ class Key:
     attempt: int
 
 
+OUTPUT_ONLY = "output_only"
+"""The ``reason`` of a task that has expired. No list has it; its record stays so that its output can be fetched."""
+
+
 @dataclass(frozen=True, slots=True)
 class TerminalState:
     """Stored facts of a terminal that outlive a restart of its program.

@@ -46,9 +46,9 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
 from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_changed, put_changed, read_changed
-from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states
+from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
-from node.tasks.worker.workspace_parts import WORKSPACE
+from node.tasks.worker.workspace_parts import OTHER_FILES, WORKSPACE
 
 _PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
 """Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""
@@ -228,7 +228,7 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
 
 
 async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) -> None:
-    """Delete files that a task wrote, with a note; those of an agent or a kept workspace are set aside first."""
+    """Delete files that a task wrote, with a note; those of the owner's tasks are set aside first."""
     folder = context.folder_of(task.key)
     note = f"{why}: {_some_placed(paths)}"
     if (folder / WORKSPACE).is_dir() or (task.spec.agent and context.is_mine(task.key.requester)):
@@ -236,6 +236,9 @@ async def _remove(context: TaskContext, task: Task, paths: list[str], why: str) 
         if copy := await keep_only_copies(context.undo_dir, loss, f"task {task.text_id[:12]}", link=True):
             note += f" (saved there: hivemesh undo {copy.id})"
             await run_sync(_replace_last_copy, folder, copy)
+    elif context.is_mine(task.key.requester) and not (task.final or task.spec.step or task.spec.terminal):
+        # They are saved with the run's other files.
+        await run_sync(lambda: move_files(folder, folder / f"{OTHER_FILES}.part/files", find_states(folder, paths)))
     await run_sync(delete_paths, folder, paths)
     _add_note(folder, note)
 

@@ -20,6 +20,8 @@ from node.tasks.state.left_output import parents
 _OF_TOOLS = (
     *(f"home/{name}" for name in (GATE, QUESTIONS, ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
     *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
+    *(f"home/{name}" for name in (".bun/install", ".bundle/cache", ".cabal/packages", ".composer/cache", ".gem/ruby")),
+    *(f"home/{name}" for name in (".hex/packages", ".ivy2/cache", ".nuget/packages", ".nv", ".pub-cache", ".triton")),
     *(f"home/.local/{name}" for name in ("lib", "share", "state")),
     *(f"home/{name[2:]}" for one in INSTALLERS.values() for name in one.kept if name.startswith("~/")),
     *(f"tmp/{name}" for name in (".*", "hsperfdata_*", "jest*")),

@@ -44,13 +44,13 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
 
 
 def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
-    """Return the header of a result with changes that was neither fetched from this machine nor imported on it."""
+    """Return the header of a result with files that was neither fetched from this machine nor imported on it."""
     with suppress(OSError), _opened(folder, inode) as at:
         data = b"" if os.path.lexists(folder / FETCHED) else read_file(at, "result", HEAD_BYTES_MAX)
         for id_chars in (40, 64):
             with suppress(BadResult):
                 head = read_result_head_untrusted(data, id_chars=id_chars)
-                return head if head.tip or head.unmerged else None
+                return head if head.tip or head.unmerged or head.artifacts else None
     return None
 
 
@@ -81,7 +81,7 @@ def parts_with_work(folder: Path) -> list[str]:
 
 
 def has_restored_files(folder: Path, inode: int = 0) -> bool:
-    """Return whether ``undo`` has put an agent's files back into a task's directory, where the user may edit them."""
+    """Return whether ``undo`` has put saved files back into a task's directory, where the user may edit them."""
     return any(has_files(folder, name, inode) for name in (IGNORED_FILES, OTHER_FILES))
 
 

@@ -4,13 +4,14 @@ from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.unpack import FOLDER_MODE
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_name
+from node.tasks.state.left_output import folders_of
 
 
 def delete_paths(tree: Path, paths: Iterable[str]) -> None:
@@ -37,6 +38,19 @@ def find_states(tree: Path, paths: Iterable[str]) -> dict[str, os.stat_result]:
             with suppress(OSError), inner_place(top, os.fsencode(path)) as (at, name):
                 found[path] = os.lstat(name, dir_fd=at)
     return found
+
+
+def with_whole_folders(source: Path, files: Collection[str]) -> list[str]:
+    """Replace files by their folder where that has nothing else, so that one rename moves a large build."""
+    folders = folders_of(files)
+    wanted = folders.union(files)
+    mixed = {""}
+    for folder in sorted(folders, reverse=True):
+        is_whole = all(f"{folder}/{name}" in wanted for name in os.listdir(source / folder))
+        # Nothing could be deleted from a read-only folder later.
+        if folder in mixed or not is_whole or not os.access(source / folder, os.W_OK):
+            mixed.update((folder, folder.rpartition("/")[0]))
+    return [path for path in wanted - mixed if path.rpartition("/")[0] in mixed]
 
 
 def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:

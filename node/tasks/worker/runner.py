@@ -47,6 +47,7 @@ from node.tasks.launcher.kill import continue_stopped, kill_processes, lacks_mod
 from node.tasks.launcher.temporary import drop_unused_links
 from node.tasks.state.context import TaskContext, TaskLocks
 from node.tasks.state.events import CannotStart, ExecutorLost, Exited, Overspent, Started, WorkerEvent
+from node.tasks.state.install_end import record_notice_end
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.state_machine import CANCELLED_CODE, TIMED_OUT_CODE
 from node.tasks.state.task import Key, Task
@@ -55,11 +56,11 @@ from node.tasks.step.step_files import unpack
 from node.tasks.step.step_socket import ReportCheck, run_step_socket
 from node.tasks.step.tool_call_budget import watch_step
 from node.tasks.worker.access import grant_access
-from node.tasks.worker.agent_files import keep_agent_files
 from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
+from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
@@ -221,6 +222,7 @@ class TaskRunner:
             below = "\n\n".join(filter(None, (lessons, await context.notes.give(task))))
             job = build_job_spec(context, task, setup, below, granted=granted)
             job = dataclasses.replace(job, notice=self.workspaces.start_notice(task) + job.notice)
+            record_notice_end(folder, len(job.notice))
             executor = await self._launch(task, job)
         except (Refused, OurFault) as fault:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
@@ -559,7 +561,7 @@ class TaskRunner:
             await self._context.notes.collect(task, self._context.folder_of(key))
         move_back(self._context, key)
         if task is not None:
-            event = await keep_agent_files(self._context, task, event)
+            event = await keep_left_files(self._context, task, event)
             if isinstance(event, Exited) and event.left and (forecast := self._context.space.forecast):
                 event = dataclasses.replace(event, left=await forecast(task, event.left))
         async with trio.open_nursery() as nursery:

@@ -8,6 +8,7 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from contextlib import nullcontext
+from pathlib import Path
 
 import trio
 
@@ -50,6 +51,7 @@ from node.tasks.state.approval_request import OPEN_ASKS_MAX
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
 from node.tasks.state.events import CancelAsked, PolicyDecided
+from node.tasks.state.install_end import find_install_end, find_notice_end
 from node.tasks.state.output_reader import Frame, Gap, LogReader, Piece
 from node.tasks.state.start_conditions import unreadable
 from node.tasks.state.state_machine import apply_worker_event
@@ -58,7 +60,6 @@ from node.tasks.state.task import WORKED, Key, Task, folder_name, report_of, spe
 from node.tasks.state.terminal_spec import is_valid_terminal
 from node.tasks.step import step_files
 from node.tasks.step.approval import with_approval
-from node.tasks.worker.install_end import find_install_end
 from node.tasks.worker.partial_packs import PartialPacks
 from node.tasks.worker.queue import TaskQueue
 from node.tasks.worker.receive_pack import receive_tree
@@ -331,7 +332,8 @@ class TaskServer:
                 "asks_full",
                 f"{OPEN_ASKS_MAX} of your tasks already wait for approval on {here}; try again when one was answered",
             )
-        if context.store.count(WORKED, key.requester) >= KEPT_MAX:
+        may_be_full = context.store.count(WORKED, key.requester) >= KEPT_MAX
+        if may_be_full and context.store.count(WORKED, key.requester, with_expired=False) >= KEPT_MAX:
             return (
                 "ledger_full",
                 f"{KEPT_MAX} of your tasks are already on record on {here}; the oldest are deleted after some days",
@@ -346,7 +348,7 @@ class TaskServer:
             return (
                 "disk_full",
                 f"the disk of {here} has less than {DISK_FREE_BYTES_MIN // 1_000_000} MB free; to free some, "
-                f"there: hivemesh self disk",
+                f"there: hivemesh self disk{context.space.ways_to_free() if context.is_mine(key.requester) else ''}",
             )
         # A gateway's own task has two folders of one name, in the home and in the cluster's folder.
         others = [
@@ -459,7 +461,7 @@ class TaskServer:
                 if pieces and install_end == OFFSET_MAX:
                     install_end = find_install_end(at, task.spec)
                 for piece in pieces:
-                    await channel.send(TASK_MESSAGES.encode(_as_message(piece, install_end)))
+                    await channel.send(TASK_MESSAGES.encode(_as_message(piece, install_end, context.folder_of(key))))
                 if not task.final and any(isinstance(piece, Gap) for piece in pieces):
                     with trio.move_on_after(GAP_PAUSE_S):
                         await state_changed.wait()
@@ -480,10 +482,11 @@ class TaskServer:
             reader.close()
 
 
-def _as_message(piece: Piece, install_end: int) -> Output | OutputGap:
+def _as_message(piece: Piece, install_end: int, folder: Path) -> Output | OutputGap:
     if isinstance(piece, Frame):
         install_bytes = min(max(0, install_end - piece.offset), len(piece.data))
-        return Output(piece.offset, piece.stream, piece.data, install_bytes)
+        notice_bytes = 0 if piece.offset else min(find_notice_end(folder), len(piece.data))
+        return Output(piece.offset, piece.stream, piece.data, install_bytes, notice_bytes)
     return OutputGap(piece.start, piece.end)
 
 

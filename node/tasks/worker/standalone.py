@@ -107,12 +107,14 @@ async def bundle_result(git: Git, folder: Path, mirrors_dir: Path, base: str | N
     if (head := untaken_result(folder, inode)) is None:
         return
     refs = {f"refs/heads/{name}": commit for name, commit in (("result", head.tip), ("left", head.unmerged)) if commit}
+    if head.artifacts and not (refs and (folder / "artifacts").exists()):
+        refs["refs/tags/artifacts"] = head.artifacts
     with opened_folder(folder) as top, os.fdopen(open_file(top, "result"), "rb") as result:
         for lender in await run_sync(_lenders, folder, mirrors_dir):
             with tempfile.TemporaryDirectory(prefix="bundle-", dir=folder) as scratch:
                 repo = Path(scratch, "repo")
                 alternates = [lender / "objects", folder / "back/objects"]
-                make_bare(repo, sha256=len(head.tip or head.unmerged) == 64, alternates=alternates)
+                make_bare(repo, sha256=len(max(refs.values())) == 64, alternates=alternates)
                 (repo / "shallow").write_bytes(read_plain(lender / "shallow", _LIST_BYTES_MAX) or b"")
                 with suppress(MeshError):  # ``back`` may still have enough for a patch.
                     async with aclosing(read_chunks(result.fileno(), head.size)) as chunks:

@@ -11,7 +11,7 @@ DROPPED = "dropped"
 CHANGED = "changed"
 """Folder in a workspace with the sent files that tasks have changed, while no task runs."""
 IGNORED_FILES, OTHER_FILES = "left.ignored", "left.other"
-"""Folders in a task's folder where ``undo`` puts back the files of an agent that no workspace has."""
+"""Folders in a task's folder where ``undo`` puts back the files of a task that no workspace has."""
 
 
 class UnusableWorkspace(Exception):

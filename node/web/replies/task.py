@@ -94,11 +94,12 @@ class SavedOutput(TypedDict):
     reason: Annotated[
         str,
         "Why the files left the workspace: `artifact`, `returned`, `fresh`, `changed`, `replaced`, `unusable`, "
-        "`killed`, `evicted` or `agent`. With `agent`, the files were outside the project or had secret-looking names, "
-        "and each path begins with `home`, `tmp` or `tree`.",
+        "`killed`, `evicted`, `agent` or `outside`. With the last two, the files were outside the project or had "
+        "secret-looking names, and each path begins with `home`, `tmp` or `tree`.",
     ]
     task: Annotated[str | None, "The last task that had the files."]
     replaced_files: Annotated[int, "The number of files whose earlier saved version a worker of 0.5.0 deleted."]
+    until: Annotated[str | None, "The end of the copy's term."]
     older_id: Annotated[str | None, "The id of the copy with the earlier versions that these files replace."]
     paths: NotRequired[Annotated[list[OutputPath], "The largest paths."]]
     more: NotRequired[Annotated[int, "The number of other paths."]]
@@ -210,8 +211,10 @@ class Task(_With):
     ]
     result: Annotated[Result | None, "The task's changes."]
     artifacts_in: Annotated[str | None, "The folder that holds the returned artifacts."]
+    artifacts_until: Annotated[str | None, "Until when that folder stays."]
     applied_in: Annotated[str | None, "The work tree to which the result was applied."]
     left: Annotated[OutputPaths | None, "Files that the task wrote but did not return."]
+    left_until: Annotated[str | None, "Until when these files can be fetched."]
     lost_in_home: Annotated[OutputPaths | None, "Files that were deleted with the task's temporary home folder."]
     output_set_aside: Annotated[list[SavedOutput], "Files that were saved for undo on the worker."]
     output_goes_at: Annotated[str | None, "From when the worker will delete output of this task for lack of space."]

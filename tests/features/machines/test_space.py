@@ -147,7 +147,7 @@ def test_a_typed_limit_also_asks_while_the_node_is_down(tmp_path: Path, monkeypa
             monkeypatch.setattr(Console, "is_typed", lambda _, answer=is_typed: answer)
             laptop.run("config", "set", "disk.bytes_max", "5GB")
             laptop.run("config", "set", "disk.bytes_max", "50", code=code)
-            laptop.run("config", "set", "tasks.keep_d", "1", code=code)
+            laptop.run("config", "set", "tasks.keep_d", "1")  # It deletes no artifact.
 
 
 def test_a_lowered_budget_frees_caches_at_once_and_doctor_names_a_fix_that_works(fleet: Fleet) -> None:

@@ -8,4 +8,4 @@ from tests.fakes.months import Play, play
 
 
 def test_no_task_is_refused_the_disks_keep_room_and_no_only_copy_goes_unnamed(tmp_path: Path):
-    play(tmp_path, Play(days=90, runs=100, calls=5_000, sessions=100, unit_bytes=1_000_000))
+    play(tmp_path, Play(days=90, runs=100, calls=5_000, sessions=100, unit_bytes=1_000_000, builds_a_day=24))

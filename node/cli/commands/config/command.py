@@ -17,7 +17,7 @@ from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
 from node.base.storage.disk_budget import NEVER, total_bytes
 from node.cli.client import call
-from node.cli.console import Console, counted, shown, size
+from node.cli.console import Console, shown, size
 from node.cli.shared.node.offline_change import open_change
 from node.cli.table import Column, print_table
 from node.tasks.space.limits import LIMIT_KEYS, SpaceLimits
@@ -163,18 +163,13 @@ def _confirm_limit(console: Console, key: str, value: Any) -> None:
     except MeshError:  # No node runs, or one of an earlier version.
         from node.hooks.undo.stored_items import list_stored
 
-        if key == "tasks.keep_d" and value < load_settings(console.home, console.environ).tasks_keep_d:
-            console.confirm_deletion(
-                "Older tasks go with their artifacts, which only a running node can count. Set it?"
-            )
         limits = SpaceLimits(NEVER, NEVER, NEVER, NEVER, NEVER).with_setting(key, value)
         items = limits.losses(list_stored(console.home.undo_dir), time.time_ns() // 1_000_000)
         losses = {"count": len(items), "bytes": total_bytes(items)}
     if losses["count"]:
-        amount = counted(value, "day") if key == "tasks.keep_d" else f"{size(value)}B"
         copies = "1 copy" if losses["count"] == 1 else f"{losses['count']} copies"
         console.confirm_deletion(
-            f"A limit of {amount} deletes {copies} ({size(losses['bytes'])}B) that may exist nowhere else, "
+            f"A limit of {size(value)}B deletes {copies} ({size(losses['bytes'])}B) that may exist nowhere else, "
             "now or within a day. Set it?"
         )
 

@@ -17,6 +17,7 @@ from pathlib import Path
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.operations.checks import Check
+from node.base.system.free_space import DISK_WARN_BYTES
 from node.base.system.inotify import FolderWatches
 from node.base.system.optional_calls import memory_file
 from node.base.system.packages import install_advice
@@ -25,7 +26,6 @@ from node.cli.console import size
 from node.terminals.tmux import VERSION_MIN, find_tmux, install_hint
 
 DISK_FAIL_BYTES = 100 << 20
-DISK_WARN_BYTES = 1 << 30
 GIT_OLDEST = (2, 31)
 GIT_S = 5.0
 """Longest wait for ``git --version``; then git counts as broken."""
@@ -172,7 +172,7 @@ def check_disk(home: Home) -> Check:
     free_bytes = shutil.disk_usage(folder).free
     if free_bytes >= DISK_WARN_BYTES:
         return Check("disk", "ok", f"{size(free_bytes)}B free")
-    mend = f"free some space on the disk of {folder}; for HiveMesh's caches there: hivemesh self disk --free caches"
+    mend = f"free some space on the disk of {folder}; for HiveMesh's part of it: hivemesh self disk"
     return Check("disk", "fail" if free_bytes < DISK_FAIL_BYTES else "warn", f"{size(free_bytes)}B free", mend, "disk")
 
 

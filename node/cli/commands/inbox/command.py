@@ -82,7 +82,7 @@ def _print_inbox(console: Console, found: list[dict[str, Any]], arguments: argpa
     found = sorted(map(offered, found), key=lambda row: not row["actionable"])
     ready = [] if arguments.id or arguments.limit or filters_of(arguments) else _ready(console)
     runs = sum(bool(row.get("is_run")) for row in ready)
-    ready = [row for row in ready if not row.get("is_run")]
+    ready = [row for row in ready if not row.get("is_run") and (console.on_terminal or row["kind"] != "copy")]
     if runs:
         empty = "no prompts wait for you"
     rows = [

@@ -15,4 +15,6 @@ def accept_warnings(found: Any) -> list[str]:
         lines.append(f"your git hooks did not run: {', '.join(hooks)}")
     if found.get("unsigned"):
         lines.append("the new commits are not signed, although commit.gpgsign is set")
+    if found.get("warning"):
+        lines.append(f"warning: {found['warning']}")
     return lines

@@ -219,6 +219,7 @@ class TaskOutput:
         self._fields = fields
         self.at = at
         self.wanted = wanted
+        self.notice_end = 0
         self.installs = InstallOutput(console)
         self._console = console
         self._answers = answers
@@ -239,9 +240,12 @@ class TaskOutput:
         self.at = _offset(event) + len(data)
         if self._console.as_json:
             # A script may expect a single document from the run of a silent command.
-            while self._answers and not _offset(event) and data.startswith(STARTS_WITHOUT.encode()):
-                notice, _, data = data.partition(b"\n")
+            own_bytes = max(0, self.notice_end - _offset(event))
+            while not _offset(event) and data.startswith(STARTS_WITHOUT.encode(), own_bytes):  # From version 0.6.0.
+                own_bytes = data.find(b"\n", own_bytes) + 1 or len(data)
+            for notice in data[:own_bytes].splitlines():
                 self._console.note(shown(notice.decode(errors="replace")))
+            data = data[own_bytes:]
             if data:
                 self._show_json(str(event.get("stream")), self.at - len(data), data)
             return ""
@@ -307,6 +311,9 @@ def _read(
             if kind == "progress":
                 if prompts is None or not prompts.is_asking:
                     line.show(status_text(event, known.get("name", ""), output.installs.last_line))
+                continue
+            if kind == "notice":
+                output.notice_end = _offset(event, "until")
                 continue
             if kind == "install":
                 output.installs.extend_to(_offset(event, "until"))
@@ -573,7 +580,11 @@ def _print_result(task: Mapping[str, Any], console: Console) -> None:
             summary += f"; {commands.pop(0).strip()}, then {commands.pop(0).strip()}"
         console.note(summary)
         if found.get("artifacts") and task.get("artifacts_in"):
+            from node.cli.shared.tasks.left_output import until
+
             console.note(f"artifacts are in {shown(task['artifacts_in'])}", quotes=True)
+            if term := until(task.get("artifacts_until")):
+                console.note(f"  they stay there{term.removeprefix(',')}")
     elif found and task.get("agent"):
         changed = "only files that git ignores" if task.get("left") else "no files"
         console.note(f"the agent changed {changed}{cost}")

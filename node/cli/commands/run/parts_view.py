@@ -63,6 +63,8 @@ class PartsView:
                 print_event(self._console, event, {})
         elif kind == "output":
             self._print_output(self._current, event, data)
+        elif kind == "notice":
+            self._outputs[self._current].notice_end = event["until"]
         elif kind == "install":
             self._outputs[self._current].installs.extend_to(event["until"])
         else:

@@ -8,6 +8,7 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base.storage.disk_budget import LARGE_BYTES, REMOVALS
 from node.cli.client import call
 from node.cli.commands.status import usage_line
 from node.cli.console import Console, counted, shown, size
@@ -24,7 +25,9 @@ _ABOUT = {
     "dependencies": "installed packages, cached",
     "workspaces": "trees kept for warm runs",
     "tasks": "ended tasks, their output",
-    "results": "results not applied yet",
+    "results": "not applied yet, kept trees",
+    "terminals": "ended; not in the total",
+    "worktrees": "unused; not in the total",
     "output": "saved from workspaces, tasks",
     "copies": "saved before rm and the like",
     "replaced": "saved before apply or undo",
@@ -103,6 +106,11 @@ def _print_stored(console: Console, answer: Any) -> None:
             console.line()
         console.text(f"{shown(machine['name'])}: {usage_line(machine)}")
         _print_rows(console, machine["stored"])
+        console.flush()
+        for row in machine["stored"]:
+            if row["kind"] in REMOVALS and row["names"] and row["bytes"] >= LARGE_BYTES:
+                command = REMOVALS[row["kind"]][1].format(shown(quote(row["names"][0])))
+                console.note(f"for the largest of the {row['kind']}{_of(row)}, on {shown(machine['name'])}: {command}")
     _warn_missing(console, answer)
     console.note("to free some: hivemesh self disk [MACHINE] --free KIND [--project NAME]")
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import time
 from collections.abc import Mapping
 from datetime import datetime
 from shlex import quote
@@ -14,6 +15,7 @@ SHOWN_MAX = 3
 """Paths in one line; JSON has more."""
 _CAUSES = {
     "agent": "since they are outside the project or look secret",
+    "outside": "as outside the project or secret",
     "artifact": "since --artifact starts without old files",
     "returned": "from the last run",
     "fresh": "because of --fresh",
@@ -30,8 +32,10 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
     machine, lines = shown(task.get("name")), []
     for copy in task.get("output_set_aside") or ():
         cause = _CAUSES.get(copy["reason"], shown(copy["reason"]))
-        lines.append(f"saved for undo on {machine}, {cause}: {_some(copy)}")
-        if copy["reason"] == "returned":  # This machine has those files, and each build would repeat the advice.
+        if copy.get("until") and not until(copy["until"]):  # Its commands are dead.
+            continue
+        lines.append(f"saved for undo on {machine}, {cause}: {_some(copy)}{until(copy.get('until'))}")
+        if copy["reason"] in ("returned", "outside"):  # Each run may repeat these, so they get one line.
             lines[-1] += f"; there: hivemesh undo {shown(copy['id'])}"
             continue
         if count := copy.get("replaced_files"):
@@ -50,9 +54,16 @@ def output_lines(task: Mapping[str, Any]) -> list[str]:
             )
         elif not task.get("agent"):
             lines.append("  to use your real home there, add --as-me")
-    if (left := task.get("left")) and not _is_all_deleted(left, task.get("output_deleted")):
-        lines.append(f"left on {machine}: {_some(left)}; {_apply_command(task['task'], left)}")
+    if (left := task.get("left")) and not _is_all_deleted(task, left, task.get("output_deleted")):
+        term = until(task.get("output_goes_at") or task.get("left_until"))
+        lines.append(f"left on {machine}: {_some(left)}{term}; {_apply_command(task['task'], left)}")
     return lines + _space_lines(task, machine)
+
+
+def until(stamp: str | None) -> str:
+    """Return the words for the end of a term; none if that is over or unknown."""
+    end = datetime.fromisoformat(stamp).astimezone() if stamp else None
+    return f", until {end:%Y-%m-%d}" if end and end.timestamp() > time.time() else ""
 
 
 def _space_lines(task: Mapping[str, Any], machine: str) -> list[str]:
@@ -67,9 +78,11 @@ def _space_lines(task: Mapping[str, Any], machine: str) -> list[str]:
     return lines
 
 
-def _is_all_deleted(left: Mapping[str, Any], deleted: Mapping[str, Any] | None) -> bool:
+def _is_all_deleted(task: Mapping[str, Any], left: Mapping[str, Any], deleted: Mapping[str, Any] | None) -> bool:
     if deleted is None or left["more"]:
         return False
+    if deleted["more"] and not task.get("workspace"):  # Only its own files are counted.
+        return len(deleted["paths"]) + int(deleted["more"]) >= sum(int(group["files"]) for group in left["paths"])
     for group in left["paths"]:
         sizes = [file["bytes"] for file in deleted["paths"] if file["path"].startswith(group["path"])]
         if (len(sizes), sum(sizes)) != (group["files"], group["bytes"]):

@@ -16,6 +16,7 @@ import shutil
 import stat
 from collections.abc import Container, Iterable
 from contextlib import suppress
+from dataclasses import replace
 from pathlib import Path
 
 from trio.to_thread import run_sync
@@ -29,6 +30,7 @@ from node.base.system.cache import set_aside
 from node.hooks.undo.output_copies import adopt
 from node.hooks.undo.store import KEPT_MS, RESTORED, copy_ids
 from node.tasks.state.context import TaskContext
+from node.tasks.state.lease import known_until_ms
 from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
 from node.tasks.state.task import Task
 from node.tasks.worker.listed_paths import move_files
@@ -117,7 +119,7 @@ async def save_discarded(context: TaskContext) -> None:
 def sentence_of(copy: OutputCopy) -> str:
     """Describe a copy, with the command that puts it back."""
     first = "".join(f", such as {escaped_exactly(os.fsdecode(one.path))[:60]}," for one in copy.paths.largest[:1])
-    what = "an agent's work" if copy.reason == "agent" else "output in a workspace"
+    what = {"agent": "an agent's work", "outside": "a run's output"}.get(copy.reason, "output in a workspace")
     instead = f", and its earlier version stays as {copy.older_id}" if copy.older_id else ""
     return f"{what}{first} was saved{instead}; to bring it back on the worker, there: hivemesh undo {copy.id}"
 
@@ -164,7 +166,9 @@ def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
     task, start = (state.last_task, state.start) if state else ("", "")
     id_, older_id = adopt(store, str(files.parent), found, path=path, what=what, project=project, is_repeat=is_repeat)
     paths = bounded(group_files(sizes, folders_of(sent)))
-    copy = OutputCopy(id_, reason, task, os.fsencode(start), paths, older_id=older_id)
+    copy = OutputCopy(
+        id_, reason, task, os.fsencode(start), paths, older_id=older_id, until_ms=context.now_ms() + KEPT_MS
+    )
     if reason != "ended":  # No task will get that workspace again.
         folder.with_name(f"{name}.{id_}.{reason}.note").write_bytes(encode(copy))
     if reason not in ("ended", "returned"):
@@ -176,7 +180,14 @@ def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy,
     """Return the copies from some workspaces that no task has named yet; those beyond NAMED_MAX wait for the next."""
     copies = _take(context, names)
     ids = copy_ids(str(context.undo_dir)) if copies else set()  # A person or the budget may have deleted one.
-    return tuple(copy for copy in copies if copy.id in ids)
+    return tuple(with_live_task(context, copy) for copy in copies if copy.id in ids)
+
+
+def with_live_task(context: TaskContext, copy: OutputCopy) -> OutputCopy:
+    """Take the task out of a copy's note, unless this machine knows that task until the end of the copy's term."""
+    tasks = context.store.find(copy.task) if copy.task else []
+    is_live = any(known_until_ms(task, context.settings.keep_d) >= copy.until_ms for task in tasks)
+    return copy if is_live else replace(copy, task="")
 
 
 def take_start_notice(context: TaskContext, names: Iterable[str]) -> str:

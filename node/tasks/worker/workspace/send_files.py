@@ -77,7 +77,7 @@ class FileSender:
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
         name = workspace_name(context.folder_of(task.key)) if task else ""
-        if task is None or not task.final or not (name or task.spec.agent):
+        if task is None or not task.final or not (name or task.spec.agent or task.left):
             raise Refused("it knows no workspace of that task; see hivemesh undo there", reason="no_result")
         await self.workspaces.wait_at_rest(name)
         with ExitStack() as stack:
@@ -85,7 +85,7 @@ class FileSender:
             if len(found) > FILES_MAX:
                 raise Refused(f"more than {FILES_MAX} files match; name fewer", reason="too_large")
             deleted = task.left.deleted if task.left else None
-            if deleted:
+            if deleted and name:
                 _refuse_later_versions(task, deleted, found)
             # Without mounts of its own, a sandbox could make a hard link to a file that it may not read.
             trusts_links = task.spec.access.as_me or not context.probe.found.is_seatbelt
@@ -94,7 +94,7 @@ class FileSender:
             for path, (top, listed) in sorted(found.items()):
                 is_own = trusts_links or listed.st_nlink == 1 or listed.st_ino in shared
                 is_plain = stat.S_ISREG(listed.st_mode) and is_own
-                if task.spec.agent and is_secret_name(os.path.basename(os.fsdecode(path))):
+                if (task.spec.agent or not name) and is_secret_name(os.path.basename(os.fsdecode(path))):
                     left_out += 1
                 elif is_plain and len(path) <= PATH_BYTES_MAX and not any(map(is_git_name, path.split(b"/"))):
                     await _send_file(conversation, top, path, listed, task)

@@ -21,7 +21,7 @@ from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, Key, folder_name
 SUFFIX = "-00"
 """End of such a name; no attempt at a task has this number."""
 _OWN_NAME = "name"
-_WORKSPACE_NAME = "ran-in"
+WORKSPACE_NAME = "ran-in"
 
 _log = logging.getLogger(__name__)
 
@@ -37,7 +37,7 @@ def own_name(folder: Path) -> str:
 def workspace_name(folder: Path) -> str:
     """Return the name of the workspace that a task has or had; empty without one."""
     with suppress(OSError):
-        if re.fullmatch(FOLDER_PATTERN, name := os.readlink(folder / _WORKSPACE_NAME)):
+        if re.fullmatch(FOLDER_PATTERN, name := os.readlink(folder / WORKSPACE_NAME)):
             return name
     return ""
 
@@ -46,7 +46,7 @@ def move_in(context: TaskContext, key: Key, name: str) -> None:
     """Rename a task's folder; raises OSError."""
     folder = context.folder_of(key)
     (folder / _OWN_NAME).symlink_to(folder.name)
-    (folder / _WORKSPACE_NAME).symlink_to(name)
+    (folder / WORKSPACE_NAME).symlink_to(name)
     context.renamed[folder.name] = folder.rename(folder.with_name(name))
 
 

@@ -36,6 +36,7 @@ export function applyControls(id, appliedIn) {
       !isApplied && button("Put it on a branch", () => send("apply", { branch: `task-${id.slice(0, 8)}` }), { disabled: blocked }),
       state.ready.some((one) => one.id === id) && button("Dismiss", () => send("dismiss", {}), { class: "quiet", disabled: blocked }),
       h("span.dim", { role: "status" }, busy ? "Working…" : (result && outcome(result)) || (appliedIn && `Applied in ${appliedIn}.`))),
+    result?.warning && h("p.banner.amber", { role: "alert" }, `Warning: ${result.warning}`),
     result?.files && result.earlier.length > 0 && h("p.banner.amber", { role: "alert" }, "These are only this task's own changes. Also apply what it continued:",
       result.earlier.map((one) => [" ", h("a", { href: link("tasks", one, "diff") }, one.slice(0, 12))])),
     problem(error?.reason === "conflict" && !error.hint?.startsWith("first:") ? { message: error.message, hint: sent.body.undo ? "Resolve these files by hand, then undo again." : "Put it on a branch, and merge that with git." }

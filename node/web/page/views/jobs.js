@@ -52,6 +52,7 @@ function accepted(job, { error, result }, send) {
     ...(result.untested ?? []).map((one) => `Untested: ${one}`),
     ...(result.left_out ?? []).map((one) => `Left out: ${one}`),
     result.skipped_hooks?.length > 0 && `Your git hooks did not run: ${result.skipped_hooks.join(", ")}`,
+    result.warning && `Warning: ${result.warning}`,
     result.unsigned && "The new commits are not signed, although commit.gpgsign is set.",
   ];
   return [warnings.filter(Boolean).map((text) => h("p.banner.amber", text)), result.next?.length > 0 && h("pre.command", result.next.join("\n"))];

@@ -59,8 +59,8 @@ def test_a_replaced_file_stays_as_an_older_copy_and_each_file_keeps_its_own_term
     assert list(outside.iterdir()) == []
     now_ms = pass_days(monkeypatch, 5)
     make_room(f"{tmp_path}/undo", now_ms)
-    [copy] = list_copies(f"{tmp_path}/undo")
-    delete_stored(plan_deletions(copy_items(copy, 100), now_ms), now_ms)
+    newest, older = list_copies(f"{tmp_path}/undo")  # Only the node deletes output, since it tells the owner.
+    delete_stored(plan_deletions([*copy_items(newest, 100), *copy_items(older, 100)], now_ms), now_ms)
     assert contents(tmp_path) == [["app:2", "flat/y:2", "out:2"]]
     named = [(entry.reason, entry.files_count, entry.files[0]) for entry in list_deleted(f"{tmp_path}/undo")]
     assert (named[0][:2], named[1:]) == (("expired", 4), [("expired", 1, "model")])

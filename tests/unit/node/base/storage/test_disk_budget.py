@@ -115,3 +115,15 @@ def test_any_plan_keeps_a_set_budget_if_it_can_and_deletes_no_copy_in_vain():
         assert all(left + copy.size_bytes > limit for copy in gone - caches), seed
         by_default = plan_deletions(items, NOW_MS, budget_bytes=limit, is_budget_set=False)
         assert {deletion.item for deletion in by_default} == gone & caches, seed
+
+
+@pytest.mark.parametrize("worth", [budget.DISPOSABLE, budget.ONLY_COPY])
+@pytest.mark.parametrize("days", [0.5, 2])
+def test_thousands_of_test_runs_push_out_no_checkpoint(worth: int, days: float):
+    of_workspace = item("checkpoint", budget.ONLY_COPY, 13, "output")
+    checkpoints = [of_workspace, of_workspace._replace(runs=1, size_bytes=1)]
+    reports = [item(str(runs), worth, days, "output", 2 * MB)._replace(runs=runs) for runs in range(1, 3_001)]
+    bounds = [Bound(("output",), count_max=2_000, of_runs=of_runs) for of_runs in (False, True)]
+    gone = deleted([*checkpoints, *reports], *bounds, budget_bytes=3 * GB).split()
+    assert "checkpoint" not in gone
+    assert len(gone) >= 1_000 or (worth, days) == (budget.ONLY_COPY, 0.5)

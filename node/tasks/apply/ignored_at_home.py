@@ -1,0 +1,64 @@
+"""Finds the user's ignored files that git would replace, without a word, when it merges or picks a result."""
+
+from __future__ import annotations
+
+import os
+from collections.abc import Sequence
+from pathlib import Path
+
+from trio.to_thread import run_sync
+
+from node.base.git.command import Git
+from node.base.git.repository import Repository
+from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss
+from node.tasks.apply.plan import name_some
+from node.tasks.state.context import TaskContext
+from node.tasks.state.left_output import folders_of
+from node.tasks.state.set_aside import keep_only_copies
+
+_BATCH = 100
+
+
+async def find_endangered(git: Git, repository: Repository, commit: str) -> tuple[bytes, ...]:
+    """List the ignored files in the way of a commit, or of one before it that HEAD lacks."""
+    top = repository.top
+    commits = await git.run(["rev-list", commit, "--not", *filter(None, [repository.head]), "--"], cwd=top)
+    args = ["diff-tree", "--stdin", "-r", "-m", "--root", "-z", "--name-only", "--no-commit-id", "--diff-filter=d"]
+    written = set((await git.run(args, cwd=top, feed=commits)).split(b"\0"))
+    written.difference_update((await git.run(["ls-files", "-z"], cwd=top)).split(b"\0"))
+    taken = await run_sync(_taken_places, top, list(map(os.fsdecode, written)))
+    found: set[bytes] = set()
+    for at in range(0, len(taken), _BATCH):
+        # The disk may ignore the case of names.
+        specs = [f":(literal,icase){path}" for path in taken[at : at + _BATCH]]
+        found.update((await git.run(["ls-files", "-zoi", "--exclude-standard", "--", *specs], cwd=top)).split(b"\0"))
+    return tuple(sorted(found - {b""}))
+
+
+def _taken_places(top: Path, paths: Sequence[str]) -> list[str]:
+    """List the paths that exist, and the files and links in the place of their folders."""
+    above = [path for path in folders_of(paths) if os.path.islink(top / path) or os.path.isfile(top / path)]
+    return above + [path for path in paths if os.path.lexists(top / path)]
+
+
+async def move_away_hint(git: Git, repository: Repository, commit: str) -> str:
+    """Return the hint that must take the place of any git command for a commit; empty if none is needed."""
+    files = await find_endangered(git, repository, commit)
+    if not files:
+        return ""
+    return f"first: move your ignored {name_some(files)} away, which git would replace; then repeat this command"
+
+
+async def save_endangered(context: TaskContext, repository: Repository, commit: str) -> str:
+    """Save those files before a commit goes on a branch, and return the warning; empty if there are none.
+
+    Raises:
+        Refused: Reason ``not_saved``.
+    """
+    files = await find_endangered(context.own_git, repository, commit)
+    if not files:
+        return ""
+    loss = Loss([f"{repository.top}/{os.fsdecode(path)}" for path in files], DELETED | {BUILD_OUTPUT}, ignored=())
+    copy = await keep_only_copies(context.undo_dir, loss, "a branch that would replace ignored files")
+    saved = f"; saved for 14 days: hivemesh undo {copy.id}" if copy else ""
+    return f"a merge of this branch replaces your ignored {name_some(files)}, so move that away first{saved}"

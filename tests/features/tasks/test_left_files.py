@@ -1,0 +1,199 @@
+"""What a run writes beside its result: it is kept, can be fetched for its stated term, and does not fill the disk."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import time
+from collections.abc import Iterator
+from dataclasses import dataclass
+from datetime import datetime
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from node.tasks.gc import sweep_old
+from node.tasks.space.keeper import SpaceKeeper
+from tests.fakes.months import ShiftedClock
+from tests.features.fleet import open_network
+from tests.process.nodes import Node, git, repository, until
+
+
+@dataclass
+class Pair:
+    laptop: Node
+    mini: Node
+    top: Path
+    keepers: dict[Path, tuple[SpaceKeeper, Any, trio.lowlevel.TrioToken]]
+
+    def run(self, script: str, *options: str, code: int = 0) -> Any:
+        words = ("--json", "--yes", "run", "mini", *options, "--", "sh", "-ec", script)
+        return json.loads(self.laptop.run(*words, cwd=self.top, code=code).out.splitlines()[-1])
+
+    def fetch(self, task: Any, path: str) -> str:
+        self.laptop.run("apply", task["task"], "--artifact", path, cwd=self.top)
+        return (self.top / path).read_text()
+
+    def refusal(self, task: Any, path: str) -> str:
+        return self.laptop.run("apply", task["task"], "--artifact", path, cwd=self.top, code=2).err
+
+    def clean_up(self) -> None:
+        """Do what the nodes do every hour."""
+        until("no task works", lambda: not list(self.mini.home.glob("tasks/*/tree")))
+        for keeper, context, token in self.keepers.values():
+            trio.from_thread.run(sweep_old, context, trio_token=token)
+            trio.from_thread.run(keeper.check, trio_token=token)
+        until("they are linked", lambda: self.laptop.sees(self.mini))
+
+
+@pytest.fixture
+def pair(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Iterator[Pair]:
+    keepers = {}
+    create = SpaceKeeper.__init__
+
+    def note_keeper(keeper: SpaceKeeper, context: Any) -> None:
+        create(keeper, context)
+        keepers[context.folder] = keeper, context, trio.lowlevel.current_trio_token()
+
+    monkeypatch.setattr(SpaceKeeper, "__init__", note_keeper)
+    with open_network(tmp_path) as network:
+        laptop, mini = network.mesh("laptop", "mini")
+        top = repository(laptop, "model")
+        (top / ".gitignore").write_text("ckpt/\nout/\n.env\n*.db\nnode_modules/\n")
+        git(laptop, top, "add", "-A")
+        git(laptop, top, "commit", "-qm", "ignore")
+        yield Pair(laptop, mini, top, keepers)
+
+
+def saved_files(node: Node) -> list[str]:
+    return sorted(name for copy in node.ask("undo", "--all") for name in copy["files"])
+
+
+def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: Pair):
+    (pair.top / "dev.db").write_text("sent")
+    script = "mkdir -p ckpt/__pycache__ node_modules ~/.cache; echo 1 | tee ckpt/last ckpt/a.o ckpt/__pycache__/a "
+    script += "ckpt/tls.key .env dev.db node_modules/a ~/.cache/a ~/model.pt $TMPDIR/plot.png; exit 3"
+    task = pair.run(script, "--with", "dev.db", code=3)
+    outside = ["home/model.pt", "tmp/plot.png", "tree/.env", "tree/ckpt/tls.key", "tree/dev.db"]
+    assert saved_files(pair.mini) == ["ckpt/last", *outside]
+    applied = pair.laptop.ask("apply", task["task"], "--artifact", ".", cwd=pair.top)
+    assert [file["path"] for file in applied["files"]] == ["ckpt/last"]
+    assert pair.mini.ask("undo", task["output_set_aside"][0]["id"])["restored"] == outside
+    quiet = pair.laptop.run("-q", "run", "mini", "--", "sh", "-c", script, cwd=pair.top, code=3)
+    assert (quiet.out, quiet.err) == ("1\n", "")
+
+    late = pair.run("mkdir ckpt; echo 2 > ckpt/last; sleep 600", "--timeout", "5s", code=124)
+    assert pair.fetch(late, "ckpt/last") == "2\n"
+
+
+def test_a_jobs_step_keeps_its_ignored_files(pair: Pair, tmp_path: Path):
+    plan = tmp_path / "plan.toml"
+    plan.write_text('[[task]]\nname = "train"\non = "mini"\nrun = "mkdir ckpt; echo 1 | tee ckpt/last b.txt"\n')
+    job = pair.laptop.ask("job", "start", "--file", str(plan), "--detach", "--yes", cwd=pair.top)["job"]
+    until("it is ready", lambda: pair.laptop.ask("job", "show", job)["state"] == "ready")
+    [note] = pair.laptop.ask("job", "accept", job, cwd=pair.top)["left_out"]
+    pair.laptop.run(*shlex.split(re.findall(r"until 20.*: hivemesh (.*)", note)[0]), cwd=pair.top)
+    assert (pair.top / "ckpt/last").read_text() == "1\n"
+
+
+def test_outside_a_repository_files_come_into_the_current_folder(pair: Pair, tmp_path: Path):
+    pair.top = tmp_path / "loose"
+    pair.top.mkdir()
+    (pair.top / "result.csv").write_text("mine")
+    task = pair.run("mkdir .ssh; echo 1 | tee result.csv .ssh/authorized_keys")
+    assert "--yes-executes" in pair.laptop.fault("apply", task["task"], "--artifact", ".", cwd=pair.top, code=5)["hint"]
+    assert pair.fetch(task, "result.csv") == "1\n"
+    assert saved_files(pair.laptop) == ["result.csv"]
+
+
+def test_only_what_the_same_command_saved_again_is_an_older_version(pair: Pair):
+    checkpoint = pair.run("mkdir out; echo 1 > out/app")
+    build = "mkdir out; seq 300000 > out/app; echo 2 > out/$HIVEMESH_TASK"
+    first, _, last = (pair.run(build) for _ in range(3))
+    pair.mini.ask("config", "set", "tasks.kept_bytes_max", "1MB")
+    pair.clean_up()
+    assert "deleted for a limit" in pair.refusal(first, "out/app")
+    assert list(pair.mini.home.glob("repos/*/*.git")), "caches go later"
+    assert pair.fetch(first, f"out/{first['task']}") == "2\n"
+    assert pair.fetch(checkpoint, "out/app") == "1\n"
+    assert pair.fetch(last, "out/app").endswith("300000\n")
+
+
+def test_a_replaced_artifact_is_an_older_version_unless_it_was_edited(pair: Pair):
+    build = ("mkdir out; echo $HIVEMESH_TASK | tee out/app out/notes", "--artifact", "out", "--apply")
+    pair.run(*build)
+    pair.run(*build)
+    (pair.top / "out/notes").write_text("mine")
+    pair.run(*build)
+    assert saved_files(pair.laptop) == ["out/app", "out/app", "out/notes", "out/notes"]
+    pair.laptop.ask("config", "set", "tasks.kept_bytes_max", "0")
+    pair.clean_up()
+    assert [path.read_text() for path in pair.laptop.home.glob("undo/*/files/out/*")] == ["mine"]
+
+
+def test_output_outlasts_its_task_and_its_end_is_told_at_home(pair: Pair, monkeypatch: pytest.MonkeyPatch):
+    laptop = pair.laptop
+    fetched, forgotten = (pair.run(f"mkdir ckpt; echo 1 | tee ckpt/{name}") for name in ("fetched", "forgotten"))
+    built = pair.run("mkdir out; echo 2 | tee out/taken out/late out/never", "--artifact", "out")
+    pair.fetch(built, "out/taken")
+    end = datetime.fromisoformat(fetched["left_until"]).astimezone()
+    assert end.timestamp() - time.time() == pytest.approx(14 * 86_400, abs=600)
+    assert f"until {end:%Y-%m-%d}" in laptop.run("task", "show", fetched["task"]).out
+
+    clock = ShiftedClock(monkeypatch)
+    clock.advance(7 * 24 + 1)
+    pair.clean_up()
+    assert (laptop.ask("task", "list", "--all"), list(laptop.home.glob("tasks/*/log"))) == ([], [])
+    assert saved_files(laptop) == ["out/late", "out/never"]
+    clock.advance(7 * 24 - 2)
+    pair.clean_up()
+    assert (pair.fetch(fetched, "ckpt/fetched"), pair.fetch(built, "out/late")) == ("1\n", "2\n")
+
+    clock.advance(2)
+    pair.clean_up()
+    until("it is told", lambda: "after its term, such as ckpt/forgotten" in str(laptop.ask("status")["warnings"]))
+    assert "deleted after its term" in pair.refusal(forgotten, "ckpt")
+    clock.advance(7 * 24 + 1)
+    pair.clean_up()
+    assert "laptop deleted saved output after its term" in str(laptop.ask("status")["warnings"])
+    clock.advance(24)
+    pair.clean_up()
+    assert [path for node in (laptop, pair.mini) for path in node.home.glob("tasks/*")] == []
+
+
+def test_no_note_names_a_task_that_is_gone(pair: Pair):
+    first = pair.run("mkdir ckpt; echo 1 > ckpt/last", "--warm")
+    pair.laptop.ask("self", "disk", "--free", first["task"], "--yes")
+    said = pair.laptop.run("run", "mini", "--fresh", "--", "true", cwd=pair.top).err
+    assert ("saved for undo" in said, first["task"][:12] in said) == (True, False)
+
+
+def test_json_has_the_commands_lines_and_none_of_ours(pair: Pair):
+    (pair.top / "out").mkdir()
+    words = ("--json", "run", "mini", "--")
+    ran = pair.laptop.run(*words, "true", cwd=pair.top / "out")
+    task = json.loads(ran.out)["task"]
+    assert "top folder" in ran.err
+    assert "top folder" not in pair.laptop.run("--json", "logs", task).out
+    ran = pair.laptop.run("-q", *words, "sh", "-c", "echo hivemesh: mine >&2", cwd=pair.top / "out")
+    assert (json.loads(ran.out.splitlines()[0])["data"], ran.err) == ("hivemesh: mine\n", "")
+
+
+@pytest.mark.parametrize(
+    ("own", "script"),
+    [
+        ("local", "mkdir local; echo 1 > local/a"),
+        ("local/a b*", "echo 1 > local"),
+        ("local", "echo 1 > local; git add .; git -c user.name=a -c user.email=a commit -qm a; mv local b"),
+    ],
+)
+def test_a_branch_saves_each_ignored_file_in_its_way(pair: Pair, own: str, script: str):
+    (pair.top / ".git/info").mkdir(exist_ok=True)
+    (pair.top / ".git/info/exclude").write_text("local\n")
+    (pair.top / own).parent.mkdir(exist_ok=True)
+    (pair.top / own).write_text("mine")
+    made = pair.laptop.ask("apply", pair.run(script)["task"], "--branch", "new", cwd=pair.top)
+    assert (made["command"], own in made["warning"], saved_files(pair.laptop)) == (None, True, [own])
