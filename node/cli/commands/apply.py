@@ -30,7 +30,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         metavar="GLOB",
         action="append",
         default=[],
-        help="write these files instead, even ignored ones, from the task's result or workspace; repeatable",
+        help="write these files instead, even ignored ones, from the task's result or its machine; repeatable",
     )
     parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
     parser.add_argument("--undo", action="store_true", help="remove the changes again")
