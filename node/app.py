@@ -41,7 +41,7 @@ from node.jobs.feature import JOBS, SUPERVISOR_MAIL
 from node.learning.distil.feature import DISTILLER
 from node.learning.feature import ERASING, HIVE
 from node.learning.gate.feature import GATE
-from node.learning.lessons.feature import LESSON_FILES, LESSON_SHARES, LESSONS, TRUST
+from node.learning.lessons.feature import DEPARTED_LESSONS, LESSON_FILES, LESSON_SHARES, LESSONS, TRUST
 from node.learning.memory.feature import MEMORY_COMMANDS
 from node.learning.memory.switch import MEMORY_SWITCH
 from node.learning.model.feature import MODEL
@@ -107,7 +107,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     INBOX, NOTIFIER, TASKS, DELIVERY, SAY, ANSWERS_WITHOUT_HOOKS, CALLERS, TASK_COMMANDS, SEVERAL_RUNS, CLUSTERS,
     FLEET, SESSION_DETAILS, SHARES, RECORD, SEARCH, NOTICES, RULES,
     OBSERVER, LESSONS, LESSON_FILES, LESSON_SHARES, TRUST, GATE, MODEL, REVIEW, TEACHER, CURRICULUM, AGENT_FILES,
-    DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, ERASING,
+    DISTILLER, SKILLS, MEMORY_SWITCH, MEMORY_COMMANDS, DEPARTED_LESSONS, ERASING,
     TERMINALS, WORKTREES, SANDBOX_HOOKS, HOST, KEY_GUARD, PANES, NEW_TERMINAL, ATTACH, SCREEN, REACH, MOVE, GIT_STATE,
     DIALOGS, TERMINAL_COMMANDS, COPIES, START,
     PAUSES, TURNS, HOLDS, EVERYWHERE, SPEND, QUOTA, QUOTA_OVERVIEW, SAVED_CHECKPOINTS, CHECKPOINTS, HAND_OVER,
@@ -245,6 +245,8 @@ async def open_node(
     with collect_failures() as failures:
         async with open_mesh(LiveSettings(home, settings, overrides, keep_rule), home, guard, ending.set) as node:
             node.warnings.append(failures.warnings)
+            node.live.keys_of = lambda key: node.replica.members_now.lineage_of(key)
+            node.live.members = lambda: [node.replica.me, *node.replica.members()]
             mesh = node.get(MESH)
             # The links start last, so that every channel and record finds its feature.
             async with node.open(FEATURES), trio.open_nursery() as nursery:

@@ -455,6 +455,23 @@ class Curator:
         await self._write(partial(store.teach, piece=piece, now_ms=now_ms), marks=True)
         return self.resolve(base32(piece.topic.key))
 
+    async def take_over(self, units: Sequence[Unit]) -> int:
+        """Store other machines' units as if they were typed here, except forgotten ones; returns how many."""
+        now_ms = self._now_ms()
+
+        def work(connection: Connection) -> int:
+            count = 0
+            for unit in units:
+                verdict: Verdict = DENY if unit.stance == DENY else APPROVE
+                raw = Evidence(secrets.token_bytes(SOURCE_BYTES), unit.topic, verdict, now_ms, text=unit.text)
+                piece = cleaned(replace(raw, files=unit.files, class_=unit.class_, by_hand=True), now_ms)
+                if piece and mark_store.may_learn(connection, unit.topic.key, unit.last_observed_ms):
+                    store.teach(connection, replace(piece, repository=unit.repository), now_ms)
+                    count += 1
+            return count
+
+        return await self._write(work, marks=True)
+
     async def learn_by_hand(
         self, tool: str, subject: str, verdict: Verdict, text: str = "", *, project: str = ""
     ) -> Lesson:
@@ -528,6 +545,12 @@ class Curator:
         machines = {} if self.is_forgotten(key) else self._mark_records.acceptances.get(key, {})
         others = frozenset(node for node, mark in machines.items() if node != me and mark.content_id == content_id)
         return others | {me} if self.accepted_here(unit) else others
+
+    def acceptance_times(self) -> dict[bytes, int]:
+        """Return when each lesson was last typed or accepted on a machine of the user, by that machine's clock."""
+        times = {key: mark.at_ms for key, mark in self._marks.acceptances.items()}
+        heard = self._mark_records.acceptances
+        return times | {key: max(mark.at_ms for mark in marks.values()) for key, marks in heard.items()}
 
     async def forget(self, prefix: str) -> Lesson:
         """Forget the lesson whose id starts like this, and return it as it was; see :meth:`forget_all`."""

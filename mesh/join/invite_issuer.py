@@ -238,7 +238,7 @@ class InviteIssuer:
                 hint=(
                     f"run `invite` on {self._replica.describe_admins()}; "
                     "or let the one with the root key promote this one, there: "
-                    f"hivemesh machine key promote {own.name}"
+                    f"hivemesh machine key promote {own.name}{self._replica.advise_without_admin()}"
                 ),
             )
         if mine and self._identity.owner is None:

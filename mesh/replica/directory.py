@@ -146,7 +146,7 @@ class MemberDirectory:
             unseen = members.hidden | members.left | {self._own().node}
             others = [c for node, c in members.certificates.items() if node not in unseen and not members.is_out(c)]
             ephemeral, ids = (
-                [c for c in others if _is_ephemeral(c)],
+                [c for c in others if is_ephemeral(c)],
                 tuple(sorted(c.node for c in others if not is_over(c, now_s))),
             )
             self._ids = (members, ephemeral, (len(others) - len(ids), ids))
@@ -250,10 +250,11 @@ def _name_of(certified: Certified, heard: SeenPresence | None) -> str:
     return certified.name if heard is None else _clean_name(heard.presence.name, fallback=certified.name)
 
 
-def _is_ephemeral(certified: Certified) -> bool:
+def is_ephemeral(certified: Certified) -> bool:
+    """Return whether a machine was invited for a limited time only."""
     return certified.not_after_s is not None and certified.not_after_s - certified.not_before_s <= LIFE_S_MAX
 
 
 def is_over(certified: Certified, now_s: int) -> bool:
     """Return whether a machine was invited for a limited time only, and that time is over."""
-    return certified.not_after_s is not None and now_s > certified.not_after_s and _is_ephemeral(certified)
+    return certified.not_after_s is not None and now_s > certified.not_after_s and is_ephemeral(certified)

@@ -505,6 +505,12 @@ class Replica:
         names = [one.name for one in self.members() if one.is_in and "admin" in one.roles]
         return f"the admin machine {' or '.join(names[:3])}" if names else "an admin machine"
 
+    def advise_without_admin(self) -> str:
+        """Return the end of a hint that leads to an admin: the way on if none is reached, else nothing."""
+        if any("admin" in m.roles and m.is_in and m.state == "live" for m in (self.me, *self.members())):
+            return ""
+        return "; if no admin is left, on each machine: hivemesh machine leave, and then pair them again"
+
     def may(self, role: Role) -> bool:
         """Return whether this machine has a role."""
         return bool(self._own.roles & role)

@@ -333,8 +333,36 @@ class Console:
                 reason="needs_yes",
                 hint="to confirm, add --yes",
             )
-        answer = self.read_answer(f"{question} {'[Y/n]' if default else '[y/N]'}")
-        return answer.strip().lower() in ("y", "yes") or (default and answer.isspace())
+        return self.ask_word(f"{question} {'[Y/n]' if default else '[y/N]'}", default=default) == "yes"
+
+    def ask_word(self, question: str, *others: str, default: bool = False) -> str:
+        """Return ``yes``, ``no`` or one of some other words, of which the first letter is enough.
+
+        After any other answer a person is asked again; for a script it means no.
+        """
+        words = ("yes", "no", *others)
+        while True:
+            line = self.read_answer(question)
+            typed = line.strip().lower()
+            for word in words:
+                if typed in (word, word[0]):
+                    return word
+            if not typed or not self.is_typed():
+                return "yes" if default and line.isspace() else "no"
+            question = f"Please type {' or '.join(word[0] for word in words)}:"
+
+    def ask_which(self, question: str, each: Mapping[str, str], *, default: bool = False) -> list[str]:
+        """Ask once about several things, or on request about ``each``; returns the keys of those that got a yes."""
+        if len(each) == 1 or self.yes or not self.may_ask():
+            return list(each) if self.ask(question, default=default) else []
+        word = self.ask_word(f"{question} [{'Y/n' if default else 'y/N'}, or c to choose]", "choose", default=default)
+        if word == "choose":
+            return [key for key, single in each.items() if self.ask(single)]
+        return list(each) if word == "yes" else []
+
+    def asks_person(self) -> bool:
+        """Return True if a question may be asked that neither a script nor ``--yes`` answers."""
+        return self.may_ask() and self.is_typed() and not self.yes
 
     def read_answer(self, question: str) -> str:
         """Print a question and return the typed line; it is empty after Ctrl-D, which is no consent."""

@@ -42,7 +42,9 @@ def may_answer(
         return Refused("the machine that answered is not a member of this mesh", reason="not_a_member")
     if named and answerer.node not in (worker.node, *named):
         return Refused(
-            f"{worker.label} accepts answers only from the machines in its setting answer_from", reason="not_named"
+            f"{worker.label} accepts answers only from the machines in its setting answer_from, and from none that "
+            f"got a no; there: hivemesh machine trust {answerer.unique_name} --approvals yes",
+            reason="not_named",
         )
     if not named and not answerer.mine:
         return Refused("only machines of the worker's owner may answer", reason="other_person")

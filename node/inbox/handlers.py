@@ -63,6 +63,7 @@ class InboxHandlers:
 
     Attributes:
         has_hooks: Returns whether an agent on this machine has hooks.
+        grouped: Machine and id of the items for which a question of this machine stands in lists.
     """
 
     replica: Replica
@@ -72,6 +73,7 @@ class InboxHandlers:
     open_items: OpenItems
     has_hooks: Callable[[], bool]
     daily_raise: DailyRaise
+    grouped: set[tuple[NodeId, bytes]] = field(default_factory=set)
     _causes: SharedCauses = field(default_factory=SharedCauses)
     _wholes: dict[tuple[NodeId, bytes], WaitingBody] = field(default_factory=dict)
     """Whole form of the long items that were fetched, by machine and digest of the cut form."""
@@ -113,7 +115,10 @@ class InboxHandlers:
 
     def _items(self, *, covered: bool = False) -> list[InboxItem]:
         items = [*self.core.items(), *self._of_older_machines()]
-        return items if covered else self._causes.shown(items, self.replica.me.node, trio.current_time())
+        if covered:
+            return items
+        items = [item for item in items if (item.node, item.body.request) not in self.grouped]
+        return self._causes.shown(items, self.replica.me.node, trio.current_time())
 
     async def _rows(self, call: Call) -> list[dict[str, object]]:
         start, whole_bytes = (
@@ -387,6 +392,7 @@ class InboxHandlers:
                 literal=literal,
                 picks=picks,
                 also=also,
+                is_limited=call.flag("limited"),
             )
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None

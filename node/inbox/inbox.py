@@ -227,6 +227,7 @@ class Inbox:
         literal: bool = False,
         picks: Picks = (),
         also: str = "",
+        is_limited: bool = False,
     ) -> Answered:
         """Give a person's answer to a request on any machine.
 
@@ -241,6 +242,7 @@ class Inbox:
             literal: A number in the answer to a question does not stand for a choice.
             picks: The answer to each question, if the item has their positions.
             also: The name of the agent's lasting choice that a yes comes with, or empty.
+            is_limited: The denial is by a phone or token that could not have said yes.
 
         Returns:
             The confirmation of the request's machine.
@@ -264,6 +266,7 @@ class Inbox:
             literal,
             picks,
             also,
+            is_limited,
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)

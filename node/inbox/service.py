@@ -79,7 +79,7 @@ async def open_inbox(
         mesh=mesh,
         journal=journal,
         clock=read_clock,
-        answer_from=live.task_answerers,
+        answer_from=live.named_answerers,
     )
     items = OpenItems(watcher, journal, live.current.agent_folders, read_clock)
     recovery = Recovery(home.gate_dir, hooks.reply_to)

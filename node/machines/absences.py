@@ -61,8 +61,13 @@ class Absences:
         advice = "" if self.reach.loopback else port_advice("tcp", self.reach.port)
         where = Whereabouts(self.overlay.addresses_of(member.node), self.reach.local, relay, absent_relay, advice)
         check = judge_absence(member, member.unique_name, self.overlay.dial_failure(member.node), where)
+        remove = f"hivemesh machine remove {member.unique_name}"
+        if "admin" not in self.replica.me.roles:
+            remove = f"on an admin, there: {remove}{self.replica.advise_without_admin()}"
         for new in (self.replica.me, *self.replica.members()):
             if new.state == "live" and may_replace(new, member):
-                remove = f"hivemesh machine remove {member.unique_name}"
-                return check._replace(mend=f"if {new.label} has replaced it: {remove}; else {check.mend}")
+                otherwise = "" if check.trouble == "refused" else f"; else {check.mend}"
+                return check._replace(mend=f"if {new.label} has replaced it: {remove}{otherwise}")
+        if check.trouble == "refused" and member.mine:
+            return check._replace(mend=f"if it was installed anew: {remove}; else {check.mend}")
         return check

@@ -1,4 +1,4 @@
-"""The inbox item that offers a newly paired machine the right ``sessions``.
+"""The inbox item that offers a new machine the right ``sessions``.
 
 The new machine publishes one record for each machine that was there before it, so one that was off learns of it too.
 A record gives nothing: it only makes that machine ask its person, once.
@@ -6,6 +6,7 @@ A record gives nothing: it only makes that machine ask its person, once.
 
 from __future__ import annotations
 
+from collections.abc import Mapping, Sequence
 from functools import partial
 
 import trio
@@ -17,9 +18,9 @@ from mesh.base.ports import Member
 from mesh.records.kinds import DAY_MS, INTRODUCTION
 from node.base.features import Node
 from node.base.operations.call import Call
-from node.base.peers.machine_names import machine_labels, title
+from node.base.peers.machine_names import title
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.base.peers.rights import SPEAK_WARNING, speak_question
+from node.base.peers.rights import SPEAK_WARNING, in_words, inherited_text, must_ask_command, speak_question
 from node.inbox.sources.questions import NodeQuestions, Proposal
 from node.machines.trust import TrustHandlers
 
@@ -41,10 +42,10 @@ class Introductions:
         self._asked: dict[NodeId, str] = {}
 
     async def introduce(self, call: Call) -> object:
-        """Have the owner's machines ask about this one, except the inviter, which asks while it pairs."""
+        """Have the owner's machines ask about this one, the inviter only if told so: it may ask at its terminal."""
         await self._wait_for_members()
         inviter = self._replica.members_now.certificates[self._replica.me.node].issuer
-        others = [member for member in self._trust.own_members() if member.node != inviter]
+        others = [member for member in self._trust.own_members() if member.node != inviter or call.flag("inviter")]
         for member in others:
             await self._publish(member.node)
         return [base32(member.node) for member in others]
@@ -91,25 +92,47 @@ class Introductions:
         for node in self._asked.keys() - waiting.keys():
             self._questions.withdraw(_key(node))
         for node, proposal in waiting.items():
-            if self._asked.get(node) != proposal.what:  # To ask again during its answer would open a second item.
+            if (
+                self._asked.get(node) != proposal.what + proposal.text
+            ):  # To ask again during its answer would open a second item.
                 await self._questions.ask_person(proposal)
-        self._asked = {node: proposal.what for node, proposal in waiting.items()}
+        self._asked = {node: proposal.what + proposal.text for node, proposal in waiting.items()}
 
     def _proposal(self, machine: Member) -> Proposal:
-        me = self._replica.me
-        labels = machine_labels([me, *self._replica.members()])
-        question = speak_question(labels[machine.node], labels[me.node])
-        text = f"{title(machine)} has joined your fleet.\n{SPEAK_WARNING}"
-        return Proposal(_key(machine.node), question, text, partial(self._settle, machine), gives_right=True)
+        # No label, which would change with a namesake's state, and the item's id with it.
+        here = self._replica.me.name
+        inherited = tuple(self._trust.inherited(machine))
+        return Proposal(
+            _key(machine.node),
+            speak_question(title(machine), here),
+            describe(machine, {inherited: [here]}),
+            partial(self._settle, machine),
+            introduces=machine.node,
+            inherited=inherited,
+            settle_limited=partial(self._dismiss, machine),
+        )
 
     async def _settle(self, machine: Member, is_allowed: bool) -> str:
         if all(member.node != machine.node for member in self._trust.undecided()):
             raise Refused(f"this was decided meanwhile, or {title(machine)} is no longer a member", reason="changed")
         if is_allowed:
-            await self._trust.apply(machine, {"sessions": "yes"})
+            await self._trust.apply(machine, {"sessions": "yes"}, {})
         else:
+            await self._trust.apply(machine, {}, dict.fromkeys(self._trust.inherited(machine), "yes"))
             await self._trust.mark_decided(machine.node)
         return "to see or change rights: hivemesh machine trust"
+
+    async def _dismiss(self, machine: Member) -> str:
+        await self._trust.mark_decided(machine.node)
+        rights = in_words(self._trust.inherited(machine))
+        return rights and f"it may still {rights}; to end that, there: {must_ask_command(machine, 'yes')}"
+
+
+def describe(machine: Member, hosts: Mapping[tuple[str, ...], Sequence[str]]) -> str:
+    """Say what an answer decides; ``hosts`` has the names of the machines by the rights that the new one inherits."""
+    lines = [f"{title(machine)} has joined your fleet.", SPEAK_WARNING]
+    lines += [inherited_text(rights, ", ".join(names)) for rights, names in hosts.items() if rights]
+    return "\n".join(lines)
 
 
 def _key(node: NodeId) -> str:

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from functools import partial
 
 from mesh.base.errors import OurFault, Refused, Usage
-from mesh.base.names import NodeId, base32
+from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Directory, Member
 from node.base.config.live import LiveSettings
 from node.base.config.settings_form import read_form, save_form
@@ -16,7 +16,7 @@ from node.base.home.paths import Home
 from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.peers.machine_names import find_other, machine_labels
-from node.base.peers.rights import INSTALL, RUN, SPEAK, RightSettings, may, naming_command
+from node.base.peers.rights import INSTALL, RUN, SHARED_RIGHTS, SPEAK, RightSettings, may, naming_command
 from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
 from node.terminals.rights import Access
@@ -60,33 +60,51 @@ class TrustHandlers:
     async def change(self, call: Call) -> object:
         """Change all the given rights or none, and then list them."""
         words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
-        await self.apply(self._named(call), words)
+        named = self._named(call)
+        noes = dict.fromkeys(call.texts("refused", count_max=len(SHARED_RIGHTS)), "yes")
+        if must_ask := call.optional_text("must_ask", bytes_max=8):
+            noes = dict.fromkeys(SHARED_RIGHTS, must_ask)
+        await self.apply(named, words, noes)
         return await self.show(call)
 
-    async def apply(self, named: Member | None, words: Mapping[str, str]) -> None:
-        """Change all the rights or none; ``words`` has the values of the options of ``machine trust``."""
+    async def apply(self, named: Member | None, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
+        """Change all the rights or none.
+
+        Args:
+            named: The machine that the command names.
+            words: The values of the options of ``machine trust``.
+            noes: For some of SHARED_RIGHTS, ``yes`` if that machine must ask from now on, and ``no`` to undo that.
+        """
         file_hash = read_form(self.home, self.environ).file_hash
         await self.live.reload()  # The lists are rewritten, so they must be those of the file.
         me = self.directory.me
         now = self.live.current
         changes: dict[str, object] = {key: words[name] for name, key in _FOR_ALL.items() if name in words}
         if named is None:
-            if words.keys() & _BY_NAME:
+            if words.keys() & _BY_NAME or noes:
                 raise Usage(
-                    "--sessions and --approvals need a machine's name", hint="list them: hivemesh machine trust"
+                    "--must-ask, --sessions and --approvals need a machine's name",
+                    hint="list them: hivemesh machine trust",
                 )
-        elif may(SPEAK, me, named).reason == "role" and (changes or "yes" in words.values()):
+        elif may(SPEAK, me, named).reason == "role" and (changes or "yes" in (*words.values(), *noes.values())):
             raise Refused(
                 f"these rights are for your own machines with the role member, and {named.name} is not one",
                 reason="role",
                 hint="to let another person run tasks here: hivemesh help team",
             )
         else:
+            given = {right: "no" for right, word in words.items() if word in ("mine", "yes")}
+            changes |= self._changed_noes(named, {**noes, **given})
             if "sessions" in words:
-                changes["sessions.answer_from"] = _listed(now.sessions_answer_from, named, words["sessions"])
+                # The list is short, so machines that are gone make room.
+                gone = {base32(member.node) for member in self.directory.members() if not member.is_in}
+                changes["sessions.answer_from"] = _listed(
+                    _without(now.sessions_answer_from, gone), named, words["sessions"]
+                )
             if "approvals" in words and (now.answer_from or words["approvals"] != "yes"):
                 # An empty list means all of the owner's machines, so the list for none of them names this one.
-                before = now.answer_from or [_entry(one) for one in self._others() if one.mine]
+                approvers = [other for other in self._others() if ("approvals", other.node) not in self.live.must_ask()]
+                before = now.answer_from or [_entry(other) for other in approvers if other.mine]
                 changes["answer_from"] = _listed(before, named, words["approvals"]) or [_entry(me)]
         if fixed := [key for key in changes if key in self.live.overridden]:
             raise Refused(
@@ -99,6 +117,28 @@ class TrustHandlers:
                 await self.mark_decided(named.node)
         if changes:
             await self.live.edit(partial(save_form, self.home, changes, file_hash))
+
+    def _changed_noes(self, machine: Member, noes: Mapping[str, str]) -> dict[str, list[str]]:
+        keys = set(map(base32, self.live.keys_of(machine.node)))
+        changes = {}
+        for right in SHARED_RIGHTS.keys() & noes.keys():
+            before = getattr(self.live.current, f"must_ask_{right}")
+            after = _listed(_without(before, keys), machine, noes[right])
+            if after != list(before):
+                changes[f"must_ask.{right}"] = after
+        return changes
+
+    def inherited(self, machine: Member) -> list[str]:
+        """List those of SHARED_RIGHTS that a machine has here because all of the person's machines have them."""
+        now = self.live.current
+        rights = _rights(self.directory.me, machine, self.live.rights())
+        if now.answer_from:
+            del rights["approvals"]
+        if rights["runs"] == "ask" and ("runs", machine.node) not in self.live.must_ask():
+            # The first line of the policy may be about one project only.
+            is_allowed = any(line.decision == "allow" and line.concerns(machine) for line in now.policy)
+            rights["runs"] = "yes" if is_allowed or now.runs == "mine" else "ask"
+        return [right for right in SHARED_RIGHTS if rights.get(right) == "yes"]
 
     async def mark_decided(self, node: NodeId) -> None:
         """Store that the person is not to be asked about a machine again."""
@@ -114,20 +154,38 @@ class TrustHandlers:
     def undecided(self) -> list[Member]:
         """List those that lack it here, without a no of the person."""
         speakers = self.live.session_answerers()
-        lacking = (member for member in self.own_members() if member.node not in speakers)
-        return [member for member in lacking if base32(member.node) not in self.decided.state]
+        lacking = (
+            member for member in self.own_members() if member.node not in speakers and not self.is_replaced(member)
+        )
+        refused = {node for _, node in self.live.must_ask()}
+        return [m for m in lacking if base32(m.node) not in self.decided.state and m.node not in refused]
+
+    def is_replaced(self, machine: Member) -> bool:
+        """Tell whether a machine is the absent namesake of another. Just after a join every record is new, so only a
+        link shows who is there.
+        """
+        if machine.linked or not machine.has_namesake:
+            return False
+        present = [self.directory.me, *(member for member in self.own_members() if member.linked)]
+        return any(name_key(other.name) == name_key(machine.name) for other in present)
 
     def withholding(self) -> list[Member]:
         """List those that are not known to give it to this machine."""
         me = self.directory.me.node
         giving = {node for node, access in self.fleet_access().items() if me in access.answer_from}
-        return [member for member in self.own_members() if member.node not in giving]
+        return [member for member in self.own_members() if member.node not in giving and not self.is_replaced(member)]
 
     async def gaps(self, call: Call) -> object:
-        """Return both lists as labels by id, and the command that gives this machine the right."""
+        """Return both lists as labels by id, the command that gives this machine the right, and what pairing asks."""
         return {
             "undecided": self._labels(self.undecided()),
             "withholding": self._labels(self.withholding()),
+            "inherited": {base32(member.node): self.inherited(member) for member in self.own_members()},
+            "terminals_on": [
+                base32(node)
+                for node, access in self.fleet_access().items()
+                if access.allow == "mine" and access.answer_from
+            ],
             "command": naming_command(self.directory.me),
         }
 
@@ -158,13 +216,18 @@ def _entry(machine: Member) -> str:
     return f"{machine.name}~{base32(machine.node)}"
 
 
+def _without(entries: Sequence[str], ids: set[str]) -> list[str]:
+    return [entry for entry in entries if entry.rpartition("~")[2] not in ids]
+
+
 def _listed(entries: Sequence[str], machine: Member, word: str) -> list[str]:
     """Return a list of machines with one of them (``yes``) or without it, whatever it was called when it was added."""
-    others = [one for one in entries if one.rpartition("~")[2] != base32(machine.node)]
+    others = _without(entries, {base32(machine.node)})
     return [*others, _entry(machine)] if word == "yes" else others
 
 
 def _rights(me: Member, machine: Member, settings: RightSettings) -> dict[str, object]:
+    settings = settings.for_machine(machine.node)
     speaks = may(SPEAK, me, machine, settings)
     opens = speaks.reason != "role" and "worker" in me.roles
     return {
@@ -176,4 +239,5 @@ def _rights(me: Member, machine: Member, settings: RightSettings) -> dict[str, o
         "updates": may(INSTALL, me, machine, settings).word,
         "sessions": speaks.word,
         "approvals": "no" if may_answer(me, machine, me.node, settings.answerers) else "yes",
+        "must_ask": [right for right in SHARED_RIGHTS if (right, machine.node) in settings.must_ask],
     }

@@ -89,6 +89,8 @@ def decide(
     if not (answer := may(RUN, me, requester)) and answer.reason not in ("policy", "other_person"):
         return Deny(answer.reason, answer.message)
     assert requester is not None, "a machine that is not a member is denied"
+    if settings.terminals == "mine" and ("terminals", requester.node) in settings.must_ask:
+        settings = dataclasses.replace(settings, terminals="ask")
     if (
         denied := _check_cluster(me, requester, spec) or _check_choice(settings, me, requester, spec, by_agent)
     ) is not None:
@@ -237,6 +239,8 @@ def _decide_run(
         verdict = Allow(line.caps) if line.decision == "allow" else Ask(line.caps)
     if isinstance(verdict, Deny):
         return verdict
+    if ("runs", requester.node) in settings.must_ask:
+        verdict = Ask(verdict.caps)
     if spec.access.isolated:
         verdict = dataclasses.replace(verdict, caps=dataclasses.replace(verdict.caps, sandbox=True))
     if not requester.mine:

@@ -11,7 +11,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from node.base.messages.terminals import SHELL
-from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.base.peers.rights import SPEAK, MustAsk, RightSettings, may, naming_command
 from node.terminals.terminal import Terminal
 
 SEE = "see"
@@ -28,6 +28,7 @@ class Access:
 
     allow: str = "ask"
     answer_from: tuple[NodeId, ...] = ()
+    must_ask: MustAsk = frozenset()
 
 
 def machine_refusal(me: Member, sender: Member | None, access: Access) -> Refused | None:
@@ -65,7 +66,7 @@ def refusal(act: str, terminal: Terminal, me: Member, sender: Member | None, acc
         SPEAK,
         me,
         sender,
-        RightSettings(access.answer_from, access.allow),
+        RightSettings(access.answer_from, access.allow, must_ask=access.must_ask),
         shell_of=None if of_agent else terminal.opener,
     ):
         return None

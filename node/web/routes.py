@@ -101,6 +101,8 @@ async def _answer(request: Request) -> object:
         args = sandboxed_answer(row, args["digest"], words)
     if ORDINARY_ONLY in request.rights and row.get("raises_limit") and do != "deny":
         args = {**args, "once_a_day": True}
+    if row["kind"] == "proposal" and do == "deny" and "always" not in request.rights:
+        args = {**args, "limited": True}
     return await request.call("answer", {**args, "id": row["id"]})
 
 

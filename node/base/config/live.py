@@ -23,7 +23,7 @@ from node.base.config.sandbox_paths import refused_path
 from node.base.config.setting import DIALOG_WAIT_KEY
 from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
-from node.base.peers.rights import RightSettings
+from node.base.peers.rights import SHARED_RIGHTS, MustAsk, RightSettings
 from node.base.system.power import PowerState
 from node.base.system.processes import DARWIN
 
@@ -54,6 +54,7 @@ LIVE_KEYS = frozenset(
         for setting in SETTINGS
         if setting.key.startswith(
             (
+                "must_ask.",
                 "tasks.",
                 "disk.",
                 "undo.",
@@ -103,6 +104,10 @@ class LiveSettings:
         settings: The settings as read at the start.
         overrides: Settings from the command line, which take precedence over the file until the node stops.
         keep_rule: Gives an ``allow`` line to its repository; takes the gate's folder, the line and the caller's folder.
+
+    Attributes:
+        keys_of: Lists all keys that a machine has had; set once the mesh is open.
+        members: Lists the machines, this one included; likewise.
     """
 
     def __init__(
@@ -121,6 +126,8 @@ class LiveSettings:
         self._rule_listeners: list[Callable[[], None]] = []
         self._writers: list[Callable[[], Awaitable[None]]] = []
         self._editing = trio.Lock()
+        self.keys_of: Callable[[NodeId], list[NodeId]] = lambda node: [node]
+        self.members: Callable[[], list[Member]] = list
         remember_settings(home)
 
     @property
@@ -162,12 +169,35 @@ class LiveSettings:
         """Return the settings that give other machines their rights here."""
         now = self._settings
         return RightSettings(
-            self.session_answerers(), now.terminals_allow, now.runs, now.policy, now.updates, self.task_answerers()
+            self.session_answerers(),
+            now.terminals_allow,
+            now.runs,
+            now.policy,
+            now.updates,
+            self.task_answerers(),
+            self.must_ask(),
         )
 
-    def task_answerers(self) -> tuple[NodeId, ...]:
-        """Return the machines of ``answer_from``; none means all of this owner."""
+    def must_ask(self) -> MustAsk:
+        """Return the noes to single machines. A new key does not end one."""
+        noes = set()
+        for right in SHARED_RIGHTS:
+            for node in _machine_ids(getattr(self._settings, f"must_ask_{right}")):
+                noes |= {(right, key) for key in self.keys_of(node)}
+        return frozenset(noes)
+
+    def named_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines of ``answer_from``."""
         return _machine_ids(self._settings.answer_from)
+
+    def task_answerers(self) -> tuple[NodeId, ...]:
+        """Return the machines that have the right ``approvals``; none means all of this owner."""
+        if self._settings.answer_from or not self._settings.must_ask_approvals:
+            return self.named_answerers()
+        noes = self.must_ask()
+        own = (member.node for member in self.members() if member.mine and member.is_in)
+        nobody = (NodeId(bytes(16)),)
+        return tuple(node for node in own if ("approvals", node) not in noes) or nobody
 
     def name(self) -> str:
         """Return this machine's display name."""
@@ -218,7 +248,7 @@ class LiveSettings:
             carry_folder=os.path.join(self._home.config_dir, "carry"),
             hidden_folders=self._hidden_folders,
             policy=now.policy,
-            answer_from=_machine_ids(now.answer_from),
+            answer_from=self.task_answerers(),
             env=now.tasks_env,
             check_env=now.tasks_check_env,
             rules=now.rules_in_force,
@@ -228,6 +258,7 @@ class LiveSettings:
             token_file=self._home.agent_token_file,
             agent_folders=now.agent_folders,
             speakers=self.session_answerers(),
+            must_ask=self.must_ask(),
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:
@@ -249,7 +280,7 @@ class LiveSettings:
         return self._settings.notify
 
     def warnings(self, member: Callable[[NodeId], Member | None]) -> tuple[str, ...]:
-        """List ignored parts of the file, and machines in ``answer_from`` that are no longer members.
+        """List ignored parts of the file, and machines in ``answer_from`` that are unknown or have expired.
 
         Args:
             member: Returns the member with an id.
@@ -264,7 +295,7 @@ class LiveSettings:
                 ("sessions.answer_from", self._settings.sessions_answer_from),
             )
             for text, node in zip(machines, _machine_ids(machines), strict=True)
-            if (found := member(node)) is None or found.state in ("expelled", "expired")
+            if (found := member(node)) is None or found.state == "expired"
         ]
         return (
             *self._settings.warnings,

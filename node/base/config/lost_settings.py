@@ -40,6 +40,7 @@ PROTECTIVE = (
     "hive.share_categories",
     "hive.exclude_tools",
     "gate.mode",
+    *(f"must_ask.{right}" for right in ("runs", "terminals", "updates", "approvals")),
 )
 """Settings whose defaults may allow more than the values that a person chose."""
 LOST_MAX = 5

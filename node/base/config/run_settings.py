@@ -97,3 +97,4 @@ class RunSettings:
     token_file: str = ""
     agent_folders: Mapping[str, tuple[Path, ...]] = field(default_factory=dict)
     speakers: tuple[NodeId, ...] = ()
+    must_ask: frozenset[tuple[str, NodeId]] = frozenset()

@@ -69,7 +69,7 @@ class Setting:
         default: Value if the file does not contain the setting.
         about: Purpose of the setting, in one sentence.
         low: Lowest allowed number.
-        high: Highest allowed number.
+        high: Highest allowed number, also of machines in a list.
         choices: Allowed words.
         stops: An invalid value prevents the node from starting; otherwise it causes a warning and the default is used.
         details: What the manual says after ``about``, in Markdown.
@@ -125,6 +125,11 @@ def _expected(setting: Setting) -> str:
         return number
     if setting.choices:
         return "a list of " + ", ".join(setting.choices)
+    if setting.kind == "machines":
+        return (
+            f"a list of at most {setting.high or MACHINES_MAX} machines as NAME~ID; "
+            "while the node runs, `hivemesh config add` looks the id up"
+        )
     return _EXPECTED[setting.kind]
 
 
@@ -145,10 +150,6 @@ _EXPECTED = {
         f"a list of at most {PATHS_MAX} absolute paths, none of them a folder that holds homes, devices or everything"
     ),
     "variables": f"a list of at most {VARIABLES_MAX} names of variables",
-    "machines": (
-        f"a list of at most {MACHINES_MAX} machines as NAME~ID; "
-        "while the node runs, `hivemesh config add` looks the id up"
-    ),
     "names": (
         f"a list of at most {PATHS_MAX} names or paths of a tree, or ~/ and a path of a task's home, without blanks"
     ),
@@ -269,7 +270,7 @@ def _check_variables(setting: Setting, raw: object) -> Value | None:
 
 def _check_machines(setting: Setting, raw: object) -> Value | None:
     texts = [raw] if isinstance(raw, str) else raw
-    if not isinstance(texts, list) or len(texts) > MACHINES_MAX:
+    if not isinstance(texts, list) or len(texts) > (setting.high or MACHINES_MAX):
         return None
     return list(texts) if all(isinstance(text, str) and _MACHINE.fullmatch(text) for text in texts) else None
 

@@ -169,6 +169,15 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("on", "off"),
         details="A running session still lists the tools after you turn them off, but its calls fail.",
     ),
+    *(
+        Setting(f"must_ask.{right}", "machines", [], f"Machines that got a no, so that {effect}.", high=256, stops=True)
+        for right, effect in (
+            ("runs", "each of their tasks needs approval"),
+            ("terminals", "each of their terminals needs approval"),
+            ("updates", "each of their updates needs approval"),
+            ("approvals", "an empty answer_from leaves them out"),
+        )
+    ),
     Setting(
         "tasks.slots",
         "number",
@@ -822,6 +831,10 @@ class Settings:
     updates: str
     policy: tuple[PolicyRule, ...]
     answer_from: tuple[str, ...]
+    must_ask_runs: tuple[str, ...]
+    must_ask_terminals: tuple[str, ...]
+    must_ask_updates: tuple[str, ...]
+    must_ask_approvals: tuple[str, ...]
     rules: tuple[str, ...]
     danger: str
     tools: str

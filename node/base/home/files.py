@@ -213,6 +213,9 @@ PARTS = (
                 stamped=True,
                 has_lessons=True,
             ),
+            DataFile(
+                "gate/saved-lessons.json", "checksum", RENEW, "the lessons of machines that are gone", newly_saved=True
+            ),
         ),
     ),
     Part(

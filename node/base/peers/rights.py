@@ -29,6 +29,16 @@ INSTALL: Right = "install"
 """To update HiveMesh."""
 RIGHTS = (READ, BRAKE, SPEAK, RUN, INSTALL)
 SPEAK_WARNING = "A yes holds for the machine's phones too. Whoever answers agents can make them run commands as you."
+SHARED_RIGHTS = {
+    "runs": "run tasks",
+    "terminals": "open terminals as you",
+    "updates": "update HiveMesh",
+    "approvals": "approve tasks",
+}
+"""The rights that a setting can give to all of a person's machines at once, with their words."""
+
+MustAsk = frozenset[tuple[str, NodeId]]
+"""The settings ``must_ask``: keys of SHARED_RIGHTS, each with a machine that got a no."""
 
 _MEMBER = ("member",)
 _ROLES = {READ: READING_ROLES, BRAKE: READING_ROLES, SPEAK: _MEMBER, RUN: _MEMBER, INSTALL: _MEMBER}
@@ -75,6 +85,15 @@ class RightSettings:
     policy: Sequence[PolicyLine] = ()
     updates: str = "off"
     answerers: Sequence[NodeId] = ()
+    must_ask: MustAsk = frozenset()
+
+    def for_machine(self, node: NodeId) -> RightSettings:
+        """Return the settings as they hold for one machine: after a no, ``mine`` means ``ask``."""
+        values = {"runs": self.runs, "terminals": self.terminals, "updates": self.updates}
+        for right, value in values.items():
+            if value == "mine" and (right, node) in self.must_ask:
+                values[right] = "ask"
+        return replace(self, runs=values["runs"], terminals=values["terminals"], updates=values["updates"])
 
 
 NO_SETTINGS = RightSettings()
@@ -110,6 +129,21 @@ def naming_command(machine: Member) -> str:
     return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --sessions yes"
 
 
+def must_ask_command(machine: Member, word: str) -> str:
+    """Return the command that gives a machine a no (``yes``), or undoes that."""
+    return f"hivemesh machine trust {shlex.quote(machine.name)}~{suffix(machine.node)} --must-ask {word}"
+
+
+def in_words(rights: Sequence[str]) -> str:
+    """Say what some of SHARED_RIGHTS permit."""
+    return ", ".join(words for right, words in SHARED_RIGHTS.items() if right in rights)
+
+
+def inherited_text(rights: Sequence[str], host: str) -> str:
+    """Return the sentence that goes with the question about a new machine that has some of SHARED_RIGHTS."""
+    return f"On {host} it may already {in_words(rights)}. After a no, it must ask."
+
+
 def speak_question(guest: str, host: str) -> str:
     """Return the question by which a person gives one machine the right to speak on another."""
     return f"May {guest} answer and instruct the agents on {host}, and teach them lessons?"
@@ -138,6 +172,8 @@ def may(
         shell_of: If the effect stays within a terminal and answers no agent, the machine that opened it. Who may open a
             shell may use it.
     """
+    if sender is not None and settings.must_ask:
+        settings = settings.for_machine(sender.node)
     if right == RUN:
         return _may_run(me, sender, settings)
     if sender is not None and sender.node == me.node:
@@ -169,6 +205,7 @@ def opens_terminals_unasked(me: Member, settings: RightSettings) -> bool:
 
 def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, Answer]:
     """Decide all five rights for a person to read; a member's ``run`` also names the two settings that go with it."""
+    settings = settings.for_machine(sender.node)
     found = {right: may(right, me, sender, settings) for right in RIGHTS}
     if found[SPEAK].reason != "role":
         named = (
@@ -235,7 +272,8 @@ def _may_run(me: Member, sender: Member | None, settings: RightSettings) -> Answ
         )
     for line in settings.policy:
         if line.concerns(sender) and line.decision != "deny":
-            return Answer("yes" if line.decision == "allow" else "ask", f"policy: {line}")
+            is_allowed = line.decision == "allow" and ("runs", sender.node) not in settings.must_ask
+            return Answer("yes" if is_allowed else "ask", f"policy: {line}")
         if line.concerns(sender) and not line.narrowed:
             return Answer("no", f"policy: {line}", "policy", f"the policy of {me.name} has the line: {line}")
     if not sender.mine:

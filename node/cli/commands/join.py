@@ -40,7 +40,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.records.invite import PREFIX, read_link_untrusted
     from mesh.records.kinds import Role, role_names
     from node.cli.commands.self.service import offer_service, start_node
-    from node.cli.shared.right_questions import settle_answer_from, settle_runs
+    from node.cli.shared.right_questions import introduce, settle_answer_from, settle_runs
 
     text = _code(" ".join(arguments.code), console)
     args: dict[str, object] = {"invite": text, "leave_current": arguments.leave_current}
@@ -73,6 +73,8 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     if invite.mine:
         if not invite.roles & (Role.MEMBER | Role.VIEWER):
             console.note("with these roles it reads no sessions, lessons or spending of the other machines")
+        if invite.roles & Role.MEMBER and invite.life_s is None and console.asks_person():
+            introduce(console, to_inviter=True)
         if invite.roles & Role.WORKER:
             settle_runs(console)
         if invite.roles & Role.MEMBER:

@@ -13,7 +13,7 @@ from contextlib import suppress
 from mesh.base.errors import Usage
 from node.base.operations.protocol import REQUEST_BYTES_MAX
 from node.base.system.ssh import PIPE_OPEN, REPLY
-from node.cli.client import ANSWER_S, Conversation
+from node.cli.client import ANSWER_S, Conversation, call
 from node.cli.console import Console
 
 PIECE_BYTES = 256 * 1024
@@ -22,6 +22,7 @@ PIECE_BYTES = 256 * 1024
 def register(name: str, parser: argparse.ArgumentParser) -> None:
     """Declare the arguments of ``pipe``."""
     parser.add_argument("--join", action="store_true", help="carry the join of `invite --ssh` instead of a link")
+    parser.add_argument("--introduce", action="store_true", help="after that join, have the other machines ask")
     parser.set_defaults(act=_pipe)
 
 
@@ -30,6 +31,10 @@ def _pipe(arguments: argparse.Namespace, console: Console) -> int:
         raise _not_for_people()
     if arguments.join:
         return _join(console)
+    if arguments.introduce:
+        call(console.home, "pair.introduce", timeout_s=None)
+        console.json(call(console.home, "trust.gaps"))
+        return 0
     with Conversation(console.home, "pipe", {}, None, sends_later=True) as conversation:
         next(conversation.events())
         node, ended = conversation.fileno(), threading.Event()

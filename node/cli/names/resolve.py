@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import shlex
-import sys
 
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OUTSIDE, Refused, Usage
 from mesh.base.printable import one_line
@@ -272,10 +271,11 @@ def _choose(console: Console, text: str, found: Sequence[Target]) -> Target:
     console.warn(f"{shown(problem)}:")
     for number, one in enumerate(offered, 1):
         console.warn(shown(f"  {number}  {one.label} on {one.machine}: {_about(one)}"), quotes=True)
-    sys.stderr.write(f"Which one? [1-{len(offered)}] ")
-    sys.stderr.flush()
     numbered = {str(number): one for number, one in enumerate(offered, 1)}
-    if (chosen := numbered.get(sys.stdin.readline().strip())) is None:
+    answer = console.read_answer(f"Which one? [1-{len(offered)}]").strip()
+    while answer not in (*numbered, "", "n", "no", "q") and console.is_typed():
+        answer = console.read_answer(f"Please type a number up to {len(offered)}, or Enter for none:").strip()
+    if (chosen := numbered.get(answer)) is None:
         raise Refused("none was chosen", reason="needs_yes")
     return chosen
 

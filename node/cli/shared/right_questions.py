@@ -2,13 +2,14 @@
 
 from __future__ import annotations
 
-from collections.abc import Collection
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager, suppress
 from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
-from node.base.peers.rights import SPEAK_WARNING, speak_question
+from node.base.peers.rights import SPEAK_WARNING, inherited_text, speak_question
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import labelled
@@ -43,8 +44,11 @@ def settle_answer_from(console: Console) -> None:
         return
     console.warn("The agents here can take answers, instructions and lessons from your other machines.")
     console.warn(SPEAK_WARNING)
-    own = labelled(console, own)
-    agreed = {peer["node"] for peer in own if console.ask(f"May {_label(peer)} allow their prompts and control them?")}
+    question = "May {} allow their prompts and control them?"
+    if console.is_typed():
+        agreed = _ask_once(console, question, _undecided(console, own))
+    else:  # A script counts on one question for each machine.
+        agreed = [peer["node"] for peer in labelled(console, own) if console.ask(question.format(_label(peer)))]
     # A machine that has just joined may only now have heard who has left.
     named = [machine(peer) for peer in _own_members(console) if peer["node"] in agreed]
     call(console.home, "config.set", {"key": KEY, "value": ",".join(named)})
@@ -54,19 +58,72 @@ def settle_answer_from(console: Console) -> None:
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
 
 
-def ask_about_machines(console: Console, ids: Collection[str] | None = None) -> None:
-    """Ask which machines, of some or all, get the right ``sessions`` here, unless they have it or got a no."""
-    gaps: Any = call(console.home, "trust.gaps")
-    asked = {node for node in gaps["undecided"] if ids is None or node in ids}
-    labels = {peer["node"]: _label(peer) for peer in labelled(console, _own_members(console)) if peer["node"] in asked}
+def _undecided(console: Console, own: list[dict[str, Any]]) -> dict[str, str]:
+    """Label the machines that neither have the right ``sessions`` here nor got a no, without absent namesakes."""
+    with suppress(MeshError):  # The running node may be older.
+        gaps: Any = call(console.home, "trust.gaps")
+        own = [peer for peer in own if peer["node"] in gaps["undecided"]]
+    return {peer["node"]: _label(peer) for peer in labelled(console, own)}
+
+
+def _ask_once(console: Console, question: str, labels: Mapping[str, str]) -> list[str]:
+    each = {node: question.replace("{}", label, 1) for node, label in labels.items()}
+    return console.ask_which(question.replace("{}", ", ".join(labels.values()), 1), each) if labels else []
+
+
+def ask_speakers(console: Console, labels: Mapping[str, str], host: str) -> dict[str, str]:
+    """Ask once which machines get the right ``sessions`` on a new one; returns ``yes`` or ``no`` by id."""
     if labels:
         console.warn(SPEAK_WARNING)
-    for node, label in labels.items():
-        word = "yes" if console.ask(speak_question(label, "this machine")) else "no"
+    agreed = _ask_once(console, speak_question("{}", host), labels)
+    return {node: "yes" if node in agreed else "no" for node in labels}
+
+
+def ask_about_machines(console: Console) -> None:
+    """On a new machine, ask which others get the right ``sessions`` here."""
+    labels = _undecided(console, _own_members(console))
+    for node, word in ask_speakers(console, labels, "this machine").items():
         try:
             call(console.home, "trust.change", {"machine": node, "sessions": word})
         except MeshError as error:
-            console.warn(f"warning: nothing was changed for {label}: {shown(error.message)}")
+            console.warn(f"warning: nothing was changed for {labels[node]}: {shown(error.message)}")
+
+
+def inherited_by(console: Console, node: str) -> list[str]:
+    """List the rights that a new machine has here because all of the person's machines have them."""
+    gaps: Any = call(console.home, "trust.gaps")
+    return list(gaps.get("inherited", {}).get(node, ()))
+
+
+def ask_about_new(console: Console, node: str, name: str) -> None:
+    """Ask whether a new machine gets the right ``sessions`` here; a no also ends what it has inherited."""
+    inherited = inherited_by(console, node)
+    console.warn(SPEAK_WARNING)
+    if inherited:
+        console.warn(inherited_text(inherited, "this machine"))
+    is_allowed = console.ask(speak_question(name, "this machine"))
+    words = {"sessions": "yes"} if is_allowed else {"sessions": "no", "refused": inherited}
+    call(console.home, "trust.change", {"machine": node, **words})
+
+
+@contextmanager
+def after_joining(console: Console) -> Iterator[None]:
+    """Turn a failure into a warning, since the machine has joined."""
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    try:
+        yield
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}; to see or change rights: hivemesh machine trust")
+
+
+def introduce(console: Console, *, to_inviter: bool = False) -> None:
+    """Have the person's machines ask about this new one, and ask about them, unless ``settle_answer_from`` will."""
+    with after_joining(console):
+        if call(console.home, "pair.introduce", {"inviter": to_inviter}, timeout_s=None):
+            console.warn("Your other machines ask what this one may do on them; answer there: hivemesh inbox")
+        if KEY in load_settings(console.home, console.environ).stated:
+            ask_about_machines(console)
 
 
 def _label(peer: dict[str, Any]) -> str:

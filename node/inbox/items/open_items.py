@@ -103,6 +103,7 @@ class OpenItem:
     line: str = ""
     folder: str | None = None
     settle: Callable[[bool], Awaitable[str]] | None = None
+    settle_limited: Callable[[], Awaitable[str]] | None = None
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
     dismiss: Callable[[], Awaitable[None]] | None = None

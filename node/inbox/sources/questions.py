@@ -97,7 +97,9 @@ class Proposal:
         settle_remote: Takes the place of ``settle`` for an answer from another machine.
         yes_label: Says what a yes does, for its button.
         raises_limit: See :class:`node.base.messages.inbox.SessionRequest`.
-        gives_right: See :class:`node.inbox.items.item.Item`.
+        introduces: See there too. Such a proposal gives a right.
+        inherited: See there too.
+        settle_limited: Takes the place of ``settle`` for a denial by somebody who may not say yes.
     """
 
     key: str
@@ -112,7 +114,9 @@ class Proposal:
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     yes_label: str = ""
     raises_limit: bool = False
-    gives_right: bool = False
+    introduces: bytes = b""
+    inherited: tuple[str, ...] = ()
+    settle_limited: Callable[[], Awaitable[str]] | None = None
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -155,7 +159,8 @@ class NodeQuestions:
             one.decide, one.published = partial(_decide, question), question.published
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
-            one.change(raises_limit=question.raises_limit)
+            one.settle_limited = question.settle_limited
+            one.change(raises_limit=question.raises_limit, introduces=question.introduces, inherited=question.inherited)
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -188,6 +193,12 @@ class NodeQuestions:
                 raise refusal
             remote = one.settle_remote if answerer.node != me.node else None
             settle = partial(remote or one.settle, allowed)
+            if (
+                one.settle_limited
+                and not allowed
+                and (answer.is_limited or lasting_refusal(me, answerer, self._rights))
+            ):
+                settle = partial(one.settle_limited)
         else:
             return None
         one.settling = True
@@ -201,7 +212,8 @@ class NodeQuestions:
         notes = await self._items.record_answer(one, answer, answerer)
         if answerer.node == me.node:
             return Answered(True, "", "", "; ".join(filter(None, (note, *notes))))
-        return Answered(True, "", "", truncate(note, NOTE_BYTES) if one.decide or one.settle_remote else "")
+        is_told = one.decide or one.settle_remote or one.settle_limited
+        return Answered(True, "", "", truncate(note, NOTE_BYTES) if is_told else "")
 
     def _check_decision(self, one: OpenItem, answer: AnswerBody, answerer: Member) -> None:
         me = self._directory.me
@@ -250,7 +262,7 @@ def _make_item(question: Question | Proposal, content: bytes, now_ms: int) -> It
             PROPOSAL, "", question.project, yes_label=question.yes_label, raises_limit=question.raises_limit
         )
         item = make_item(PROPOSAL, "", text, request, nonce=secrets.token_bytes(48), now_ms=now_ms)
-        item = replace(item, body=replace(item.body, cause=question.cause), gives_right=question.gives_right)
+        item = replace(item, body=replace(item.body, cause=question.cause), gives_right=bool(question.introduces))
         guessable = item.request.withheld == "secret" and question.published
         return item if guessable else replace(item, body=replace(item.body, request=content[:16]))
     options = tuple(option for option in question.options if len(option.encode()) <= OPTION_BYTES_MAX)[:OPTIONS_MAX]

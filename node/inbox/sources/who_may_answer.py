@@ -54,7 +54,7 @@ def lasting_refusal(me: Member, sender: Member, rights: Rights) -> Refused | Non
     """Check the right to make a rule or a lasting choice here: that of a machine that could type it in a shell."""
     if sender.node == me.node:
         return None
-    settings = rights.rights()
+    settings = rights.rights().for_machine(sender.node)
     if may(SPEAK, me, sender, settings) and opens_terminals_unasked(me, settings):
         return None
     return Refused(no_lasting_yes(me.name), reason="policy")

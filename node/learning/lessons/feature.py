@@ -5,7 +5,9 @@ from __future__ import annotations
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
+from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
+from node.learning.lessons.departed import DepartedLessons
 from node.learning.lessons.handlers import HiveHandlers
 from node.learning.lessons.import_export import LessonFileHandlers
 from node.learning.lessons.share import LessonShareHandlers
@@ -21,6 +23,21 @@ def _open_files(node: Node, nursery: Supervisor) -> LessonFileHandlers:
     return files
 
 
+def _open_departed(node: Node, nursery: Supervisor) -> DepartedLessons:
+    departed = DepartedLessons(node, node.get(HIVE), node.get(INBOX).questions)
+    node.get(HIVE).on_forget.append(departed.erase)
+    nursery.keep_running("learning", departed.run)
+    return departed
+
+
+DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(
+    "lessons",
+    _open_departed,
+    operations=(
+        Operation("hive.departed", "listed", agents="refused", command="lesson import"),
+        Operation("hive.keep", "keep", agents="refused", command="lesson import"),
+    ),
+)
 LESSONS: Feature[HiveHandlers] = Feature(
     "lessons",
     lambda node, _: HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir),

@@ -131,6 +131,9 @@ class DoctorHandler:
         replica = self.machines.replica
         # A relay or a worker was invited so that it cannot read, which a promotion would end.
         own = [member for member in replica.members() if member.is_reader and member.is_in]
+        if replica.me.is_in and (way_on := replica.advise_without_admin()):
+            found = "no admin is reached, so no machine can be added or removed"
+            return [Check("admins", "warn", found, f"start {replica.describe_admins()}{way_on}")]
         if "admin" not in replica.me.roles:
             return []
         if not own:
@@ -141,7 +144,10 @@ class DoctorHandler:
         if names := [member.name for member in own if "admin" in member.roles]:
             return [Check("admins", "ok", f"{', '.join(names)} can also invite, approve, expel and renew")]
         found = "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
-        return [Check("admins", "warn", found, f"hivemesh machine key promote {own[0].name}")]
+        mend = f"hivemesh machine key promote {own[0].unique_name}"
+        if not (self.node.home.identity_dir / "root.key").exists():
+            mend = f"with the root key's words: {mend}; without them, keep a backup: hivemesh self backup"
+        return [Check("admins", "warn", found, mend)]
 
     def _root(self) -> list[Check]:
         """Replace the command's warning about the root key by advice while there is no other machine that a thief could

@@ -19,7 +19,8 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN
 from node.base.supervisor import Supervisor
-from node.learning.feature import HIVE
+from node.inbox.feature import INBOX
+from node.learning.lessons.feature import DEPARTED_LESSONS
 from node.machines.access.feature import ACCESS
 from node.machines.membership.change_mesh import MeshMove
 from node.machines.membership.forwarders import Forwarders
@@ -100,7 +101,8 @@ def _open_members(node: Node, nursery: Supervisor) -> MemberHandlers:
         node.overlay,
         node.databases["mesh.db"],
         tasks,
-        node.get(HIVE).view,
+        node.home.identity_dir / "root.key",
+        node.get(DEPARTED_LESSONS),
         read_clock,
         busy(tasks),
         _change_mesh(node).move,
@@ -159,7 +161,9 @@ def _open_promotion(node: Node, nursery: Supervisor) -> PromoteHandlers:
     nursery.keep_running(
         "promotion", receiver.run, node.overlay.incoming(range(PROMOTION_PURPOSE, PROMOTION_PURPOSE + 1))
     )
-    return PromoteHandlers(folder, database, identity, replica, node.channels, node.addressed)
+    handlers = PromoteHandlers(folder, database, identity, replica, node.channels, node.addressed)
+    nursery.keep_running("promotion", handlers.run_notice, node.get(INBOX).questions)
+    return handlers
 
 
 PROMOTION: Feature[PromoteHandlers] = Feature(
@@ -167,6 +171,7 @@ PROMOTION: Feature[PromoteHandlers] = Feature(
     _open_promotion,
     operations=(
         Operation("mesh.promote.plan", "plan", agents="allowed"),
+        Operation("mesh.promote.decline", "decline", agents="refused", command="pair"),
         Operation("mesh.promote", "promote", agents="refused"),
     ),
 )

@@ -237,7 +237,7 @@ class KeyRotationHandlers:
             raise Refused(
                 "only an admin machine can approve a new key",
                 reason="role",
-                hint=f"run the command on {self.replica.describe_admins()}",
+                hint=f"run the command on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         return only_one(self.rotating.asking(member.node), member.name, call.optional_text("key", bytes_max=64) or "")

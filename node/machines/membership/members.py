@@ -6,16 +6,16 @@ import logging
 import os
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from pathlib import Path
 
 import trio
 
-from hive.knowledge.view import View
-from hive.unit import LESSON
+from hive.unit import SHORT_CHARS
 from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
-from mesh.base.names import NodeId, base32, fingerprint_text
+from mesh.base.names import base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import Overlay
@@ -29,6 +29,7 @@ from mesh.replica.promotion import members_to_certify
 from mesh.replica.replica import Replica
 from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import find_machine, find_other, title
+from node.learning.lessons.departed import DepartedLessons
 from node.tasks.service import Tasks
 
 FRESH_MS = 24 * 3_600_000
@@ -57,7 +58,7 @@ class MemberHandlers:
     """Handlers of membership.
 
     Attributes:
-        lessons: The lessons of all machines.
+        lessons: The saved lessons of the other machines.
         busy: Counts the unfinished tasks that this machine requested or runs.
         move: Stores a new identity, which is used after ``reopen``, and returns how many machines were notified.
         reopen: Restarts the parts of the node within the process.
@@ -69,7 +70,8 @@ class MemberHandlers:
     overlay: Overlay
     database: Database
     tasks: Tasks
-    lessons: View
+    root_key: Path
+    lessons: DepartedLessons
     read_clock: Callable[[], Now]
     busy: Callable[[], int]
     move: Callable[[JoinCredentials], Awaitable[int]]
@@ -80,12 +82,14 @@ class MemberHandlers:
     async def expel_plan(self, call: Call) -> object:
         """Return what an expulsion would do; changes nothing."""
         member = self._victim(call)
+        await self._save_lessons()
         return self._plan(member, self._kept(member, call))
 
     async def expel(self, call: Call) -> object:
         """Expel a machine for good, with every key it had."""
         member = self._victim(call)
         kept = self._kept(member, call)
+        await self._save_lessons()
         plan = self._plan(member, kept)
         lineage = self._certified(member).lineage
         body = Expulsion(lineage, tuple(issued.certified.fingerprint for issued in kept))
@@ -104,6 +108,12 @@ class MemberHandlers:
         log.warning("%s was expelled from the mesh", title(member))
         return plan
 
+    async def _save_lessons(self) -> None:
+        try:
+            await self.lessons.save()
+        except MeshError as fault:  # A stolen machine must be removed all the same.
+            log.error("the lessons of other machines were not saved: %s", fault.message)
+
     # Leaving ---------------------------------------------------------------------------------------------------
 
     async def leave(self, call: Call) -> object:
@@ -113,8 +123,13 @@ class MemberHandlers:
         me = self.replica.me
         others = [m for m in self.replica.members() if m.is_in]
         doubts = [f"{busy} tasks or jobs are unfinished"] if (busy := self.busy()) else []
-        if "admin" in me.roles and others:
-            doubts.append("without another admin machine, nobody can invite or expel machines any more")
+        if "admin" in me.roles and others and not self._has_successor(others):
+            is_last = not any("admin" in member.roles for member in others)
+            doubts.append(
+                "without another admin machine, nobody can invite or expel machines any more"
+                if is_last
+                else "its root key goes with it, so that no further admin can be made"
+            )
         if doubts and not call.flag("yes"):
             raise Refused(
                 f"{me.name} did not leave the mesh: {'; '.join(doubts)}",
@@ -123,9 +138,16 @@ class MemberHandlers:
             )
         goods = founding(name=me.name, owner_name=me.owner_name, entropy=os.urandom, now=self.read_clock())
         is_duplicate = me.node in self.overlay.duplicates.known()
+        # Without an admin every machine leaves, and then no other has the lessons of the lost ones.
+        is_dissolved = me.is_in and not any("admin" in other.roles and other.state == "live" for other in others)
+        await self.lessons.give_up({other.node for other in others if is_dissolved and other.state != "live"})
         told = await self.move(goods)
         left = {"left": base32(self.identity.mesh), "told": told, "mesh": base32(mesh_id(goods.genesis))}
         return AfterReply(left | {"duplicate": is_duplicate}, self.reopen)
+
+    def _has_successor(self, others: list[Member]) -> bool:
+        """Tell whether the fleet loses neither its last admin nor its root key with this machine."""
+        return any("admin" in member.roles for member in others) and not self.root_key.exists()
 
     # Renewing --------------------------------------------------------------------------------------------------
 
@@ -156,7 +178,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can renew a certificate",
                 reason="role",
-                hint=f"run the command on {self.replica.describe_admins()}",
+                hint=f"run the command on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         certified = self._certified(member)
@@ -213,7 +235,7 @@ class MemberHandlers:
             raise Refused(
                 "only an admin machine can expel",
                 reason="role",
-                hint=f"run `machine remove` on {self.replica.describe_admins()}",
+                hint=f"run `machine remove` on {self.replica.describe_admins()}{self.replica.advise_without_admin()}",
             )
         member = find_other(call.text("node", bytes_max=256), self.replica.me, self.replica.members())
         if self._certified(member).lineage == self._certified(self.replica.me).lineage:
@@ -295,26 +317,17 @@ class MemberHandlers:
                 for task in self.tasks.listed()
                 if not task.final and member.node in (task.key.requester, task.worker)
             ],
-            "lessons": self._lessons_only_from(leaving),
+            "lessons": [base32(saved.unit.topic.key)[:SHORT_CHARS] for saved in self.lessons.only_from(leaving)],
             "checklist": _checklist(member, bool(let_in - keeping)),
         }
-
-    def _lessons_only_from(self, machines: set[NodeId]) -> list[str]:
-        """List the ids of the user's typed and written lessons that no other machine has."""
-        ids = []
-        for lesson in self.lessons.lessons():
-            authors = {part.author for vote in lesson.votes for part in vote.parts}
-            is_written = lesson.unit.by_hand or lesson.category == LESSON
-            if lesson.mine and is_written and authors <= machines:
-                ids.append(lesson.lesson)
-        return ids
 
 
 def _checklist(member: Member, others: bool) -> list[str]:
     """List what the user should do after an expulsion; ``others``: machines that it had let in were expelled too."""
     again = "invite the other expelled machines again if they are yours: hivemesh invite"
     final = [
-        f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that: "
+        f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that, "
+        "if you have it or its words: "
         f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE"
     ]
     return [

@@ -266,7 +266,7 @@ class PairHandlers:
                 reason="role",
                 hint=(
                     f"run `machine pair` on {self.letting_in.replica.describe_admins()}; "
-                    "or, to join another mesh, run `leave` first"
+                    f"or, to join another mesh, run `leave` first{self.letting_in.replica.advise_without_admin()}"
                 ),
             )
         return mine

@@ -7,11 +7,15 @@ from __future__ import annotations
 from dataclasses import dataclass
 from pathlib import Path
 
+import trio
+
 from mesh.base.db import Database
 from mesh.base.errors import Refused
 from mesh.base.names import base32, fingerprint_text
 from mesh.base.ports import AddressedSealer, Channels, Member
+from mesh.records.kinds import CERTIFICATE, EXPULSION, LEAVING
 from mesh.replica import store
+from mesh.replica.directory import is_ephemeral
 from mesh.replica.keystore import KEYS, Identity, read_key
 from mesh.replica.promotion import send_owner_key
 from mesh.replica.replica import Replica
@@ -19,7 +23,13 @@ from node.base.messages.tasks import RIGHTS_REVISION
 from node.base.operations.call import Call
 from node.base.peers.machine_names import find_other, title
 from node.base.peers.on_demand import is_reachable
+from node.inbox.sources.questions import NodeQuestions, Question
 from node.machines.offline_root import apply_records, sign_for
+
+NOTICE_AFTER_S = 86_400
+"""Time for which a second machine has been a member before the inbox says that it is no admin."""
+_NOTICE = "only admin"
+"""Key of that item, and of the entry in ``mesh.db`` that says when it is due: ``now``, ``later`` or ``never``."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,7 +45,54 @@ class PromoteHandlers:
 
     async def plan(self, call: Call) -> object:
         """Return what a promotion would do; nothing is changed."""
-        return self._plan(self._member(call))
+        member = self._member(call)
+        return self._plan(member) | {"is_second": any(other.node == member.node for other in self._candidates())}
+
+    async def decline(self, call: Call) -> object:
+        """Store that the person knows that this is the only admin."""
+        await self._set_notice(b"never")
+        return {}
+
+    async def run_notice(self, questions: NodeQuestions) -> None:
+        """Say once in the inbox that the fleet has only this admin; until cancelled."""
+        if store.fact(self.database.reader, _NOTICE) is None:
+            # Only a fleet of an older version has members at this point, and its pairings did not ask.
+            await self._set_notice(b"now" if self.replica.members() else b"later")
+        with self.replica.changes({CERTIFICATE, EXPULSION, LEAVING}) as changes:
+            while (when := store.fact(self.database.reader, _NOTICE)) != b"never":
+                certificates = self.replica.members_now.certificates
+                before_s = self.replica.now_ms() // 1000 - NOTICE_AFTER_S
+                due = [m for m in self._candidates() if when == b"now" or certificates[m.node].not_before_s < before_s]
+                if due:
+                    await questions.ask_person(self._notice(due))
+                else:
+                    questions.withdraw(_NOTICE)
+                with trio.move_on_after(NOTICE_AFTER_S):
+                    await changes.receive()
+        questions.withdraw(_NOTICE)
+
+    def _notice(self, candidates: list[Member]) -> Question:
+        async def settle(option: str, words: str) -> str:
+            await self._set_notice(b"never")
+            return ""
+
+        what = f"Only {self.replica.me.name} can add and remove machines"
+        commands = [f"  hivemesh machine key promote {member.unique_name}" for member in candidates[:3]]
+        text = "\n".join(["If it is lost, the others must pair anew. To let another one do that too:", *commands])
+        return Question(_NOTICE, "problem", what, text, settle, ("ok",), published=False)
+
+    async def _set_notice(self, when: bytes) -> None:
+        await self.database.write(lambda connection: store.put_fact(connection, _NOTICE, when))
+        self.replica.wake({LEAVING})
+
+    def _candidates(self) -> list[Member]:
+        """List the person's lasting members, if this machine is the only admin and has the root key."""
+        others = [member for member in self.replica.members() if member.is_in]
+        if any("admin" in member.roles for member in others) or not self._root_path.exists():
+            return []
+        certificates = self.replica.members_now.certificates
+        own = (member for member in others if member.mine and "member" in member.roles)
+        return [member for member in own if not is_ephemeral(certificates[member.node])]
 
     async def promote(self, call: Call) -> object:
         """Send the owner's key, then certify the machine as an admin; a repetition continues where an earlier one
@@ -100,7 +157,7 @@ class PromoteHandlers:
                 reason="no_root_key",
                 hint=(
                     f"use its 24 words: hivemesh machine key root sign admin {member.unique_name} --out FILE; "
-                    "hivemesh machine key root apply FILE; then try again"
+                    f"hivemesh machine key root apply FILE; then try again{self.replica.advise_without_admin()}"
                 ),
             )
         if member.mine and not member.is_reader and member.revision is not None and member.revision < RIGHTS_REVISION:

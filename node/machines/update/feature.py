@@ -43,9 +43,7 @@ def _prepare(node: Node, nursery: Supervisor) -> None:
         return
     forget_restart(node.home)
     sender, proposals = node.get(UPDATES).sender, node.get(INBOX).questions
-    receiver = Receiver(
-        node.home, lambda: node.live.current.updates, node.replica, node.channels, proposals, node.journal, node.end
-    )
+    receiver = Receiver(node.home, node.live.rights, node.replica, node.channels, proposals, node.journal, node.end)
     node.wrap("status", partial(_status, receiver))
     node.warnings += [receiver.warnings, sender.warnings]
     nursery.keep_running("updates", receiver.run)

@@ -72,12 +72,12 @@ class Receiver:
     """Takes offers, one at a time.
 
     Attributes:
-        setting: Returns the setting ``updates``.
+        rights: Returns the settings that give rights.
         end: Stops the node.
     """
 
     home: Home
-    setting: Callable[[], str]
+    rights: Callable[[], RightSettings]
     directory: Directory
     channels: Channels
     box: NodeQuestions
@@ -125,7 +125,7 @@ class Receiver:
         return UpdateReply("ready")
 
     def _check(self, sender: Member | None) -> None:
-        if not (answer := may(INSTALL, self.directory.me, sender, RightSettings(updates=self.setting()))):
+        if not (answer := may(INSTALL, self.directory.me, sender, self.rights())):
             raise Refused(
                 "the machine that offered this is no longer one of yours"
                 if answer.reason == "role"
@@ -139,6 +139,9 @@ class Receiver:
             raise Refused(
                 "its installation has changed since its node started; restart the node there", reason="changed"
             )
+
+    def _is_unasked(self, sender: Member | None) -> bool:
+        return sender is not None and self.rights().for_machine(sender.node).updates == "mine"
 
     def _is_outdated(self) -> bool:
         """Tell whether an installer has put other files under this process."""
@@ -161,7 +164,7 @@ class Receiver:
                 "asked",
                 at_ms=_now_ms(),
             )
-            if self.setting() == "mine":
+            if self._is_unasked(sender):
                 await self._accept(attempt, package)
                 return UpdateReply("started")
             with trio.CancelScope(shield=True):
@@ -326,7 +329,9 @@ class Receiver:
                     raise Refused(
                         "nobody answered" if attempt.before == RUNNING else "its version has changed since the offer"
                     )
-                if self.setting() == "mine" and any(member.linked for member in self.directory.members()):
+                if self._is_unasked(self._sender(attempt)) and any(
+                    member.linked for member in self.directory.members()
+                ):
                     await self._accept(attempt, await self._read_waiting(attempt))
                 elif self.box.id_of(_KEY) is None:
                     await self._ask(attempt, await self._read_waiting(attempt))

@@ -8,6 +8,7 @@ from mesh.base.errors import Refused
 from mesh.base.ports import Member
 from node.base.config.run_settings import RunSettings
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.base.peers.rights import must_ask_command
 from node.inbox.check_answer import ALLOW, may_answer
 from node.inbox.history import ANSWERED_MS, ago
 from node.inbox.inbox import Inbox
@@ -47,6 +48,9 @@ class Approvals:
     def missing_right(self, task: Task) -> str:
         """Name the right for which a task waits, with the command that gives it; empty if only an answer helps."""
         settings = self._context.in_cluster(task.spec.cluster).settings
+        requester = self._context.directory.member(task.key.requester)
+        if requester and settings.must_ask and self._allows(replace(settings, must_ask=frozenset()), task):
+            return f"{requester.label} got a no; to undo that, there: {must_ask_command(requester, 'no')}"
         if not self._allows(replace(settings, runs="mine", terminals="mine"), task):
             return ""
         right, words = ("terminals", "open terminals") if task.spec.terminal else ("runs", "run tasks")
@@ -112,6 +116,8 @@ class Approvals:
         if answer.always and (what := "a terminal" if task.spec.terminal else task.spec.access.shell_option):
             command = f"hivemesh config set terminals.allow {'mine' if answer.decision == ALLOW else 'off'}"
             return Refused(f"--always does not apply to {what}; on {me.name}, type: {command}", reason="always")
+        if answer.always and ("runs", task.key.requester) in context.settings.must_ask:
+            return Refused("that machine must ask each time; see: hivemesh machine trust", reason="always")
         return None
 
     def _answered_before(self, request: bytes) -> Refused | None:

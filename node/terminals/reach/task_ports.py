@@ -65,7 +65,7 @@ async def check_shared_port(context: TaskContext, task: Task, port: int, peer: N
 
     A yes to one command must not open every local service.
     """
-    directory, settings = context.directory, RightSettings(access.answer_from, access.allow)
+    directory, settings = context.directory, RightSettings(access.answer_from, access.allow, must_ask=access.must_ask)
     if task.spec.access.as_me or peer == context.me:
         return
     if may(SPEAK, directory.me, directory.member(peer), settings, shell_of=context.me):

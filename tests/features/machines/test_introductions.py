@@ -10,8 +10,9 @@ from typing import Any
 
 import pytest
 
-from node.cli.commands.machine.offered_rights import inherited_rights, offered_rights, withdraw_others
+from node.cli.commands.machine.offered_rights import offered_rights, store_answers
 from node.cli.console import Console
+from node.cli.shared.right_questions import inherited_by
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, until
 from tests.process.terminals import ask
@@ -23,18 +24,18 @@ def nodes(tmp_path: Path) -> Iterator[list[Node]]:
         yield network.mesh("laptop", "mini")
 
 
-def add(admin: Node, name: str) -> Node:
+def add(admin: Node, name: str, **options: bool) -> Node:
     new = admin.network.node(name).up()
     new.ask("join", admin.ask("invite")["link"])
     new.run("status", code=None)
-    assert ask(new, "pair.introduce")
+    assert ask(new, "pair.introduce", **options)
     return new
 
 
 def only_item(node: Node, about: str) -> Any:
     def look() -> Any:
         items = node.ask("inbox")
-        return len(items) == 1 and about in items[0]["what"] and items[0]
+        return len(items) == 1 and about in items[0]["what"] + items[0]["command"] and items[0]
 
     return until(f"{node.name} lists only {about}", look)
 
@@ -53,9 +54,13 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
         assert node.fault("allow", item["id"], code=5)["reason"] == "not_named"
     assert "phones" in item["command"]
 
+    assert "On mini it may already run tasks, open terminals as you, approve tasks." in item["command"]
+
     mini.run("machine", "trust", "laptop", "--terminals", "ask", "--sessions", "yes")
+    item = only_item(laptop, "run tasks, approve")
     assert "machine trust --terminals mine" in laptop.run("allow", item["id"], code=5).err
     mini.run("machine", "trust", "--terminals", "mine")
+    item = only_item(laptop, "open terminals")
     for node in nodes:
         assert node.fault("allow", item["id"], code=5, CLAUDECODE="1")["reason"] == "agent_caller"
     assert speakers(mini) == {laptop.id}
@@ -114,43 +119,119 @@ def test_a_lesson_says_where_it_is_not_used_and_the_command_mends_that(nodes: li
     assert "not used" not in laptop.run("lesson", "add", "Feed the wombats last").err
 
 
+def rights(host: Node, guest: Node) -> list[str]:
+    [row] = host.ask("machine", "trust", guest.name)["machines"]
+    return [row[name] for name in ("runs", "terminals", "updates", "sessions", "approvals")]
+
+
 def test_a_no_at_a_pairing_ends_an_earlier_yes(nodes: list[Node]) -> None:
     laptop, mini = nodes
     mini.run("machine", "trust", "laptop", "--terminals", "mine", "--sessions", "yes")
     console = Console(str(mini.home), mini.environ)
-    assert inherited_rights(console) == ["open terminals as you"]
-    fingerprint = mini.ask("peers")[0]["fingerprint"]
-    assert not withdraw_others(console, [], fingerprint), "`up --runs mine` holds until the node stops"
     only_runs = offered_rights(has_sandbox=True)[:1]
-    assert withdraw_others(console, only_runs, fingerprint)
-    [rights] = mini.ask("machine", "trust")["machines"]
-    assert [rights[name] for name in ("node", "runs", "terminals", "sessions")] == [laptop.id, "yes", "ask", "no"]
-    assert inherited_rights(console) == []
+    third = add(laptop, "third")
+    only_item(mini, "May third")
+    assert store_answers(console, only_runs, third.id, inherited_by(console, third.id))
+    assert rights(mini, third) == ["yes", "ask", "ask", "no", "no"]
+    assert rights(mini, laptop) == ["yes", "yes", "ask", "yes", "yes"]
+
+    assert not store_answers(console, [], laptop.id, None), "`up --runs mine` holds until the node stops"
+    assert store_answers(console, only_runs, laptop.id, None)
+    assert rights(mini, laptop) == ["yes", "ask", "ask", "no", "yes"]
 
 
-def test_a_removal_names_the_lessons_that_go_and_its_advice_keeps_them(nodes: list[Node], tmp_path: Path) -> None:
+def test_one_no_holds_on_both_machines_and_outlasts_damage_and_a_new_key(nodes: list[Node]) -> None:
     laptop, mini = nodes
+    mini.run("machine", "trust", "laptop", "--terminals", "mine", "--updates", "mine", "--sessions", "yes")
+    mini.run("config", "add", "policy", "allow role=member")
+    third = add(laptop, "third", inviter=True)
+    laptop.run("deny", only_item(laptop, "agents on laptop, mini")["id"])
+    refused = ["ask", "ask", "ask", "no", "no"]
+    assert rights(laptop, third) == rights(mini, third) == refused
+    assert rights(mini, laptop) == ["yes"] * 5
 
-    def texts() -> set[str]:
-        return {row["text"] for row in laptop.ask("lesson", "list")}
-
-    laptop.run("machine", "trust", "mini", "--sessions", "yes")
-    mini.run("lesson", "add", "Feed the wombats last")
-    laptop.run("lesson", "add", "Feed the wombats last")
-    mini.run("lesson", "add", "Count the wombats first")
-    until("both have arrived", lambda: len(texts()) == 2)
-    [only] = [row["lesson"] for row in laptop.ask("lesson", "list") if "Count" in row["text"]]
     mini.end()
-    plan = laptop.run("machine", "remove", "mini", code=5).err
-    assert f"lose 1 lesson that only it has: {only}\n" in plan
-    before, after = re.findall(r": hivemesh (?:--home \S+ )?(lesson .*)", plan)
+    next(mini.home.rglob("decided.json")).write_text("damaged")
+    mini.up("--runs", "mine")
+    old_id = third.id
+    rotating = third.begin("machine", "key", "rotate", "--yes")
+    until("it is approved", lambda: laptop.run("machine", "key", "approve", "third", "--yes", code=None).code == 0)
+    third.finish(rotating)
+    until("mini has the new key", lambda: mini.ask("machine", "trust", "third")["machines"][0]["node"] != old_id)
+    assert rights(mini, third) == refused
+    third.run("run", "mini", "--detach", "--", "true")
+    item = only_item(mini, "true")
+    assert mini.fault("allow", item["id"], "--always", code=5)["reason"] == "always"
 
-    laptop.run(*shlex.split(before), cwd=tmp_path)
-    laptop.run("machine", "remove", "mini", "--yes")
-    until("it is gone", lambda: texts() == {"Feed the wombats last"})
-    laptop.run(*shlex.split(after), cwd=tmp_path)
-    assert texts() == {"Feed the wombats last", "Count the wombats first"}
+    follow(mini, mini.run("machine", "trust").out)
+    assert rights(mini, third) == ["yes", "yes", "yes", "no", "yes"]
 
-    [warning] = [text for text in laptop.ask("status")["warnings"] if "cannot answer" in text]
-    laptop.run(*shlex.split(warning.partition(": hivemesh ")[2]))
+
+@pytest.mark.parametrize("is_phone", [False, True])
+def test_the_denial_of_who_may_not_say_yes_only_closes_the_item(nodes: list[Node], is_phone: bool) -> None:
+    laptop, mini = nodes
+    third = add(laptop, "third")
+    answerer = mini if is_phone else laptop
+    item = only_item(answerer, "May third")
+    note = ask(answerer, "answer", id=item["id"], digest=item["digest"], answer="deny", limited=is_phone)["note"]
+    assert rights(mini, third) == ["yes", "ask", "ask", "no", "yes"]
+    follow(mini, note)
+    assert rights(mini, third) == ["ask", "ask", "ask", "no", "no"]
+
+
+def test_the_joint_item_lets_one_choose(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    mini.run("machine", "trust", "laptop", "--terminals", "mine", "--sessions", "yes")
+    third = add(laptop, "third", inviter=True)
+    [of_mini] = re.findall(r"(\w+) \(mini\)", only_item(laptop, "agents on laptop, mini")["command"])
+    laptop.run("allow", of_mini)
+    only_item(laptop, "agents on laptop, and")
+    assert (speakers(laptop), speakers(mini)) == (set(), {laptop.id, third.id})
+
+
+def follow(node: Node, said: str, *more: str) -> None:
+    """Run the last command of a text."""
+    node.run(*shlex.split(re.findall(r"hivemesh (?:--home \S+ )?(.*)", said)[-1]), *more)
+
+
+def in_use(node: Node) -> set[tuple[str, str]]:
+    return {(row["text"], row["scope"]) for row in node.ask("lesson", "list") if row["in_use"]}
+
+
+def test_a_removal_saves_the_lessons_that_go_and_its_advice_brings_them_back(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    laptop.run("machine", "trust", "mini", "--sessions", "yes")
+    for node in nodes:
+        node.run("lesson", "add", "Feed the wombats last")
+    only = mini.ask("lesson", "add", "Count the wombats first", "--language", "rust")["lesson"]
+    removed = mini.ask("lesson", "add", "Shave the quokkas")["lesson"]
+    until("all have arrived", lambda: len(in_use(laptop)) == 3)
+    laptop.run("lesson", "accept", only, "--yes")
+    mini.end()
+    laptop.run("lesson", "remove", removed)
+    assert ask(laptop, "expel.plan", node="mini")["lessons"] == [only]
+
+    said = laptop.run("machine", "remove", "mini", "--yes").err
+    assert in_use(laptop) == {("Feed the wombats last", "global")}
+    laptop.end()
+    follow(laptop.up(), said, "--yes")
+    assert in_use(laptop) == {("Feed the wombats last", "global"), ("Count the wombats first", "language:rust")}
     assert not any("cannot answer" in text for text in laptop.ask("status")["warnings"])
+
+    laptop.run("lesson", "remove", only)
+    laptop.run("lesson", "import", "--from", "mini", "--yes", code=2)
+    assert b"Count the wombats" not in laptop.bytes_at_rest()
+
+
+def test_after_a_leave_the_inbox_asks_and_the_leaver_keeps_only_its_own(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    for node, other in (nodes, nodes[::-1]):
+        node.run("machine", "trust", other.name, "--sessions", "yes")
+        node.run("lesson", "add", f"Count the wombats of {node.name}")
+    until("both have both", lambda: len(in_use(laptop)) == len(in_use(mini)) == 2)
+    assert "keeps only its own lessons" in mini.run("machine", "leave", "--yes").err
+    item = only_item(laptop, "wombats of mini")
+    assert len(in_use(laptop)) == len(in_use(mini)) == 1
+    assert b"wombats of laptop" not in mini.bytes_at_rest()
+    laptop.run("allow", item["id"])
+    assert len(in_use(laptop)) == 2

@@ -151,10 +151,10 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, given: Co
         may_say = may_say or console.ask("May this phone also answer questions and write to agents?")
     elif may_ask:
         choices = "[y/N]" if may_say else "[y/N, or w to let it also write to agents]"
-        answer = console.read_answer(f"Pair a phone this way? {choices}").strip().lower()
-        if answer not in ("y", "yes", "w", "write"):
+        answer = console.ask_word(f"Pair a phone this way? {choices}", "write")
+        if answer == "no":
             raise Refused("no phone was paired", reason="declined", hint="for the other ways: hivemesh help phone")
-        may_say = may_say or answer in ("w", "write")
+        may_say = may_say or answer == "write"
     agreed = {**offer["args"], "say": may_say}
     if may_ask and offer["way"] == "relay" and "allow_asked" not in given:
         console.warn('A rule of yours, such as `ask command="git commit"`, makes an agent wait.')

@@ -19,7 +19,7 @@ from node.base.system.program import command_line
 
 COMMAND_S = 45.0
 """Longest time for one command of the demo; then the step fails."""
-START_S = 30.0
+START_S = 300.0
 """Longest start of a node of the demo; then the step fails."""
 END_S = 10.0
 """Time that all processes get to end after SIGTERM; then they are killed."""

@@ -14,6 +14,7 @@ from node.cli.client import call
 from node.cli.commands.lesson import sync
 from node.cli.commands.lesson.share import REASONS
 from node.cli.console import Console, counted, shown
+from node.cli.shared.departed_lessons import import_departed
 
 _REJECTED_SHOWN = 10
 
@@ -27,6 +28,8 @@ def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
     read = inner.add_parser("import")
     read.add_argument("file", nargs="?", metavar="FILE", help="a file of `lesson export`, or - for standard input")
     read.add_argument("--clear", action="store_true", help="remove all imported lessons instead")
+    about = "instead, bring back the lessons of a machine that left or was removed; or all"
+    read.add_argument("--from", dest="departed", metavar="MACHINE", help=about)
     read.set_defaults(act=_import)
 
 
@@ -94,6 +97,10 @@ def _read(path: str) -> bytes:
 
 
 def _import(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.departed is not None:
+        if arguments.clear or arguments.file is not None:
+            raise Usage("--from goes with neither FILE nor --clear")
+        return import_departed(console, arguments.departed)
     if arguments.clear == (arguments.file is not None):
         raise Usage("lesson import needs either FILE or --clear")
     if arguments.clear and not arguments.is_old_spelling:

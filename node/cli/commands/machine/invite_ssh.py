@@ -10,7 +10,6 @@ import argparse
 import json
 import re
 import signal
-import sys
 from base64 import b64decode
 from collections.abc import Iterator, Mapping, Sequence
 from contextlib import ExitStack, contextmanager
@@ -23,6 +22,7 @@ from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage
 from mesh.overlay.dial_policy import dialable
 from node import VERSION
 from node.base.operations.caller import agents_behind_me
+from node.base.peers.rights import inherited_text
 from node.base.system.launchd import INSTALL_DAEMON
 from node.base.system.ssh import ADD_LOGIN_PATH, OnReply, Output, SshConnection, open_ssh
 from node.base.system.wheel import Wheel, build_wheel
@@ -30,6 +30,7 @@ from node.cli.client import ANSWER_S, Conversation, NodeError, call
 from node.cli.commands.init.command import HOOK_EFFECTS
 from node.cli.commands.init.first_start import offer_setup
 from node.cli.commands.machine.connect import add_ssh_route
+from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
     LATER_MACHINES,
     change_here,
@@ -37,12 +38,14 @@ from node.cli.commands.machine.offered_rights import (
     describe,
     grant,
     offered_rights,
-    withdraw_others,
+    store_answers,
 )
+from node.cli.commands.machine.remove_leave import namesake_notes
 from node.cli.commands.machine.server_address import resolve, to_advertise
 from node.cli.commands.self.service import LINGER, judge, start_node
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import labelled
+from node.cli.shared.right_questions import ask_about_new, ask_speakers, inherited_by
 from node.cli.table import machine
 from node.machines.diagnosis import is_private
 
@@ -207,10 +210,11 @@ class RemoteMachine:
         is_relay = added["roles"] == ["relay"]
         self._print_member(added, "joined" if joined else "is already in this mesh")
         name, is_lasting = shown(added["name"]), invite["ephemeral_s"] is None
+        gave_terminals = False
         if is_relay and invite["roles"] == ["relay"] and is_lasting:
             self._start_at_boot(name)
         elif joined and is_guided:
-            self._offer_rights(added, has_sandbox=status["sandbox"] != "none")
+            gave_terminals = self._offer_rights(added, has_sandbox=status["sandbox"] != "none")
             self._offer_setup(name)
         elif joined and not is_relay:
             if mine and status["runs"] == "ask":
@@ -219,6 +223,13 @@ class RemoteMachine:
                 self._offer_service()
         if is_relay or not is_linked:
             self._reach(added, is_relay=is_relay, must=joined and not is_linked)
+        if joined and mine and is_lasting and "member" in added["roles"] and console.asks_person():
+            if not is_guided:
+                ask_about_new(console, added["node"], name)
+            self._introduce(name, is_guided=is_guided)
+            offer_promotion(console, added["node"], gave_terminals=gave_terminals)
+            for note in namesake_notes(call(console.home, "invite.state", {"id": invite["id"]})):
+                console.note(note)
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
         return {
             "ssh": self._host,
@@ -506,8 +517,24 @@ class RemoteMachine:
                 fix = f"sudo {LINGER} $USER" if facts["manager"] == "systemd" else INSTALL_DAEMON
         self._console.warn(f"warning: {name} does not start at boot: {shown(problem)}; to fix it, there: {shown(fix)}")
 
-    def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> None:
-        """Ask once what the two machines may do on each other, and set that on both."""
+    def _introduce(self, name: str, *, is_guided: bool) -> None:
+        """Have the other machines ask about the new one, and ask what they may do on it."""
+        console = self._console
+        own: Any = call(console.home, "status")
+        gaps = self._try("pipe", "--introduce") or {}
+        # The new machine says which ones are undecided, but not what they are called.
+        peers: Any = call(console.home, "peers", {"members": True})
+        undecided = [peer for peer in labelled(console, peers) if peer["node"] in gaps.get("undecided", ())]
+        labels = {peer["node"]: shown(machine(peer)) for peer in undecided}
+        if not is_guided:
+            labels[own["node"]["id"]] = shown(own["node"]["name"])
+        for node, word in ask_speakers(console, labels, name).items():
+            self._try("machine", "trust", node, "--sessions", word)
+        if undecided:
+            console.note(f"your other machines ask what {name} may do on them: hivemesh inbox")
+
+    def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> bool:
+        """Ask once what the two machines may do on each other, and set that; returns whether both got terminals."""
         console = self._console
         own: Any = call(console.home, "status")
         here, there = shown(own["node"]["name"]), shown(added["name"])
@@ -517,17 +544,21 @@ class RemoteMachine:
         describe(console, rights_there, here, there)
         describe(console, rights_here, there, here)
         console.warn(LATER_MACHINES)
-        print("Allow this in both directions? [y/N, or c to choose] ", end="", file=sys.stderr, flush=True)
-        answer = sys.stdin.readline().strip().lower()
-        if answer in ("c", "choose"):
+        inherited = inherited_by(console, added["node"])
+        if inherited and console.is_typed():
+            console.warn(inherited_text(inherited, here))
+        answer = console.ask_word("Allow this in both directions? [y/N, or c to choose]", "choose")
+        if answer == "choose":
             rights_there = choose(console, rights_there, here, there)
-            rights_here = choose(console, rights_here, there, here)
-            withdraw_others(console, rights_here, added["node"])
-        elif answer not in ("y", "yes"):
+            rights_here = choose(console, rights_here, there, here, inherited)
+        elif answer == "no":
             rights_there = rights_here = []
+        if answer != "no" or console.is_typed():
+            store_answers(console, rights_here, added["node"], inherited)
         grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))
-        grant(console, rights_here, added["node"], change_here(console))
+        grant(console, [right for right in rights_here if not right.is_by_name], added["node"], change_here(console))
         console.note("to see or change the rights, on each machine: hivemesh machine trust")
+        return sum(right.option == "terminals" for right in (*rights_here, *rights_there)) == 2
 
     def _offer_setup(self, name: str) -> None:
         """Ask once for the hooks and the service there."""

@@ -3,14 +3,22 @@
 from __future__ import annotations
 
 import argparse
+import time
+from collections.abc import Callable
+from shlex import quote
 from typing import Any
 
-from mesh.base.errors import Refused
+from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import READING_ROLES
 from node.base.operations.unheard import machine_label
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines
+
+LINK_S = 30.0
+"""Longest wait for the link to a machine that has just joined."""
+RIGHTS_S = 8.0
+"""Longest further wait for the news that it has given terminals to this one; then the default is no."""
 
 
 def declare_promote(parser: argparse.ArgumentParser) -> None:
@@ -39,3 +47,43 @@ def _promote(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused(f"{name} was not promoted", reason="needs_yes", hint="to confirm, answer y or add --yes")
     found: Any = call(console.home, "mesh.promote", {"node": plan["node"], "fingerprint": plan["fingerprint"]})
     return console.show(found, lambda *_: console.line(f"promoted {name}"))
+
+
+def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> None:
+    """Ask whether a machine that digits or ssh have just identified becomes the fleet's second admin."""
+    if not console.asks_person():
+        return
+    try:
+        plan: Any = call(console.home, "mesh.promote.plan", {"node": node})
+    except MeshError:  # The root key is elsewhere.
+        return
+    if not plan.get("is_second"):
+        return
+    name = shown(plan["name"])
+    later = f"hivemesh machine key promote {quote(name)}~{node[:4]}"
+    try:
+        _wait_for(console, "peers", LINK_S, lambda peers: any(row["node"] == node and row["link"] for row in peers))
+        is_mutual = gave_terminals and _wait_for(
+            console, "trust.gaps", RIGHTS_S, lambda gaps: node in gaps["terminals_on"]
+        )
+        console.warn(
+            "Only this machine can add and remove machines; if it is lost, none can. "
+            "A second admin gets your owner key, and could remove this machine."
+        )
+        if console.ask(f"May {name} add and remove machines too?", default=is_mutual):
+            call(console.home, "mesh.promote", {"node": node, "fingerprint": plan["fingerprint"]})
+            console.note(f"promoted {name}")
+        else:
+            call(console.home, "mesh.promote.decline")
+            console.note(f"to allow it later: {later}")
+    except MeshError as error:
+        console.warn(f"warning: {name} was not promoted: {shown(error.message)}; to try again: {later}")
+
+
+def _wait_for(console: Console, operation: str, wait_s: float, holds: Callable[[Any], bool]) -> bool:
+    until_s = time.monotonic() + wait_s
+    while not holds(call(console.home, operation)):
+        if time.monotonic() > until_s:
+            return False
+        time.sleep(0.2)
+    return True

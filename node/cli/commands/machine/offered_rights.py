@@ -7,10 +7,13 @@ from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
+from node.base.peers.rights import SHARED_RIGHTS, in_words
 from node.cli.client import call
 from node.cli.console import Console, shown
 
 LATER_MACHINES = "Machines that you have or add later may run commands and open terminals too."
+_WITH_SESSIONS = ("updates", "approvals")
+"""Inherited rights that have no question of their own."""
 
 ChangeSetting = Callable[[str, str, str], object]
 """Takes ``set`` or ``add``, a key and a value, as ``config`` does."""
@@ -22,6 +25,11 @@ class OfferedRight(NamedTuple):
     words: str
     key: str
     is_by_name: bool = False
+
+    @property
+    def option(self) -> str:
+        """Its name in ``machine trust``."""
+        return self.key.partition(".")[0]
 
 
 def offered_rights(*, has_sandbox: bool) -> list[OfferedRight]:
@@ -40,25 +48,37 @@ def describe(console: Console, rights: Sequence[OfferedRight], guest: str, host:
         console.warn(f"  - {right.words}")
 
 
-def choose(console: Console, rights: Sequence[OfferedRight], guest: str, host: str) -> list[OfferedRight]:
-    """Ask about each right, and return those that the person gives."""
-    everyone = "all your machines, also later ones,"
-    return [
-        one for one in rights if console.ask(f"On {host}, may {guest if one.is_by_name else everyone} {one.words}?")
-    ]
+def choose(
+    console: Console, rights: Sequence[OfferedRight], guest: str, host: str, inherited: Sequence[str] = ()
+) -> list[OfferedRight]:
+    """Ask about each right, and return those that the person gives; one that all machines have concerns the guest."""
+    chosen = []
+    for right in rights:
+        who = guest if right.is_by_name or right.option in inherited else "all your machines, also later ones,"
+        further = in_words([name for name in inherited if name in _WITH_SESSIONS]) if right.is_by_name else ""
+        if console.ask(f"On {host}, may {who} {', '.join(filter(None, (further, right.words)))}?"):
+            chosen.append(right)
+    return chosen
 
 
-def withdraw_others(console: Console, chosen: Sequence[OfferedRight], guest_id: str) -> bool:
-    """End the rights here that got a no, since the guest would inherit an earlier yes; returns whether that worked."""
-    keys = {right.key for right in chosen}
-    words: dict[str, object] = {"machine": guest_id}
+def store_answers(
+    console: Console, chosen: Sequence[OfferedRight], guest_id: str, inherited: Sequence[str] | None
+) -> bool:
+    """Store the noes to the other rights; returns whether that worked.
+
+    A new guest loses what it has ``inherited``. With None this machine is the new one, and the noes were for all.
+    """
+    given = {right.option for right in chosen}
+    words: dict[str, object] = {"machine": guest_id, "sessions": "yes" if "sessions" in given else "no"}
     try:
-        trust: Any = call(console.home, "trust.show")
-        for option, key in (("runs", "runs"), ("terminals", "terminals.allow")):
-            if key not in keys and trust["settings"][key] == "mine":
-                words[option] = "ask"
-        if "sessions.answer_from" not in keys:
-            words["sessions"] = "no"
+        if inherited is None:
+            trust: Any = call(console.home, "trust.show")
+            for option, key in (("runs", "runs"), ("terminals", "terminals.allow")):
+                if option not in given and trust["settings"][key] == "mine":
+                    words[option] = "ask"
+        else:
+            given.update(_WITH_SESSIONS if "sessions" in given else ())
+            words["refused"] = [right for right in inherited if right not in given]
         call(console.home, "trust.change", words)
     except MeshError as error:
         console.warn(f"warning: the earlier rights stay: {shown(error.message)}")
@@ -69,8 +89,8 @@ def withdraw_others(console: Console, chosen: Sequence[OfferedRight], guest_id: 
 def inherited_rights(console: Console) -> list[str]:
     """List in words what every machine of the person may already do here without asking."""
     settings = load_settings(console.home, console.environ)
-    values = {"run tasks": settings.runs, "open terminals as you": settings.terminals_allow}
-    return [words for words, value in values.items() if value == "mine"]
+    values = {"runs": settings.runs, "terminals": settings.terminals_allow, "updates": settings.updates}
+    return [SHARED_RIGHTS[right] for right, value in values.items() if value == "mine"]
 
 
 def grant(console: Console, rights: Sequence[OfferedRight], guest_id: str, change: ChangeSetting) -> bool:

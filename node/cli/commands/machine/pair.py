@@ -7,25 +7,33 @@ import os
 import select
 import sys
 import threading
-from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager, suppress
+from collections.abc import Callable, Mapping
+from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
 from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
+from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
     change_here,
     choose,
     grant,
     inherited_rights,
     offered_rights,
-    withdraw_others,
+    store_answers,
 )
 from node.cli.commands.machine.remove_leave import namesake_notes, offer_to_leave
 from node.cli.commands.self.service import start_node
 from node.cli.console import Console, shown
-from node.cli.shared.right_questions import KEY, ask_about_machines, settle_answer_from, settle_runs
+from node.cli.shared.right_questions import (
+    after_joining,
+    ask_about_new,
+    inherited_by,
+    introduce,
+    settle_answer_from,
+    settle_runs,
+)
 
 LINE_BYTES_MAX = 256
 """Bytes of a typed line; the rest is ignored."""
@@ -55,39 +63,17 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
     if not console.as_json:
         console.flush()
         console.note(_admin_text(found))
-    is_asking = console.may_ask() and console.is_typed() and not console.yes
     if found["role"] == "issuer":
-        if is_asking:
-            with _after_pairing(console):
-                ask_about_machines(console, [found["node"]])
+        if console.asks_person():
+            with after_joining(console):
+                ask_about_new(console, found["node"], shown(found["name"]))
+            offer_promotion(console, found["node"], gave_terminals=False)
         return 0
-    if is_asking:
-        with _after_pairing(console):
-            _introduce(console)
-            if KEY in load_settings(console.home, console.environ).stated:  # Otherwise they are asked about below.
-                ask_about_machines(console)
+    if console.asks_person():
+        introduce(console)
     settle_runs(console)
     settle_answer_from(console)
     return 0
-
-
-@contextmanager
-def _after_pairing(console: Console) -> Iterator[None]:
-    """Turn a failure into a warning, since the machines are paired."""
-    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
-    try:
-        yield
-    except MeshError as error:
-        console.warn(f"warning: {shown(error.message)}; to see or change rights: hivemesh machine trust")
-
-
-def _introduce(console: Console) -> list[str]:
-    """Have the person's machines besides the inviter ask about this one; returns their ids."""
-    others: Any = call(console.home, "pair.introduce", timeout_s=None)
-    if others:
-        console.warn("Your other machines ask in the inbox whether this one may answer their agents.")
-    return list(others)
 
 
 def pair_with_rights(console: Console, offered: str) -> str:
@@ -110,16 +96,18 @@ def pair_with_rights(console: Console, offered: str) -> str:
         return console.advice(shown(f"Not paired: {error.message}; {hint}"))
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
-    rights = choose(console, screen.rights, name, "this machine") if screen.chooses else screen.rights
     guest_id = found["node"] if is_issuer else screen.issuer_key
-    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
-        call(console.home, "status")
-    is_whole = grant(console, rights, guest_id, change_here(console))
-    if screen.chooses and not withdraw_others(console, rights, guest_id):
-        is_whole = False
-    if not is_issuer:
-        with suppress(KeyboardInterrupt), _after_pairing(console):
-            ask_about_machines(console, _introduce(console))
+    inherited = None
+    with after_joining(console):
+        inherited = inherited_by(console, guest_id) if is_issuer else None
+    rights = choose(console, screen.rights, name, "this machine", inherited or ()) if screen.chooses else screen.rights
+    is_whole = store_answers(console, rights, guest_id, inherited)
+    is_whole &= grant(console, [right for right in rights if not right.is_by_name], guest_id, change_here(console))
+    with suppress(KeyboardInterrupt):
+        if is_issuer:
+            offer_promotion(console, guest_id, gave_terminals=any(right.option == "terminals" for right in rights))
+        else:
+            introduce(console)
     outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
     return console.advice(f"{outcome}. {_admin_text(found)} To see or change rights: hivemesh machine trust")
 
@@ -288,8 +276,10 @@ class _RightsScreen(_Screen):
 
     def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
         self.preset, self.issuer_key = "", event["fingerprint"]
+        takes_updates = load_settings(self._console.home, self._console.environ).updates == "mine"
         effect = (
-            "let it see, answer and instruct agents here, and let all your machines, also later ones, run "
+            "let it see, answer and instruct agents here, and let all your machines, also later ones, approve tasks, "
+            f"{'update HiveMesh, ' if takes_updates else ''}run "
             f"{'sandboxed commands' if self._has_sandbox else 'commands'} and open terminals as you, "
             "with all your files, without asking. For fewer rights, type c."
         )

@@ -13,9 +13,8 @@ from node.cli.client import call
 from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines
+from node.cli.shared.departed_lessons import offer_to_keep
 from node.cli.table import local_time, machine
-
-LESSONS_NAMED_MAX = 5
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -45,7 +44,21 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
         _show_plan(console, plan, name)
     if not console.ask(f"Remove {name} for good?"):
         raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    return console.show(call(console.home, "expel", args), _print_expelled, name, plan)
+    console.show(call(console.home, "expel", args), _print_expelled, name, plan)
+    removed = [plan, *(issued for issued in plan["issued"] if not issued["kept"])]
+    _name_remains(console, [f"{row['name']}~{row['node'][:4]}" for row in removed], may_ask=console.asks_person())
+    return 0
+
+
+def _name_remains(console: Console, machines: list[str], *, may_ask: bool) -> None:
+    """Say what stays of machines that are gone. A failure changes nothing about that."""
+    if console.as_json:
+        return
+    console.flush()
+    try:
+        offer_to_keep(console, machines, may_ask=may_ask)
+    except MeshError as error:
+        console.warn(f"warning: {shown(error.message)}; for its lessons: hivemesh lesson import --from all")
 
 
 def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
@@ -72,9 +85,15 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
     question = f"Leave the mesh of {members} machines for good? This machine gets a new key and a mesh of its own."
     if members == 1:
         question = "This machine is the only one in its mesh. Give it a new key and a new mesh?"
+    elif not console.as_json:
+        console.note("this machine keeps only its own lessons; the others ask in the inbox whether to keep those too")
     if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    return console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
+    console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
+    with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    _name_remains(console, ["all"], may_ask=False)
+    return 0
 
 
 def offer_to_leave(console: Console) -> bool:
@@ -128,7 +147,7 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
             f"{counted(len(plan['tasks']), 'task')} with this machine will end: {', '.join(map(shown, plan['tasks']))}"
         )
     if lessons := plan.get("lessons"):  # The running node may be older.
-        _warn_of_lessons(console, lessons)
+        console.note(f"only it has {counted(len(lessons), 'lesson')}, which you can keep afterwards")
     for issued in plan["issued"]:
         outcome = "stays a member" if issued["kept"] else "is removed too"
         console.note(
@@ -138,12 +157,3 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
         # --keep replaces the default, so it must name the machines that would stay too.
         keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
         console.note(f"to keep machines that are yours: hivemesh machine remove {quote(name)} {keep}")
-
-
-def _warn_of_lessons(console: Console, lessons: list[str]) -> None:
-    named = ", ".join(lessons[:LESSONS_NAMED_MAX])
-    if len(lessons) > LESSONS_NAMED_MAX:
-        named += f" and {len(lessons) - LESSONS_NAMED_MAX} more"
-    console.warn(f"warning: your machines lose {counted(len(lessons), 'lesson')} that only it has: {shown(named)}")
-    console.warn("to keep lessons, first: hivemesh lesson export lessons.json")
-    console.warn("and after the removal: hivemesh lesson import lessons.json")

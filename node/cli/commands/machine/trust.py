@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+from shlex import quote
 from typing import Any
 
 from node.cli.client import call
@@ -28,6 +29,8 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         )
     for right, words in _BY_NAME.items():
         parser.add_argument(f"--{right}", choices=("yes", "no"), metavar="yes|no", help=f"MACHINE may {words} here")
+    about = "MACHINE must ask for what all your machines may do here; no undoes that"
+    parser.add_argument("--must-ask", choices=("yes", "no"), metavar="yes|no", help=about)
     parser.set_defaults(act=_trust)
 
 
@@ -37,7 +40,7 @@ def _as_setting(word: str) -> str:
 
 
 def _trust(arguments: argparse.Namespace, console: Console) -> int:
-    changes = {right: word for right in _RIGHTS if (word := getattr(arguments, right))}
+    changes = {right: word for right in (*_RIGHTS, "must_ask") if (word := getattr(arguments, right))}
     found = call(console.home, "trust.change" if changes else "trust.show", {"machine": arguments.node, **changes})
     return console.show(found, _print_rights)
 
@@ -48,6 +51,11 @@ def _print_rights(console: Console, found: Any) -> None:
     heads = [Column(head.upper()) for head in ("machine", *_RIGHTS)]
     rows = [(machine(row), *(row[right] for right in _RIGHTS)) for row in labelled(console, found["machines"])]
     print_table(console, heads, rows, empty="there is no other machine yet")
+    for row in found["machines"]:
+        if row.get("must_ask"):
+            name = shown(f"{quote(row['name'])}~{row['node'][:4]}")
+            console.text(f"{shown(row['name'])} got a no for {', '.join(row['must_ask'])}; to undo that:")
+            console.line(console.advice(f"  hivemesh machine trust {name} --must-ask no"))
     console.line("\nFor all your machines, also those that join later (mine, ask or off):")
     for right, words in _FOR_ALL.items():
         value = settings["terminals.allow" if right == "terminals" else right]

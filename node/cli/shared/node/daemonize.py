@@ -35,7 +35,9 @@ from node.cli.client import answered, call
 from node.cli.console import Console
 from node.hooks.gate.compiled import read_compiled
 
-READY_S = 30.0
+SLOW_S = 20.0
+"""Time after which a start says that it is still waiting."""
+READY_S = 300.0
 """Longest wait for a start in the background; then the command fails, while the node may still start."""
 REPORT_BYTES_MAX = 64 * 1024
 """Bytes of the line with which the node reports its start to the command; a longer one is cut."""
@@ -156,6 +158,8 @@ def _read_report(console: Console, reading: int) -> dict[str, Any]:
     log = f"its log is {console.home.log_file}"
     report = b""
     with open(reading, "rb", buffering=0) as pipe:
+        if not select.select([pipe], [], [], SLOW_S)[0]:
+            console.note(f"the node is still starting; waiting for up to {READY_S / 60:.0f} minutes")
         while not report.endswith(b"\n") and len(report) < REPORT_BYTES_MAX:
             if not select.select([pipe], [], [], max(0.0, deadline_s - time.monotonic()))[0]:
                 raise OurFault(f"the node is not ready after {READY_S:.0f} s; it may still be starting", hint=log)

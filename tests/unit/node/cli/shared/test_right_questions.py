@@ -21,8 +21,9 @@ def test_each_undecided_machine_is_asked_about_and_only_a_linked_namesake_is_liv
     monkeypatch.setattr(right_questions, "call", lambda _home, operation, *_: replies.get(operation))
     monkeypatch.setattr(right_questions, "labelled", lambda _console, rows: rows)
     console = Mock()
+    console.ask_which.return_value = []
     right_questions.ask_about_machines(console)
-    asked = [question.args[0].partition(" answer")[0] for question in console.ask.call_args_list]
+    asked = [question.partition(" answer")[0] for question in console.ask_which.call_args.args[1].values()]
     assert asked == [
         "May laptop",
         "May mini~bbbb (live)",

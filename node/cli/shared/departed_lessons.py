@@ -1,0 +1,45 @@
+"""The question whether to keep the lessons of a machine that is gone, for ``machine remove`` and ``lesson import``."""
+
+from __future__ import annotations
+
+from collections.abc import Sequence
+from shlex import quote
+from typing import Any
+
+from mesh.base.errors import NOT_FOUND, Refused, Usage
+from node.cli.client import call
+from node.cli.console import Console, counted, shown
+
+
+def offer_to_keep(console: Console, machines: Sequence[str], *, may_ask: bool) -> None:
+    """Ask about the lessons that went with some machines, and say how to bring back the rest."""
+    rows: Any = call(console.home, "hive.departed", {"machines": machines})
+    kept = _keep(console, rows) if rows and may_ask else 0
+    if kept:
+        console.note(f"kept {counted(kept, 'lesson')}")
+    if len(rows) > kept:
+        name = shown(quote(machines[0])) if len(machines) == 1 else "all"
+        console.note(f"saved, but not in use: {counted(len(rows) - kept, 'lesson')}; to bring that back:")
+        console.note(f"  hivemesh lesson import --from {name}")
+
+
+def import_departed(console: Console, machine: str) -> int:
+    """Run ``lesson import --from``."""
+    rows: Any = call(console.home, "hive.departed", {"machines": [machine]})
+    if not rows:
+        hint = "" if machine == "all" else "for every machine that is gone: hivemesh lesson import --from all"
+        raise Usage(f"no saved lesson of {shown(machine)!r} is out of use here", reason=NOT_FOUND, hint=hint)
+    kept = _keep(console, rows)
+    if not kept:
+        raise Refused("no lesson was kept", reason="declined")
+    return console.show({"imported": kept}, lambda *_: console.line(f"kept {counted(kept, 'lesson')}"))
+
+
+def _keep(console: Console, rows: Any) -> int:
+    for row in () if console.as_json else rows:
+        console.warn(f"  {shown(row['line'])}", quotes=True)
+    question = f"A thief could have added lessons, which agents follow. Keep {counted(len(rows), 'lesson')} as shown?"
+    each = {row["content"]: f"Keep {shown(row['line'])}?" for row in rows}
+    chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))
+    found: Any = call(console.home, "hive.keep", {"contents": chosen}, timeout_s=None)
+    return int(found["imported"])
