@@ -59,14 +59,14 @@ def write_whole(path: Path, schema: str, fill: Callable[[Connection], T]) -> T:
     return result
 
 
-def change_whole(path: Path, change: Callable[[Connection], T]) -> T:
-    """Change a copy of a database and replace the original atomically; otherwise like :func:`write_whole`.
+def change_whole(path: Path, change: Callable[[Connection], T], source: Path | None = None) -> T:
+    """Replace a database atomically by a changed copy of itself, or of ``source``; else like :func:`write_whole`.
 
     The copy is vacuumed, because even ``secure_delete`` can leave bytes of a row on a page from which it had been
     moved.
     """
     with _temporary(path, "copy") as copy, _temporary(path, "new") as aside:
-        shutil.copyfile(path, copy)
+        shutil.copyfile(source or path, copy)
         with _writable(copy) as connection:
             result = _in_transaction(connection, change)
             connection.execute("VACUUM INTO ?", (str(aside),))

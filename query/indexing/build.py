@@ -7,6 +7,7 @@ import json
 import sys
 from collections.abc import Callable, Iterator
 from contextlib import closing, suppress
+from dataclasses import replace
 from pathlib import Path
 
 from mesh.base import known_secrets
@@ -15,6 +16,7 @@ from query.indexing.approvals import ADDED_LANGUAGES, OPTIONAL_FORMATS, Approval
 from query.indexing.git_source import NOTEBOOK_BYTES_MAX, BlobReader, blob_sizes, bytes_max_of, list_tree, open_blobs
 from query.indexing.ignore_warnings import IGNORE_FILE, lines_digest
 from query.indexing.ledger import Ledger, Outcome, Screened
+from query.indexing.outsiders_copy import renew_copy
 from query.indexing.parser_pool import ParserPool
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.indexing.selection import excluded_files, rule_files, rule_texts
@@ -22,6 +24,7 @@ from query.indexing.uncommitted_ignores import UncommittedIgnores
 from query.indexing.unmatched_ignores import check_ignores
 from query.indexing.writer import IndexedFile, number_files, update_index, write_index
 from query.search.index import IndexMeta
+from query.search.instruction_files import is_instruction_file
 from query.search.not_indexed import NOTEBOOKS, OPENAPI, UNREADABLE, phrase_of
 
 SPANS_MAX = 200_000
@@ -105,6 +108,12 @@ def build_index(
     return attempt(reuse=False)
 
 
+def preview_files(git: Path, files: ProjectFiles, meta: IndexMeta) -> list[str]:
+    """List the files that a new index would show to outsiders, unless they have nothing to quote; writes nothing."""
+    with open_blobs(git) as blobs:
+        return _Run(git, blobs, files, meta, None, read_approvals(files), is_automatic=False).for_outsiders()
+
+
 class _Run:
     """The difference between a commit and the ledger of an existing index, if there is one."""
 
@@ -132,6 +141,11 @@ class _Run:
         with_same_rules = old if old and old.rule_files == self._rules else None
         self._excluded = excluded_files(entries, rules, blobs, with_same_rules, unapproved, uncommitted)
         self._shas = {path: sha for _, sha, path in entries if path not in self._excluded}
+        if instructions := sorted(filter(is_instruction_file, self._shas)):
+            from query.indexing.ignore_files import Exclusions  # slow to import
+
+            included = filter(Exclusions(rule_texts(rules, blobs)).includes_by_name, instructions)
+            self._meta = replace(meta, included=tuple(included))
         known = old.read if old else {}
         self._read = {
             path: one for path, one in known.items() if self._shas.get(path) == one.sha and one.reason not in _PASSING
@@ -149,12 +163,16 @@ class _Run:
             path for path, one in known.items() if one.spans and (path not in kept or path in self._numbers)
         )
 
+    def for_outsiders(self) -> list[str]:
+        return [path for path in self._numbers if not is_instruction_file(path) or path in self._meta.included]
+
     def write(self, files: ProjectFiles, pool: ParserPool, progress: Progress | None) -> tuple[Ledger, int]:
         meta, added = self._meta, self._added(pool.screen_all(self._contents()), progress)
         if self._old is None:
             write_index(files.index, meta, added, self._lacks)
         elif self._numbers or self._removed or (self._old.commit, self._old.rule_files) != (meta.commit, self._rules):
             update_index(files.index, meta, self._removed, added, self._lacks)
+        renew_copy(files)
         ledger = Ledger(
             meta.repository,
             meta.commit,

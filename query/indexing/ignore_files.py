@@ -189,6 +189,17 @@ class Exclusions:
             return "bad_ignore_file"
         return "ignored" if self._is_ignored(parts) else self._attribute_reason(parts)
 
+    def includes_by_name(self, path: str) -> bool:
+        """Tell whether ``query-include`` names a file; a pattern for all files of a type or folder does not."""
+        parts = _parts(path)
+        sibling = (*parts[:-1], f"\x01.{parts[-1].rpartition('.')[2]}")
+        is_included = False
+        for depth in range(len(parts)):
+            for pattern, attributes in self._attributes.get(parts[:depth], ()):
+                if _INCLUDE in attributes and pattern.matches(parts[depth:]):
+                    is_included = attributes[_INCLUDE] and (is_included or not pattern.matches(sibling[depth:]))
+        return is_included
+
     def _is_ignored(self, parts: tuple[str, ...]) -> bool:
         """Decide as git does, for the file and each folder above it; but ``!`` may name a path inside an ignored
         folder.

@@ -22,6 +22,7 @@ from query.indexing.build import Progress, build_index, read_ledger
 from query.indexing.git_source import commit_of, git_folder_of, head_branch, locate, project_of
 from query.indexing.head import check_stale, read_head, read_meta
 from query.indexing.ignore_warnings import unapplied_ignores
+from query.indexing.outsiders_copy import renew_copy
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.search.index import IndexMeta
 from query.search.stale import Stamp
@@ -163,6 +164,7 @@ def catch_up(index_dir: Path, project: str, watched: tuple[str, str] | None = No
     files = ProjectFiles(index_dir, project)
     with files.open_lock():
         meta = read_meta(index_dir, project)
+        renew_copy(files)
         root = Path(meta.repository)
         git = git_folder_of(root)
         if git is None:
@@ -220,6 +222,7 @@ def remove_index(index_dir: Path, project: str, on_wait: Callable[[], None] | No
         write_json(files.approvals, Approvals(languages, {}), durable=True)
         for path in (
             vectors_path(index_dir, files.project),
+            files.outside,
             files.index,
             files.follow,
             files.branch,

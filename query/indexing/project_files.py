@@ -14,17 +14,19 @@ from typing import Any
 
 from mesh.base.db import sync
 from mesh.base.errors import OurFault
+from query.search.instruction_files import outsiders_path
 from query.search.stale import file_states, stamp_path
 
 
 class ProjectFiles:
-    """Paths of a project's files. The outsiders' server can read ``index`` and ``stamp``; the others are in a folder
-    beside theirs.
+    """Paths of a project's files. The outsiders' server can read ``index``, ``outside`` and ``stamp``; the others
+    are in a folder beside theirs.
     """
 
     def __init__(self, index_dir: Path, project: str) -> None:
         self.index_dir, self.project = index_dir, project
         self.index = index_dir / f"{project}.db"
+        self.outside = outsiders_path(self.index)
         self.stamp = stamp_path(index_dir, project)
         self._private = index_dir.with_name(f"{index_dir.name}-private")
         self.ledger = self._private / f"{project}.ledger"
@@ -39,6 +41,10 @@ class ProjectFiles:
     def index_state(self) -> str:
         """Return a text that changes with the index file; empty if there is none."""
         return file_states([self.index])[str(self.index)]
+
+    def published_state(self) -> str:
+        """Return the version of the index that a host is to have."""
+        return f"{self.index_state()} outside" if self.outside.exists() else self.index_state()
 
     def followed_branch(self, repository: str) -> str | None:
         """Return the full name of the branch whose commits the node indexes, if the owner chose one in this

@@ -50,6 +50,7 @@ def rewrite_index(received: Path, target: Path, project: str, version: str) -> N
         _require(meta.get("format") == str(FORMAT), "has the format of another version")
         _require(meta.get("project") == project, "is that of another project")
         _require(_OBJECT_ID.fullmatch(meta.get("commit", "")), "names no commit")
+        meta.pop("vectors", None)
         write_rows(target, meta | {"repository": os.devnull, "received": version}, _blobs(source), _spans(source))
 
     try:

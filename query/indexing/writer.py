@@ -8,15 +8,17 @@ from __future__ import annotations
 
 import hashlib
 from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from contextlib import closing
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from mesh.base.db import Connection
-from mesh.base.readonly_db import change_whole, write_whole
+from mesh.base.readonly_db import WholeFile, change_whole, write_whole
 from query.indexing.encoding import blob_positions
 from query.indexing.extract.embedded.prose import unescape
 from query.search import terms
 from query.search.index import FORMAT, IndexMeta
+from query.search.instruction_files import INCLUDED
 from query.search.quotes import TRAIL_MARK
 from query.search.spans import FILE_SPANS_MAX, LineTable, Span
 
@@ -128,19 +130,41 @@ def update_index(
     """
 
     def change(connection: Connection) -> int:
-        # FTS5's secure-delete keeps removed terms as the keys of pages. Merging all segments does not, and is as fast.
-        tables = [
-            name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")
-        ]
-        for table in tables:
-            connection.execute(f"INSERT INTO {table}({table}, rank) VALUES('secure-delete', 0)")
-        for name in removed:
-            _remove_file(connection, name)
-        for table in tables:
-            connection.execute(f"INSERT INTO {table}({table}) VALUES('optimize')")
+        _remove_files(connection, removed)
         return _fill(connection, meta, files, lacks, is_new=False)
 
     return change_whole(path, change)
+
+
+def write_without(source: Path, path: Path, removed: Collection[str], meta: Mapping[str, str]) -> None:
+    """Write a copy of an index without any byte of some paths; the other spans keep their row ids."""
+
+    def change(connection: Connection) -> None:
+        _remove_files(connection, removed)
+        spans = str(connection.execute("SELECT count(*) FROM span").get)
+        connection.executemany("INSERT OR REPLACE INTO meta VALUES(?, ?)", {**meta, "spans": spans}.items())
+
+    def rewrite(old: Connection) -> None:
+        blobs: dict[int, Any] = {row[0]: row for row in old.execute("SELECT * FROM blob") if row[1] not in removed}
+        spans = old.execute("SELECT id, blob, kind, heading, trail, b0, b1, l0, l1, sha256, text FROM span")
+        write_rows(path, meta, blobs.values(), (row for row in spans if row[1] in blobs))
+
+    if meta.get("terms") == str(terms.TERMS_VERSION):
+        change_whole(path, change, source)
+    else:
+        with closing(WholeFile(source)) as file:
+            file.read(rewrite, time_ms_max=3_600_000)
+
+
+def _remove_files(connection: Connection, removed: Collection[str]) -> None:
+    # FTS5's secure-delete keeps removed terms as the keys of pages. Merging all segments does not, and is as fast.
+    tables = [name for (name,) in connection.execute("SELECT name FROM sqlite_schema WHERE sql LIKE '%USING fts5(%'")]
+    for table in tables:
+        connection.execute(f"INSERT INTO {table}({table}, rank) VALUES('secure-delete', 0)")
+    for name in removed:
+        _remove_file(connection, name)
+    for table in tables:
+        connection.execute(f"INSERT INTO {table}({table}) VALUES('optimize')")
 
 
 def _fill(connection: Connection, meta: IndexMeta, files: Iterable[IndexedFile], lacks: Lacks, *, is_new: bool) -> int:
@@ -156,6 +180,7 @@ def _fill(connection: Connection, meta: IndexMeta, files: Iterable[IndexedFile],
         "commit": meta.commit,
         "repository": meta.repository,
         "not_indexed": ",".join((*meta.not_indexed, *lacks())),
+        INCLUDED: "\n".join(meta.included),
         "spans": str(spans),
         "terms": str(terms.TERMS_VERSION),
     }

@@ -51,6 +51,7 @@ class IndexMeta:
         spans: Number of spans in the index.
         is_current: The index has the current version of search terms.
         not_indexed: Phrases of :mod:`query.search.not_indexed` for what the index lacks; empty for an older index.
+        included: For writing: the agents' instruction files that outsiders may read.
     """
 
     project: str
@@ -59,6 +60,7 @@ class IndexMeta:
     spans: int
     is_current: bool = True
     not_indexed: tuple[str, ...] = ()
+    included: tuple[str, ...] = ()
 
 
 class Reranker(Protocol):

@@ -105,6 +105,8 @@ class SemanticReranker:
             row_parts.append(records["row"].copy())
             cosine_parts.append(np.einsum("ij,j->i", vectors, asked) / np.maximum(lengths, 1))
         rows, cosines = np.concatenate(row_parts), np.concatenate(cosine_parts)
+        if connection.execute("SELECT 1 FROM meta WHERE name = 'vectors'").get:
+            cosines *= np.isin(rows, json.loads(connection.execute("SELECT json_group_array(id) FROM weight").get))
         if kinds:
             cosines *= np.isin(rows, json.loads(connection.execute(_OF_KINDS, (json.dumps(kinds),)).get))
         return {

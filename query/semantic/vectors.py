@@ -47,6 +47,8 @@ def vectors_path(index_dir: Path, project: str) -> Path:
 
 def fingerprint(connection: Connection) -> bytes:
     """Identify the spans of an index by its description, which has the commit, and by their row ids and positions."""
+    with suppress(TypeError, ValueError):  # The outsiders' copy uses the vectors of the whole index.
+        return bytes.fromhex(connection.execute("SELECT value FROM meta WHERE name = 'vectors'").get)
     return _digest(
         *connection.execute("SELECT * FROM meta ORDER BY name"),
         *connection.execute("SELECT sum(id), sum(b0) FROM span"),

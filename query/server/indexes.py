@@ -13,6 +13,7 @@ from mesh.base.errors import Damaged
 from mesh.base.names import project_name
 from mesh.base.readonly_db import READ_STEPS
 from query.search.index import Index, NoIndex, Reranker, index_path
+from query.search.instruction_files import outsiders_path, withheld_files
 from query.search.question import BadQuestion
 from query.search.stale import is_stale
 from query.server.operations import OPERATIONS, Call, Caller, Result
@@ -33,9 +34,11 @@ class Indexes:
     Args:
         folder: Folder of the index files.
         reranker: Second stage of each search, if any.
+        for_outsiders: Leave out agents' instruction files.
     """
 
-    def __init__(self, folder: Path, reranker: Reranker | None = None) -> None:
+    def __init__(self, folder: Path, reranker: Reranker | None = None, *, for_outsiders: bool = False) -> None:
+        self._for_outsiders = for_outsiders
         self._folder = folder
         self._path_of = lru_cache(IDLE_INDEXES_MAX)(partial(index_path, folder))
         self._reranker = reranker
@@ -89,6 +92,9 @@ class Indexes:
         """Take an open index whose file has not been replaced, or open the current file."""
         path = self._path_of(project)
         version = _version_of(path)
+        if version and self._for_outsiders and (of_copy := _version_of(outsiders_path(path))):
+            path = outsiders_path(path)
+            version = of_copy
         with self._lock:
             for entry in self._idle[::-1]:
                 if entry[1].meta.project == project:
@@ -110,6 +116,10 @@ class Indexes:
                 path=str(path),
                 hint="build it again: hivemesh share index build PATH",
             )
+        if self._for_outsiders and index.read(withheld_files):
+            index.close()
+            hint = "build it again: hivemesh share index build PATH"
+            raise NoIndex("this project's index is not ready for outsiders", reason="no_index", hint=hint)
         if not index.meta.is_current:
             _LOG.warning("an older version built the index of %s, so it finds less: build it again", project)
         self._is_small[project] = index.meta.spans <= QUICK_SPANS_MAX

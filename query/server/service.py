@@ -111,7 +111,7 @@ class QueryService:
         self, register: Register, index_dir: Path, clock: Callable[[], Now], reranker: Reranker | None = None
     ) -> None:
         self._register = register
-        self._indexes = Indexes(index_dir, reranker)
+        self._indexes = Indexes(index_dir, reranker, for_outsiders=True)
         self._clock = clock
         self._slots = trio.CapacityLimiter(SEARCHES_MAX)
         self._turns: WeakValueDictionary[bytes, trio.Lock] = WeakValueDictionary()

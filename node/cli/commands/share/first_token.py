@@ -13,16 +13,17 @@ from node.base.config.settings import load_settings
 from node.cli.client import call
 from node.cli.commands.share.index.build import branch_name, build_for_link
 from node.cli.commands.share.index.local_grants import publication_of
-from node.cli.commands.share.link_checks import describe_index, name_deleted
+from node.cli.commands.share.link_checks import describe_index, name_deleted, name_served
 from node.cli.console import Console, shown
 from node.hooks.gate.projects.owners import named_tree
 from node.hooks.gate.work_tree import working_folder
 from node.machines.query_server.dead_links import WILDCARDS, lost_address
+from query.indexing.build import preview_files
 from query.indexing.drift import deleted_files
-from query.indexing.git_source import git_folder_of
+from query.indexing.git_source import commit_of, git_folder_of, locate
 from query.indexing.head import read_head, read_meta
 from query.indexing.project_files import ProjectFiles
-from query.search.index import index_path
+from query.search.index import IndexMeta, index_path
 from query.server.address import is_served, read_address
 from query.server.endpoint import own_address
 
@@ -82,6 +83,11 @@ def prepare(console: Console, project: str, *, wants_index: bool, wants_server: 
         f"With the link, anyone can read the committed documents, doc comments and public signatures of "
         f"{shown(project)}, but no other code."
     )
+    if needs_index and tree is not None:
+        root, git = locate(Path(tree.top))
+        if commit := commit_of(git):
+            files = ProjectFiles(console.home.index_dir, project)
+            name_served(console, preview_files(git, files, IndexMeta(project, commit, str(root), 0)))
     place = _ask_place(console, Place(_best_host(), next(filter(_is_free, PORTS), PORTS[0]))) if needs_server else None
     is_agreed = place is not None if needs_server else console.ask("Share them?")
     if not is_agreed:
@@ -146,6 +152,8 @@ def _ask_place(console: Console, proposed: Place) -> Place | None:
     if console.yes:
         return proposed
     answer = console.read_answer(f"Serve them at {proposed.host}:{proposed.port}? [y/N, or another HOST:PORT]")
+    while place_of(answer, proposed) is None and answer.strip().lower() not in ("", "n", "no"):
+        answer = console.read_answer("Please type y, n, or an address such as docs.example.org:8787:")
     return place_of(answer, proposed)
 
 

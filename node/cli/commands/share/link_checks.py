@@ -9,6 +9,8 @@ import queue
 import ssl
 import threading
 import time
+from collections import Counter
+from collections.abc import Collection
 from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
@@ -17,18 +19,39 @@ from mesh.discovery.interfaces import read_addresses
 from node.base.config.settings import load_settings
 from node.cli.commands.share.index.build import build_command
 from node.cli.commands.share.index.local_grants import active_here, publication_of
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, age, counted, shown
 from node.machines.query_server.dead_links import lost_address
 from query.indexing.drift import deleted_files, deleted_warning
 from query.indexing.head import check_stale, read_meta
 from query.indexing.project_files import ProjectFiles, read_json
-from query.search.index import IndexMeta, index_path
+from query.search.index import Index, IndexMeta, index_path
+from query.search.instruction_files import withheld_files
 from query.server.address import PublicAddress, is_served, read_address
 
 PROBE_S = 4.0
 """Seconds for the server's answer, with the look-up of its name."""
 NAMED_MAX = 5
 """Deleted files that are named."""
+TOPS_MAX = 20
+"""Top folders, and top files, that are named before a first link."""
+
+
+def name_served(console: Console, paths: Collection[str]) -> None:
+    """Name the top folders and top files that a link will serve."""
+    folders = Counter(path.partition("/")[0] for path in paths if "/" in path)
+    console.note(f"The link quotes from {counted(len(paths), 'file')}:")
+    top_files = sorted(path for path in paths if "/" not in path)
+    for names in filter(None, ([f"{name}/ ({count})" for name, count in folders.most_common()], top_files)):
+        more = f" and {len(names) - TOPS_MAX} more" if names[TOPS_MAX:] else ""
+        console.note(f"  {shown(', '.join(names[:TOPS_MAX]))}{more}")
+    console.note("To leave some out, list them in .queryignore.")
+
+
+def name_indexed(console: Console, project: str) -> None:
+    """Name what the first link of a project will serve, if that has an index."""
+    with suppress(MeshError), closing(Index(index_path(console.home.index_dir, project))) as index:
+        if all(row.project != project for row in active_here(console)):
+            name_served(console, index.paths().difference(index.read(withheld_files)))
 
 
 def describe_index(console: Console, meta: IndexMeta) -> str:
@@ -50,7 +73,11 @@ def note_index(console: Console, project: str) -> None:
         name_deleted(console, deleted_files(console.home.index_dir, project))
         files = ProjectFiles(console.home.index_dir, project)
         host = publication_of(console, project)
-        if host and host.state == "published" and read_json(files.on_host) != [host.node.hex(), files.index_state()]:
+        if (
+            host
+            and host.state == "published"
+            and read_json(files.on_host) != [host.node.hex(), files.published_state()]
+        ):
             console.warn(
                 f"warning: {shown(host.name)} may still serve an older index; before you send the link, "
                 f"see: hivemesh share index status {project}"

@@ -127,15 +127,20 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         "no_index": True,  # A running node of version 0.2.0 refuses without it.
         "folder": working_folder(),
     }
+    from node.cli.commands.share.link_checks import name_indexed
+
     if _is_at_terminal(console) and lock_holder(console.home) is not None:
         from node.cli.commands.share.first_token import offer_updates, prepare
 
         wants = {"wants_index": not arguments.no_index, "wants_server": arguments.url is None}
         if project and arguments.parent is None:
             offer_updates(console, project, **wants)
+            name_indexed(console, project)
             prepare(console, project, **wants)
         else:
             offer_updates(console, _project_of(console, str(given["parent"])), **wants)
+    elif project and not console.as_json:
+        name_indexed(console, project)
     return _issue(console, "access.grant", given)
 
 

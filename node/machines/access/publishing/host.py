@@ -36,6 +36,7 @@ from node.machines.mesh import MESH
 from query.access.messages import GrantCopies
 from query.access.publications import Publication
 from query.access.token import on_day
+from query.indexing.outsiders_copy import renew_copy
 from query.indexing.project_files import ProjectFiles, write_json
 from query.search.stale import Stamp
 from query.server.address import is_served, read_address
@@ -223,6 +224,7 @@ def _install(files: ProjectFiles) -> None:
         write_json(files.stamp, Stamp(os.devnull, "", {}))  # It is stale until the source says otherwise.
         os.replace(files.incoming / "checked", files.index)
         sync(files.index_dir)
+        renew_copy(files)  # An older source sends agents' instruction files too.
 
 
 def _copy_meta(files: ProjectFiles) -> dict[str, str]:

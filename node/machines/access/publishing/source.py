@@ -36,6 +36,7 @@ from node.machines.query_server.process import NAME
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import NO_VERIFIER, Publication
 from query.indexing.head import read_meta
+from query.indexing.outsiders_copy import ensure_copy
 from query.indexing.project_files import ProjectFiles, read_json, write_json
 from query.search.stale import file_states, is_stale
 from query.server.address import replace_file
@@ -83,6 +84,12 @@ class Source:
     def _warnings(self) -> list[str]:
         found = []
         for name, one in self._publications().items():
+            files = ProjectFiles(self._node.home.index_dir, name)
+            match read_json(files.on_host):
+                case [_, str(version)] if not version or version.endswith("outside"):
+                    pass
+                case _ if files.outside.exists():
+                    found.append(f"{one.name} may still serve agents' instruction files of {name}, until it is reached")
             if problem := self._progress[name].problem:
                 found.append(f"{one.name} may serve {name} with an old index or ended tokens: {problem}")
             elif self._progress[name].lacks_server:
@@ -202,9 +209,15 @@ class Source:
         async with progress.sending:
             if one.state == "withdrawn":
                 await self._send_removal(one)
-            elif await self._send_grants(one) != files.index_state():
-                await self._send_index(one, files)
-                await self._send_grants(one)  # Says whether the index is still current.
+            else:
+                try:
+                    on_host = await self._send_grants(one)
+                finally:  # After the grants, which must not wait; and also for the warning about a host that is away.
+                    with suppress(MeshError):
+                        await trio.to_thread.run_sync(ensure_copy, files, abandon_on_cancel=True)
+                if on_host != files.published_state():
+                    await self._send_index(one, files)
+                    await self._send_grants(one)  # Says whether the index is still current.
             progress.problem = ""
 
     def _host(self, one: Publication) -> Member | None:
@@ -292,9 +305,12 @@ class Source:
                 self._register.store_publication(new)
 
     async def _send_index(self, one: Publication, files: ProjectFiles) -> None:
-        version = files.index_state()  # Before the file is opened, so that one replaced in between is sent again.
+        version = files.published_state()  # Before the file is opened, so that one replaced in between is sent again.
+        await trio.to_thread.run_sync(ensure_copy, files, abandon_on_cancel=True)
         try:
-            async with await trio.open_file(files.index, "rb") as file:
+            async with await trio.open_file(files.outside if files.outside.exists() else files.index, "rb") as file:
+                if version != files.published_state():
+                    raise Unreachable("the index has just changed, and is sent again")
                 if not version or not 0 < (size := os.fstat(file.fileno()).st_size) <= wire.INDEX_BYTES_MAX:
                     raise Refused(f"the index is empty, or over {wire.INDEX_BYTES_MAX >> 20} MiB", reason="limit")
                 async with self._open(one, "index") as talk:
@@ -311,5 +327,5 @@ class Source:
 
 
 def _current_version(files: ProjectFiles) -> str:
-    version = files.index_state()
+    version = files.published_state()
     return version if is_stale(files.index_dir, read_meta(files.index_dir, files.project)) is False else ""

@@ -104,6 +104,8 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
         from node.base.operations.caller import refuse_agents_here
 
         refuse_agents_here(f"share index build --{widening[0]}", console.home)
+    if arguments.path:
+        _confirm_whole(console, Path(arguments.path))
     make_home(console.home)
     with (
         open_progress(console, "indexing", "files") as progress,
@@ -132,6 +134,21 @@ def _index(arguments: argparse.Namespace, console: Console) -> int:
     if arguments.watch:
         _watch(console, report)
     return 0
+
+
+def _confirm_whole(console: Console, path: Path) -> None:
+    """Say that a path below a repository's top does not narrow the index, and ask a person who typed it."""
+    from query.indexing.git_source import locate
+
+    root = locate(path)[0]
+    if root.resolve() not in path.resolve().parents:
+        return
+    console.warn(
+        f"warning: the whole repository {shown(root)} is indexed, not only {shown(path)}; "
+        "to leave files out, list them in .queryignore"
+    )
+    if console.asks_person() and not console.ask("Index all of it?"):
+        raise Refused("nothing was indexed", reason="declined")
 
 
 def build_for_link(console: Console, root: Path, project: str) -> None:

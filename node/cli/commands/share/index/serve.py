@@ -6,9 +6,10 @@ import argparse
 from pathlib import Path
 from typing import TYPE_CHECKING
 
+from mesh.base.errors import MeshError
 from node.base.home.lock import make_home
 from node.base.storage.restore_mark import refuse_restored
-from node.cli.console import Console
+from node.cli.console import Console, shown
 
 if TYPE_CHECKING:
     from query.server.endpoint import Endpoint
@@ -70,6 +71,7 @@ def _serve(arguments: argparse.Namespace, console: Console) -> int:
         arguments.tls_key,
     )
     renew_stamps(console.home.index_dir)
+    _ensure_copies(console)
     run_serve(
         console.home.index_dir,
         console.home.grants_db,
@@ -91,3 +93,15 @@ def _show_address(console: Console, endpoint: Endpoint) -> None:
         console.line(f"curl: -k --pinnedpubkey {public.pin}")
         console.line(f"certificate: {public.certificate}")
     console.flush()
+
+
+def _ensure_copies(console: Console) -> None:
+    """Prepare the indexes of older versions, since the server can write nothing."""
+    from query.indexing.outsiders_copy import ensure_copy
+    from query.indexing.project_files import ProjectFiles, indexed_projects
+
+    for project in indexed_projects(console.home.index_dir):
+        try:
+            ensure_copy(ProjectFiles(console.home.index_dir, project))
+        except MeshError as error:
+            console.warn(f"warning: {shown(project)} is not served: {shown(error.message)}")

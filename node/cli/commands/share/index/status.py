@@ -73,7 +73,7 @@ def _add_publications(console: Console, rows: list[dict[str, Any]]) -> None:
             row["published_by" if one.state == "hosted" else "published_to"] = one.name
             if one.state != "hosted":
                 files = ProjectFiles(console.home.index_dir, one.project)
-                row["host_is_current"] = read_json(files.on_host) == [one.node.hex(), files.index_state()]
+                row["host_is_current"] = read_json(files.on_host) == [one.node.hex(), files.published_state()]
 
 
 def _show(console: Console, row: dict[str, Any], files_max: int | None) -> None:
