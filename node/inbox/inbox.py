@@ -266,7 +266,6 @@ class Inbox:
             literal,
             picks,
             also,
-            is_limited,
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)

@@ -160,7 +160,7 @@ class NodeQuestions:
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
             one.settle_limited = question.settle_limited
-            one.change(raises_limit=question.raises_limit, introduces=question.introduces, inherited=question.inherited)
+            one.change(raises_limit=question.raises_limit)
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -196,7 +196,7 @@ class NodeQuestions:
             if (
                 one.settle_limited
                 and not allowed
-                and (answer.is_limited or lasting_refusal(me, answerer, self._rights))
+                and (lasting_refusal(me, answerer, self._rights))
             ):
                 settle = partial(one.settle_limited)
         else:
