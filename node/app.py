@@ -67,7 +67,7 @@ from node.machines.doctor.feature import DOCTOR, LAPSES, PROTECTIONS
 from node.machines.doctor.handlers import sandbox_warnings
 from node.machines.feature import EVENTS, INTRODUCTIONS, MACHINE_TRUST, MACHINES, NODE_COMMANDS
 from node.machines.hole_punch import HOLE_PUNCH
-from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION
+from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAIRING, PROMOTION, UNCLAIMED
 from node.machines.mesh import MESH, open_mesh
 from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.query_server.feature import QUERY_SERVER
@@ -116,7 +116,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     MAIL_FOR_TASKS, INTERRUPTS, HANDOFFS, CONTEXTS, SUMMARIES,
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
-    INTRODUCTIONS, PROMOTION, PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS,
+    INTRODUCTIONS, PROMOTION, UNCLAIMED, PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS,
     PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.

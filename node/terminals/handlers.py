@@ -236,18 +236,21 @@ class OrderHandlers:
             if terminal.own_tree:
                 raise Usage(
                     f"the tree of {terminal.name} came from {self.terminals.machine_name(terminal.opener)}",
-                    hint="run the command there; if that machine is gone, this saves the tree for undo: "
-                    f"hivemesh terminal remove {terminal.id[:12]} --force",
+                    hint="run the command there; if that machine is gone, copy the tree, on the terminal's machine: "
+                    f"hivemesh apply {terminal.id[:12]} --into {terminal.id[:12]}",
                 )
             raise Usage(
                 f"{terminal.name} works directly in a folder of {self.terminals.machine_name(terminal.node)}",
                 hint="use git in the terminal",
             )
-        if task is not None and not call.flag("undo") and may_read_task(call, self.tasks, task):
+        if terminal is None:
+            with suppress(Usage):  # The record of a terminal expires while its machine is away.
+                task = self._opened(self.tasks.task(call.text("task", bytes_max=128)).text_id)
+        if task is not None and task.spec.tree and not call.flag("undo") and may_read_task(call, self.tasks, task):
             try:
                 await fetch_changes(self.terminals, self.tasks.results, task)
             except Unreachable as away:
-                if task.result is None:
+                if task.result is None or not task.result.tip:
                     raise
                 await call.event(
                     {"kind": "note", "text": f"{away.message}; these are the changes that were fetched last"}

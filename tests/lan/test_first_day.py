@@ -6,7 +6,7 @@ import io
 import re
 import tomllib
 import zipfile
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from importlib.metadata import distribution
 from pathlib import Path
@@ -45,6 +45,12 @@ def find(window: Window, pattern: str) -> re.Match[str]:
 def answer(window: Window, question: str, line: str) -> None:
     find(window, question)
     window.keys(line, "Enter")
+
+
+def answer_promotion(windows: Sequence[Window], line: str) -> None:
+    """Answer on whichever machine has become the admin."""
+    [asking] = until("the admin asks", lambda: [one for one in windows if "machines too?" in one.text()], SLOW_S)
+    asking.keys(line, "Enter")
 
 
 def set_up(machine: Machine, line: str) -> Window:

@@ -5,7 +5,7 @@ from __future__ import annotations
 from itertools import permutations
 
 from tests.fakes.agents import needs
-from tests.lan.test_first_day import FULL_SCREEN, SLOW_S, answer, begin, find
+from tests.lan.test_first_day import FULL_SCREEN, SLOW_S, answer, answer_promotion, begin, find
 from tests.manual.machines import Machine, open_machines
 from tests.process.nodes import until
 from tests.process.tui import Window
@@ -65,11 +65,14 @@ def test_with_a_yes_to_each_question_each_machine_answers_and_teaches_both_other
         for machine in fleet:
             machine.sh("hivemesh init --hooks; hivemesh up -d")
         admin, second, third = fleet
-        close(pair_on_screens(admin, second))
+        windows = pair_on_screens(admin, second)
+        answer_promotion(windows, "n")
+        close(windows)
         if "admin" in admin.ask("peers")[0]["roles"]:
             second, admin, third = fleet
         windows = pair_on_screens(admin, third)
         answer(windows[1], rf"phones.* May {second.name} answer .*\[y/N\]", "y")
+        answer_promotion(windows, "n")
         close(windows)
         admin.sh(f"hivemesh allow {item_id(admin, 'has joined')}")
 
@@ -100,8 +103,8 @@ def test_the_command_asks_too_and_a_no_grants_nothing() -> None:
         here, there = (begin(machine, "hivemesh", "machine", "pair") for machine in (laptop, third))
         exchange_digits(here, there)
         answer(here, rf"phones.* May {third.name} answer .*\[y/N\]", "n")
-        for name in ("laptop", "mini"):
-            answer(there, rf"phones.* May {name} .*\[y/N\]", "n")
+        answer(here, r"remove machines too\? \[y/N\]", "")
+        answer(there, r"phones.* May laptop, mini .*\[y/N, or c", "n")
         for window in (here, there):
             find(window, "exit=0=")
         mini.sh(f"hivemesh deny {item_id(mini, 'has joined')}")

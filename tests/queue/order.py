@@ -19,6 +19,7 @@ PROMISES = (
     "tests/process/web/rights/test_rows.py",
     "tests/process/tasks/test_installs_differential.py",
     "tests/process/tasks/test_crash_matrix.py",
+    "tests/lan/test_fleet_life.py",
     "tests/released/test_released.py",
     "tests/released/test_scripts.py",
     "tests/released/test_update.py",

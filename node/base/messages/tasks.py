@@ -280,6 +280,7 @@ class AnswerBody:
         picks: The answer to each question of an item that has ``asked``; ``reason`` then only sums them up.
         also: For a yes: the name of one of its item's ``lasting`` choices, or empty.
         wakes: For an item with ``wakes``: the person may set agents to work from where they have answered.
+        is_limited: It is a denial by a phone or token that could not have said yes.
     """
 
     worker: Id
@@ -294,6 +295,7 @@ class AnswerBody:
     picks: Picks = field(default=(), metadata=LATER)
     also: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
     wakes: bool = field(default=False, metadata=LATER)
+    is_limited: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

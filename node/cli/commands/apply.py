@@ -10,7 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
-from node.cli.client import NodeError, stream
+from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
 from node.cli.names.targets import Target
@@ -33,6 +33,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         help="write these files instead, even ignored ones, from the task's result or its machine; repeatable",
     )
     parser.add_argument("--branch", metavar="B", help="create a branch from the task's commits instead")
+    parser.add_argument("--into", metavar="DIR", help="on the worker: copy the result and output to a new folder")
     parser.add_argument("--undo", action="store_true", help="remove the changes again")
     parser.add_argument(
         "--yes-executes",
@@ -80,7 +81,18 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
     return run_instead(arguments, console, ("job", "apply", *options), target.id)
 
 
+def _print_copied(console: Console, found: Any) -> None:
+    console.line(f"copied to {shown(found['folder'])}")
+    if found["has_changes"]:
+        console.line(f"for its changes: git -C {shown(shlex.quote(found['folder']))} diff sent result")
+
+
 def _apply(arguments: argparse.Namespace, console: Console) -> int:
+    if getattr(arguments, "into", None) is not None:
+        if arguments.artifact or arguments.undo or arguments.branch is not None:
+            raise Usage("--into goes with none of --artifact, --branch and --undo")
+        wanted = {"task": task_id(arguments, console), "folder": os.path.realpath(arguments.into)}
+        return console.show(call(console.home, "apply.into", wanted, timeout_s=None), _print_copied)
     if arguments.artifact and (arguments.undo or arguments.branch is not None):
         raise Usage(
             "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"

@@ -7,6 +7,7 @@ from collections.abc import Sequence
 from datetime import UTC, datetime
 from typing import Any
 
+from mesh.base.errors import Usage
 from node.base.operations.protocol import FINAL
 from node.cli.client import call
 from node.cli.commands.run.command import variables_of
@@ -16,6 +17,7 @@ from node.cli.names.any_name import with_any_name
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_id import add_task_id, task_id
 from node.cli.shared.tasks.task_report import HEADS, STATES, details, row, state, what
+from node.cli.shared.tasks.unclaimed import unclaimed_lines
 from node.cli.table import machine, print_table
 
 TASKS = Listing(
@@ -36,6 +38,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         parser.add_argument(
             "--terminals", action="store_true", help="include the terminals that this machine has or opened"
         )
+        parser.add_argument("--unclaimed", action="store_true", help="instead, the work of machines that are gone")
         parser.set_defaults(act=_tasks)
         return
     if name == "task":
@@ -48,6 +51,11 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _tasks(arguments: argparse.Namespace, console: Console) -> int:
+    if getattr(arguments, "unclaimed", False):
+        if arguments.watch or filters_of(arguments):
+            raise Usage("--unclaimed takes no filter, and no --watch")
+        found = call(console.home, "tasks.unclaimed", timeout_s=None)
+        return console.show(found, lambda *_: console.line("\n".join(unclaimed_lines(found)) or "no work is unclaimed"))
     args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
     is_table = not console.as_json and (console.on_terminal or not arguments.watch)
     if is_table and not (arguments.all or filters_of(arguments)):

@@ -36,8 +36,10 @@ def import_departed(console: Console, machine: str) -> int:
 
 
 def _keep(console: Console, rows: Any) -> int:
-    for row in () if console.as_json else rows:
-        console.warn(f"  {shown(row['line'])}", quotes=True)
+    if not console.as_json:
+        console.warn(
+            "\n  ".join(["lessons that no other machine has:", *(shown(row["line"]) for row in rows)]), quotes=True
+        )
     question = f"A thief could have added lessons, which agents follow. Keep {counted(len(rows), 'lesson')} as shown?"
     each = {row["content"]: f"Keep {shown(row['line'])}?" for row in rows}
     chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))

@@ -17,7 +17,7 @@ from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
 from mesh.replica.rotate_key import KeyRotation
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
-from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN
+from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN, PURPOSE_UNCLAIMED
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.learning.lessons.feature import DEPARTED_LESSONS
@@ -174,4 +174,13 @@ PROMOTION: Feature[PromoteHandlers] = Feature(
         Operation("mesh.promote.decline", "decline", agents="refused", command="pair"),
         Operation("mesh.promote", "promote", agents="refused"),
     ),
+)
+UNCLAIMED: Feature[object] = Feature(
+    "unclaimed work",
+    "node.machines.membership.unclaimed:UnclaimedWork",
+    operations=(
+        Operation("tasks.unclaimed", "listed", agents="refused", command="task list --unclaimed"),
+        Operation("apply.into", "copy", agents="refused", command="apply --into"),
+    ),
+    serves={PURPOSE_UNCLAIMED: "serve"},
 )

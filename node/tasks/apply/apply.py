@@ -123,6 +123,10 @@ class Results:
         """
         task = await self.load_ended(key, cwd)
         if task.result is None or not task.result.tip:
+            if task.result is None and task.result_bytes == 0 and (task.spec.terminal or task.reason == "expelled"):
+                short = task.text_id[:12]
+                hint = f"if that machine still has them, there: hivemesh apply {short} --into {short}"
+                raise Usage("the changes were never fetched from the machine that ran it", hint=hint)
             why = task.detail if task.result is None else "it changed nothing"
             hint = f"see hivemesh show {task.text_id[:12]}"
             if patterns := _output_patterns(task):
@@ -138,7 +142,9 @@ class Results:
         task = await self._read_task(key, cwd)
         if key.side != REQUESTED:
             raise Usage(
-                "that task was requested on another machine, which has the result", hint="run the command there"
+                "that task was requested on another machine, which gets the result",
+                hint="run the command there; if it is gone: "
+                f"hivemesh apply {task.text_id[:12]} --into {task.text_id[:12]}",
             )
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")

@@ -23,6 +23,8 @@ def two_machines(read: Reader) -> None:
     wait_on_both("type here")
     for one, other in ((here, there), (there, here)):
         one.type(found(r"type on \w+:\s+(\d+ \d+)", other.printed) + ENTER)
+    asking = until("one asks", lambda: [s for s in shells if not s.has_ended() and "too? [" in s.printed], START_S)
+    asking[0].type("y" + ENTER)
     wait_on_both("Paired with")
     for one, end in zip(shells, ends, strict=True):
         one.type("q")

@@ -224,12 +224,8 @@ class RemoteMachine:
         if is_relay or not is_linked:
             self._reach(added, is_relay=is_relay, must=joined and not is_linked)
         if joined and mine and is_lasting and "member" in added["roles"] and console.asks_person():
-            if not is_guided:
-                ask_about_new(console, added["node"], name)
-            self._introduce(name, is_guided=is_guided)
+            self._introduce(added, invite["id"], is_guided=is_guided)
             offer_promotion(console, added["node"], gave_terminals=gave_terminals)
-            for note in namesake_notes(call(console.home, "invite.state", {"id": invite["id"]})):
-                console.note(note)
         fields = {name: added[name] for name in ("node", "name", "owner", "roles")}
         return {
             "ssh": self._host,
@@ -517,10 +513,15 @@ class RemoteMachine:
                 fix = f"sudo {LINGER} $USER" if facts["manager"] == "systemd" else INSTALL_DAEMON
         self._console.warn(f"warning: {name} does not start at boot: {shown(problem)}; to fix it, there: {shown(fix)}")
 
-    def _introduce(self, name: str, *, is_guided: bool) -> None:
+    def _introduce(self, added: Mapping[str, Any], invite: str, *, is_guided: bool) -> None:
         """Have the other machines ask about the new one, and ask what they may do on it."""
         console = self._console
         own: Any = call(console.home, "status")
+        name = shown(added["name"])
+        for note in namesake_notes(call(console.home, "invite.state", {"id": invite})):
+            console.note(note)
+        if not is_guided:
+            ask_about_new(console, added["node"], name)
         gaps = self._try("pipe", "--introduce") or {}
         # The new machine says which ones are undecided, but not what they are called.
         peers: Any = call(console.home, "peers", {"members": True})

@@ -14,6 +14,7 @@ from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines
 from node.cli.shared.departed_lessons import offer_to_keep
+from node.cli.shared.tasks.unclaimed import unclaimed_lines
 from node.cli.table import local_time, machine
 
 
@@ -46,12 +47,22 @@ def _expel(arguments: argparse.Namespace, console: Console) -> int:
         raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
     console.show(call(console.home, "expel", args), _print_expelled, name, plan)
     removed = [plan, *(issued for issued in plan["issued"] if not issued["kept"])]
-    _name_remains(console, [f"{row['name']}~{row['node'][:4]}" for row in removed], may_ask=console.asks_person())
+    _name_work(console, [row["node"] for row in removed])
+    _offer_lessons(console, [f"{row['name']}~{row['node'][:4]}" for row in removed], may_ask=console.asks_person())
     return 0
 
 
-def _name_remains(console: Console, machines: list[str], *, may_ask: bool) -> None:
-    """Say what stays of machines that are gone. A failure changes nothing about that."""
+def _name_work(console: Console, going: list[str]) -> None:
+    if console.as_json:
+        return
+    with suppress(MeshError):  # The running node may be older.
+        lines = unclaimed_lines(call(console.home, "tasks.unclaimed", {"going": going}, timeout_s=None), 10)
+        for line in ["work that stays where it ran:", *lines] if lines else ():
+            console.note(line)
+
+
+def _offer_lessons(console: Console, machines: list[str], *, may_ask: bool) -> None:
+    """Offer the lessons of machines that are gone. A failure changes nothing about that."""
     if console.as_json:
         return
     console.flush()
@@ -87,12 +98,13 @@ def _leave(arguments: argparse.Namespace, console: Console) -> int:
         question = "This machine is the only one in its mesh. Give it a new key and a new mesh?"
     elif not console.as_json:
         console.note("this machine keeps only its own lessons; the others ask in the inbox whether to keep those too")
+        _name_work(console, [found["node"]["id"]])
     if not confirm_terminals(console, "Leave although they keep running?") or not console.ask(question):
         raise Refused("this machine stays in its mesh", reason="needs_yes", hint="to confirm, answer y or add --yes")
     console.show(call(console.home, "leave", {"yes": console.yes}), _print_left, members)
     with suppress(MeshError):  # The node opens its new mesh, which can cut the first call off.
         call(console.home, "status")
-    _name_remains(console, ["all"], may_ask=False)
+    _offer_lessons(console, ["all"], may_ask=False)
     return 0
 
 

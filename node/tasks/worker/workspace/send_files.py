@@ -78,7 +78,10 @@ class FileSender:
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
         name = workspace_name(context.folder_of(task.key)) if task else ""
         if task is None or not task.final or not (name or task.spec.agent or task.left):
-            raise Refused("it knows no workspace of that task; see hivemesh undo there", reason="no_result")
+            raise Refused(
+                "it knows no workspace of that task; see hivemesh undo there, or task list --unclaimed",
+                reason="no_result",
+            )
         await self.workspaces.wait_at_rest(name)
         with ExitStack() as stack:
             found = await run_sync(self._find, stack, task, name, list(map(os.fsdecode, request.patterns)))
@@ -105,7 +108,7 @@ class FileSender:
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
         """Return the inodes in the copies of a task's files whose other links, if any, were made by the store."""
         inodes = set()
-        for tree, _ in self._trees(task, name):
+        for tree, _ in self.trees(task, name):
             if tree.is_relative_to(self.context.undo_dir):
                 states = find_states(tree, read_manifest(read_copy(str(tree.parent))).get("sizes", ()))
                 inodes |= {state.st_ino for state in states.values()}
@@ -116,14 +119,14 @@ class FileSender:
     ) -> dict[bytes, tuple[int, os.stat_result]]:
         """Return open tree and state of each match. Of several versions, the one nearest to the task counts."""
         found: dict[bytes, tuple[int, os.stat_result]] = {}
-        for tree, sent in self._trees(task, name):
+        for tree, sent in self.trees(task, name):
             matches = find_matches(tree, patterns, sent.union(self.context.settings.carry))
             if new := [path for path in matches if os.fsencode(path) not in found]:
                 top = stack.enter_context(opened_folder(tree))  # The next task may rename it.
                 found |= {os.fsencode(path): (top, matches[path]) for path in new}
         return found
 
-    def _trees(self, task: Task, name: str) -> list[tuple[Path, set[str]]]:
+    def trees(self, task: Task, name: str) -> list[tuple[Path, set[str]]]:
         """List the places that may have a task's files, the oldest first, each with the paths to leave out."""
         context = self.context
         own, place, in_use = context.folder_of(task.key), place_of(context, name), context.folder / name
