@@ -121,6 +121,7 @@ def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(mach
     there, here = set_up(mini, "y"), set_up(laptop, "y")  # Questions 1 and 2.
     for window, digits in zip((here, there), show_digits(here, there), strict=True):
         window.keys(digits, "Enter")  # Questions 3 and 4.
+    answer_promotion((here, there), "y")  # Question 5.
     find(here, r"Paired with mini\.")
     find(there, r"Paired with laptop\.")
     assert rights(laptop) == rights(mini) == ["yes", "yes", "yes", "ask"]
@@ -134,7 +135,7 @@ def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(mach
     press_until(here, ("y",), (mini.shop / "deployed").exists)
 
     run = begin(laptop, "hivemesh", "run", "mini", "--", "pytest")
-    answer(run, r"from now on\?", "y")  # Question 5.
+    answer(run, r"from now on\?", "y")  # Question 6.
     assert find(run, r"exit=(\d+)=")[1] == "0"
     find(run, "2 passed")
 
@@ -160,6 +161,7 @@ def test_a_no_installs_nothing_and_the_rights_can_be_chosen(machines: Machines) 
     here.keys("c", "Enter", for_here, "Enter")
     there.keys(for_there, "Enter")
     for question, line in (("run commands", "y"), ("open terminals", "n"), ("answer agents", "n")):
-        answer(here, rf"(ones,|may mini) {question}.*\[y/N\]$", line)
+        answer(here, rf"(ones,|may mini|approve tasks,) {question}.*\[y/N\]$", line)
+    answer_promotion((here, there), "n")
     find(here, r"Paired with mini\.")
     assert rights(laptop) == ["yes", "ask", "no", "ask"]

@@ -74,4 +74,4 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         assert served() == {"README.md", "docs/agents.md", "web/AGENTS.md"}
         assert "instruction files" not in warnings()
         laptop.run("share", "remove", "--outsider", "shop", "--yes")
-        assert "docs/ (1), web/ (1)\n  README.md, a.txt\n" in laptop.run("share", "add", "shop", "--outsider").err
+        assert "docs/ (1), web/ (1)\n  README.md\n" in laptop.run("share", "add", "shop", "--outsider").err
