@@ -30,7 +30,7 @@ _AS_ME = (
 )
 _FILES = {
     "ignored": "Git ignores {}. Send {} to your own machines from now on?",
-    "dependency": "The project needs {}, outside the repository. Send {} to your own machines from now on?",
+    "dependency": "The project needs {}, which git does not send. Send {} to your own machines from now on?",
     "secret": "Git ignores {}, which may hold secrets that tasks could read. Send {} to your own machines from now on?",
 }
 """The question for each kind of offered path."""
@@ -123,6 +123,13 @@ def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:
     return bool(args["as_me_answer"])
 
 
+def agrees_to_empty_folder(task: Any, args: dict[str, object], console: Console) -> bool:
+    """Ask whether a command starts in an empty folder, where tests may pass because there are none."""
+    console.warn(f"{shown(task['detail'])}; {shown(task['hint'])}")
+    args["empty_folder"] = console.read_answer("Start in an empty folder? [y/N]").strip().lower() in ("y", "yes")
+    return bool(args["empty_folder"])
+
+
 def _file_arguments(args: dict[str, object]) -> dict[str, object]:
     """Return the arguments that decide which files are offered. An agent's ``--with`` may lie outside the project."""
     typed = args.get("with", []) if "argv" in args else []
@@ -142,7 +149,7 @@ def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> 
     else:
         console.note("to be asked again, add --ask-setup")
         answer = {"must_not_install": True}
-    if any(offer["kind"] in ("ignored", "secret") for offer in offers["paths"]):
+    if any(not offer["path"].startswith("../") for offer in offers["paths"]):
         call(console.home, "run.answer", where)
     return answer
 

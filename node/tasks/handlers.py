@@ -22,6 +22,7 @@ from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
 from node.base.messages.inbox import QUESTION
+from node.base.messages.place import IN_EMPTY, IN_TOP, NO_FOLDER, NOT_AT_ALL
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import OFFSET_MAX, VALUES_BYTES_MAX, VARIABLES_MAX, TtySpec, TtyState
 from node.base.messages.terminals import CELLS_MAX
@@ -35,6 +36,7 @@ from node.tasks.requester.clone_answer import ANSWER_PATHS_BYTES_MAX, ANSWER_PAT
 from node.tasks.requester.clone_question import offers_json, store_sent
 from node.tasks.requester.live_runs import LiveRuns
 from node.tasks.requester.notifier import Notifier
+from node.tasks.requester.place import way_to_make_folder
 from node.tasks.requester.placement import REQUIREMENTS_MAX, Choice, Requirement, read_requirements
 from node.tasks.requester.resume import FollowUp
 from node.tasks.requester.run_notes import RunNotes
@@ -311,18 +313,36 @@ class TaskHandlers:
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
+        if task.reason == NO_FOLDER and task.origin:
+            return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
         if task.state != "failed" or call.agent is not None:
             return shown
-        from node.tasks.requester.unsent_hints import take_as_me_offer, unsent_hint
+        from node.tasks.requester.unsent_hints import sandbox_tip, take_as_me_offer, unsent_hint
 
-        differences = shown.get("differences")
-        has_likelier_cause = bool(differences and differences["paths"])
-        hint = await unsent_hint(self.tasks.context, task, with_tip=call.flag("live") and not has_likelier_cause)
+        hint = await unsent_hint(self.tasks.context, task)
         # A run with input cannot be repeated, and one of another commit would not get the option.
         may_offer = call.operation == "run" and call.flag("may_ask_as_me") and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):
             shown["offers_as_me"] = True
+        if call.flag("live") and (tip := await sandbox_tip(self.tasks.context, task)):
+            hint = f"{hint}; also, {tip}" if hint else tip
         return shown | {"hint": hint or None}
+
+    def _run_like(self, call: Call, task: Task) -> list[str]:
+        """Return the start of a command that gets a task's workspace; empty if it is not sure to."""
+        if (
+            not task.spec.workspace
+            or "cwd" not in call.args
+            or any(map(call.args.get, ("split", "fresh", "ref", "env")))
+        ):
+            return []
+        options = filter(call.flag, ("warm", "auto_setup", "no_setup", "as_me", "isolated"))
+        return [
+            "hivemesh",
+            "run",
+            self.tasks.machine_name(task.worker),
+            *(f"--{name.replace('_', '-')}" for name in options),
+        ]
 
     async def _tell_terms(self, call: Call, task: Task) -> None:
         """Send notes about what a task gets less than it asked for, by its worker's first reply."""
@@ -605,7 +625,15 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         may_offer=call.flag("may_offer") and agent is None,
         may_offer_auto=call.flag("may_offer") and agent is not None,
         is_typed=call.flag("typed") and agent is None and call.agent is None,
+        without_folder=IN_TOP if agent else _without_folder(call),
+        shell=dict(pair.partition("=")[::2] for pair in call.texts("shell", count_max=16, bytes_max=ARGV_BYTES_MAX)),
     )
+
+
+def _without_folder(call: Call) -> int:
+    if call.flag("empty_folder"):
+        return IN_EMPTY
+    return NOT_AT_ALL if call.flag("own_folder") or (call.flag("typed") and call.agent is None) else IN_TOP
 
 
 def _with_paths(call: Call) -> tuple[str, ...]:

@@ -69,7 +69,7 @@ def _read_level(top: Path, level: list[bytes], with_files: set[bytes]) -> tuple[
             continue
         if folder not in with_files:
             # Caches and virtual environments ignore themselves by a file of their own, which is then not sent.
-            if b".gitignore" in is_folder or b".git" in is_folder:
+            if b".gitignore" in is_folder or b".git" in is_folder or b"pyvenv.cfg" in is_folder:
                 continue
             if os.fsdecode(os.path.basename(folder)) in MACHINE_BOUND:
                 continue

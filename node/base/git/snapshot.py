@@ -27,7 +27,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
-from node.base.git.empty_folders import find_empty_folders
+from node.base.git.empty_folders import find_empty_folders, folders_above
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
 from node.base.git.index_listing import IndexListing
@@ -40,6 +40,7 @@ from node.base.git.state_commit import write_commit
 from node.base.git.tree_check import case_clashes
 from node.base.git.tree_refs import cut_tree_refs, storing_tree_refs
 from node.base.git.untracked import UNTRACKED_LIMIT, FindReceived, UntrackedFile, check_new_untracked
+from node.base.messages.place import ENVIRONMENTS_MAX, PLACE_PATH_BYTES_MAX
 from node.base.messages.tasks import SETUP_PATH
 
 SNAPSHOT_MESSAGE = b"the work tree as it was sent"
@@ -84,6 +85,7 @@ class Snapshot:
         broken_links: Links that work in the work tree and not in a checkout.
         local: Tracked files whose content on disk is sent although git does not record it.
         paths: Those of its files and folders that may be private.
+        environments: The untracked virtual environments that were left out.
     """
 
     repository: Repository
@@ -97,6 +99,7 @@ class Snapshot:
     broken_links: tuple[BrokenLink, ...] = ()
     local: tuple[UntrackedFile, ...] = ()
     paths: Collection[bytes] = ()
+    environments: tuple[bytes, ...] = ()
 
 
 async def take_snapshot(
@@ -112,6 +115,7 @@ async def take_snapshot(
     find_known: Callable[[], str] | None = None,
     find_received: FindReceived | None = None,
     with_layout: bool = False,
+    is_environment: Callable[[str], bool] | None = None,
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -128,6 +132,7 @@ async def take_snapshot(
         find_known: Names a commit whose history the receiver has, or none; asked only if the whole is too large.
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
+        is_environment: Tells by its absolute path whether an untracked folder is left out.
 
     Returns:
         The snapshot.
@@ -152,6 +157,7 @@ async def take_snapshot(
             )
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
+                environments = stage.leave_out(is_environment) if is_environment else ()
                 untracked = () if commit else stage.list_untracked()
                 local = stage.list_local()
                 if not yes:
@@ -175,7 +181,19 @@ async def take_snapshot(
             if not setup and (repository.top / SETUP_PATH).is_symlink() and stage.has(SETUP_PATH):
                 notes = [*notes, f"{SETUP_PATH} does not run: it is a link to a file that is not sent"]
             notes = [*notes, *of_files]
-            snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
+            if environments:
+                notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
+            snapshot = Snapshot(
+                repository,
+                taken,
+                untracked,
+                tuple(notes),
+                setup,
+                boundary,
+                git_state,
+                local=local,
+                environments=environments,
+            )
             if not with_layout or commit:
                 return replace(snapshot, paths=stage.list_sent())
             empty_folders = await stage.list_empty_folders()
@@ -482,6 +500,23 @@ class _Stage:
                 hint=hint,
             ) from failed
         self._below[path] = stage
+
+    def leave_out(self, is_environment: Callable[[str], bool]) -> tuple[bytes, ...]:
+        """Drop the untracked folders that are virtual environments, and return them."""
+        outermost = set(self._untracked_folders)
+        untracked: set[bytes] = set()
+        left_out: list[bytes] = []
+        for folder in sorted(folders_above(self._others)):
+            if folder not in outermost and os.path.dirname(folder) not in untracked:
+                continue
+            fits = len(left_out) < ENVIRONMENTS_MAX and len(folder) <= PLACE_PATH_BYTES_MAX
+            if fits and is_environment(f"{self._repository.top}/{os.fsdecode(folder)}"):
+                left_out.append(folder)
+            else:
+                untracked.add(folder)
+        starts = tuple(folder + b"/" for folder in left_out)
+        self._others = [path for path in self._others if not path.startswith(starts)]
+        return tuple(left_out)
 
     def list_untracked(self) -> tuple[UntrackedFile, ...]:
         """List files that are neither tracked nor ignored, with sizes. Repositories inside this one are listed as

@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Size
+from node.base.messages.place import Versions, Zone
 
 GROUPS_MAX = 64
 """Entries of each list; with more, folders stand for the files in them."""
@@ -60,6 +61,8 @@ class IgnoredFiles:
         elsewhere: Sent files that tasks have changed or deleted in other workspaces, which this task does not see.
         packages: Hash of the list of packages at the end of a task with an automatic install; else empty.
         builds: Once the task has ended, the build output that it left, that nearest to the top first.
+        zone: Once a person's command has ended, the worker's time zone if the command had it.
+        versions: The versions of the languages that it used.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
@@ -67,3 +70,5 @@ class IgnoredFiles:
     elsewhere: Annotated[tuple[IgnoredGroup, ...], Count(ELSEWHERE_MAX)] = field(default=(), metadata=LATER)
     packages: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
     builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = field(default=(), metadata=LATER)
+    zone: Zone = field(default="", metadata=LATER)
+    versions: Versions = field(default=(), metadata=LATER)

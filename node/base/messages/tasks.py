@@ -21,6 +21,7 @@ from node.base.messages.extra_files import ExtraFiles
 from node.base.messages.ignored import IgnoredFiles
 from node.base.messages.inbox import ItemAdvice, Picks, QuestionSpans, SessionRequest
 from node.base.messages.output import LeftOutput
+from node.base.messages.place import NO_PLACE, Place
 from node.base.messages.private_paths import PRIVATE_PATHS_BYTES_MAX
 from node.base.messages.spend import FleetUse
 from node.base.messages.steps import StepFileChunk, StepSpec, WantStepFiles
@@ -173,6 +174,7 @@ class TaskSpec:
         identity: Marks of the repository, for a worker of the same owner; see :mod:`node.hooks.gate.projects.identity`.
         empty_folders: Paths of the tree's empty folders, each followed by a NUL byte.
         private_paths: Its private files and folders, each as a byte with the mask, the path and a NUL byte.
+        place: Where its command was given.
     """
 
     kind: Annotated[int, Range(1, 255)]
@@ -203,6 +205,7 @@ class TaskSpec:
     identity: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
     empty_folders: Annotated[bytes, Size(0, EMPTY_FOLDERS_BYTES_MAX)] = field(default=b"", metadata=LATER)
     private_paths: Annotated[bytes, Size(0, PRIVATE_PATHS_BYTES_MAX)] = field(default=b"", metadata=LATER)
+    place: Place = field(default=NO_PLACE, metadata=LATER)
 
     @property
     def cache_name(self) -> str:

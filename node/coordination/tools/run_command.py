@@ -9,6 +9,7 @@ import trio
 
 from mesh.base.errors import Refused, Usage
 from node.base.features import Node
+from node.base.messages.place import NO_FOLDER
 from node.base.messages.tasks import ARGV_BYTES_MAX
 from node.base.operations.call import Call
 from node.coordination.tools.own_denials import check_own_denials
@@ -16,7 +17,7 @@ from node.hooks.protocol import CALLER_SANDBOX
 from node.tasks.feature import TASKS
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Gap
-from node.tasks.state.task import Task
+from node.tasks.state.task import Task, exit_code_of
 
 RUN_WAIT_S = 600
 """Time for which the tool ``run`` waits; a longer command goes on, and its end comes as mail."""
@@ -38,7 +39,7 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     await trio.to_thread.run_sync(check_own_denials, tasks.context, agent, folder, command)
     machine = (call.optional_text("on", bytes_max=200) or "").strip() or "any"
     args = {"node": machine, "argv": ["sh", "-c", command], "cwd": folder, "tree": True}
-    args |= {"compare": True, "in_words": True, "once": True}
+    args |= {"compare": True, "in_words": True, "once": True, "own_folder": True}
     id_, notes, waiting = "", [], trio.CancelScope()
 
     def take(event: Mapping[str, Any]) -> None:
@@ -57,6 +58,8 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
         with waiting:
             ended: Any = await node.handlers["run"](Call("run", args, agent=call.agent, on_event=take))
             notes += ended.get("notes", ())
+            if ended.get("hint"):
+                notes.append(ended["hint"])
         has_returned = True
     except Refused as refused:
         if refused.reason not in ("untracked", "setup", "needs_yes"):
@@ -79,6 +82,8 @@ async def command_outcome(tasks: Tasks, task: Task) -> dict[str, object]:
         else:
             tail, total = (tail + piece.data)[-OUTPUT_BYTES_MAX:], piece.offset + len(piece.data)
     outcome = {"exit_code": tasks.json(task)["exit_code"], "output": tail.decode(errors="replace")}
+    if task.reason == NO_FOLDER:
+        outcome["exit_code"] = exit_code_of(task)
     if total > len(tail):
         outcome["cut"] = f"{total - len(tail)} earlier bytes: hivemesh logs {task.text_id[:12]}"
     return outcome

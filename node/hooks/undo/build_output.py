@@ -122,6 +122,9 @@ def is_tool_file(path: str) -> bool:
 
 def is_output_file(path: str, mode: int) -> bool:
     """Return whether an ignored file is the output of a build or a run."""
-    return path.endswith(_OUTPUT_SUFFIXES) or (
-        stat.S_ISREG(mode) and bool(mode & 0o100) and read_start(path, 4) in _PROGRAM_STARTS
-    )
+    return path.endswith(_OUTPUT_SUFFIXES) or is_program(path, mode)
+
+
+def is_program(path: str, mode: int) -> bool:
+    """Return whether a file is a compiled program."""
+    return stat.S_ISREG(mode) and bool(mode & 0o100) and read_start(path, 4) in _PROGRAM_STARTS

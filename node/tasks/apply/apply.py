@@ -288,7 +288,11 @@ class Results:
         assert task.result is not None
         assert task.spec.tree is not None
         merge = TreeMerge(
-            self._context.own_git_of(task), self._context.isolated_git, self.repository_of(task), repository
+            self._context.own_git_of(task),
+            self._context.isolated_git,
+            self.repository_of(task),
+            repository,
+            task.spec.place.environments,
         )
         if note is None:
             base, theirs = (

@@ -37,9 +37,13 @@ class TreeMerge:
         git: Runs git without anybody's configuration.
         back: Repository of the task, which reads the user's objects.
         repository: User's repository.
+        environments: The virtual environments that were not sent.
     """
 
-    def __init__(self, own_git: Git, git: Git, back: Path, repository: Repository) -> None:
+    def __init__(
+        self, own_git: Git, git: Git, back: Path, repository: Repository, environments: tuple[bytes, ...] = ()
+    ) -> None:
+        self._environments = {f"{repository.top}/{os.fsdecode(path)}" for path in environments}
         self._own_git = own_git
         self._git = git
         self._back = back
@@ -74,7 +78,9 @@ class TreeMerge:
         """
         fresh = self._back.with_name("present")
         await remove_parts(fresh.parent, (fresh.name,))
-        snapshot = await take_snapshot(self._own_git, self._repository, fresh, yes=True)
+        snapshot = await take_snapshot(
+            self._own_git, self._repository, fresh, yes=True, is_environment=self._environments.__contains__
+        )
         copy_objects(fresh, self._back)
         copy_alternates(fresh, self._back)
         await remove_parts(fresh.parent, (fresh.name,))

@@ -43,6 +43,8 @@ def left_out_notes(start: str, program: str, read: Callable[[str], bytes]) -> It
     """
     for folder in upwards(start):
         for name, programs in _OTHER_MANIFESTS.items():
+            if name == "composer.json" and read(posixpath.join(folder, "vendor/autoload.php")):
+                continue
             if program not in programs and read(path := posixpath.join(folder, name)):
                 yield f"{escaped_exactly(path)} was not installed; a script {SETUP_PATH} can do that. "
         text = decode(read(path := posixpath.join(folder, "pyproject.toml")))

@@ -30,6 +30,7 @@ _LINKED = "linked"
 _NODE_RECORDS = (".package-lock.json", ".modules.yaml", ".pnpm/lock.yaml", ".yarn-integrity", ".yarn-state.yml")
 _NODE_LISTS = ("dependencies", "devDependencies", "optionalDependencies", "peerDependencies")
 _PNPM_MEMBER = re.compile(r"(?m)^  '?([^\s'][^'\n]*)'?:\r?$")
+_GLOBAL_STORE = re.compile(rb"""virtualStoreDir"?:[\s"'>-]+(/|\.\./\.\./)""")
 _DISTRIBUTION = re.compile(r"(.+?)-(\d[^-]*)(-py.*)?\.(dist|egg)-info")
 _REQUIREMENT = re.compile(r"\s*(\w[\w.-]*)([^#]*)")
 _PLATFORM = re.compile(r"platform|os_name")
@@ -82,6 +83,11 @@ class Installed:
         names = sorted(name for name in list_names(self.tree, modules) if name == ".pnpm" or not name.startswith("."))
         times = [_written_ns(self.tree, join(modules, name)) for name in _NODE_RECORDS]
         return (*names, max(times) or _written_ns(self.tree, modules)) if names else ()
+
+    def is_in_global_store(self) -> bool:
+        """Check for pnpm's global virtual store, which lies outside the tree, so that no version can be read."""
+        record = read_inner(self.tree, os.fsencode(join(self.install.folder, "node_modules/.modules.yaml")), 8 << 20)
+        return self.install.tool == "pnpm" and _GLOBAL_STORE.search(record or b"") is not None
 
     def packages(self) -> Packages:
         """List the packages by name; raises TimeoutError."""

@@ -9,7 +9,7 @@ from __future__ import annotations
 import os
 import re
 import shutil
-from collections.abc import Iterable, Iterator, Mapping
+from collections.abc import Collection, Iterable, Iterator, Mapping
 from dataclasses import dataclass, field
 from glob import escape, glob
 
@@ -136,8 +136,16 @@ class Toolchains:
     env: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
 
+    def stamps(self) -> dict[str, str]:
+        """Describe each known program so that another version gives another text."""
+        known = {name: os.path.realpath(path) for name, path in sorted(self.programs.items()) if name in KNOWN}
+        stamps = {name: f"{path} {os.stat(path).st_mtime_ns}" for name, path in known.items() if os.path.exists(path)}
+        for name, variable in (("java", "JAVA_HOME"), ("rustup", "RUSTUP_HOME"), ("python3", "PYTHONUSERBASE")):
+            stamps[name] = stamps.get(name, "") + self.env.get(variable, "")
+        return stamps
+
     def fingerprint(self) -> bytes:
-        """Describe the programs so that another version gives other bytes."""
+        """Describe all programs at once, as the workspaces of version 0.6.0 and older ones do."""
         known = (os.path.realpath(path) for name, path in sorted(self.programs.items()) if name in KNOWN)
         return repr([(path, os.stat(path).st_mtime_ns) for path in known if os.path.exists(path)]).encode()
 
@@ -161,7 +169,13 @@ def manager_variables(own: Mapping[str, str], keep: Iterable[str]) -> dict[str, 
 
 
 def find_toolchains(
-    shell: UserShell, pins: Mapping[str, Pin | None], wanted: str, *, uses_uv: bool, machine: str
+    shell: UserShell,
+    pins: Mapping[str, Pin | None],
+    wanted: str,
+    *,
+    uses_uv: bool,
+    machine: str,
+    unused: Collection[str] = (),
 ) -> Toolchains:
     """Choose the programs of a task: Python and Node by the tree's pins, everything else as the shell would. It blocks.
 
@@ -174,6 +188,7 @@ def find_toolchains(
         wanted: Name or absolute path of the program of the task's command, or empty.
         uses_uv: uv installs the project. It prefers its own Pythons, and downloads a pinned one that is missing.
         machine: The worker's name, for notes.
+        unused: Languages whose pins get no note.
     """
     own, found = shell.variables(), Toolchains()
     for name in dict.fromkeys(filter(None, (*KNOWN, wanted))):
@@ -183,11 +198,10 @@ def find_toolchains(
     for language, pin in pins.items():
         usual = shell.runtime(language, by_uv[0] if by_uv and language == PYTHON else "")
         chosen = _choose(shell, language, pin, usual) if pin else usual
+        is_quiet = language in unused or (uses_uv and language == PYTHON)
         if pin and not pin.version:
             found.notes.append(f"{pin_note(language, pin, chosen)}. ")
-        elif (
-            pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not (uses_uv and language == PYTHON)
-        ):
+        elif pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not is_quiet:
             advice = _advice(language, pin, own)
             way = f"to install it on {machine}: `{advice}`" if advice else f"install such a version on {machine}"
             found.notes.append(f"{pin_note(language, pin, chosen)}; {way}. ")

@@ -142,6 +142,10 @@ class UserShell:
         program = shutil.which(words[0], path=env["PATH"])
         return self._ask([program, *words[1:]], env).strip() if program else ""
 
+    def version_text(self, program: str) -> str:
+        """Return what a program prints as its version, without starting the shell."""
+        return self._ask([program, "version" if program.endswith("/go") else "--version"], self._own)
+
     def runtime(self, language: str, program: str = "") -> Runtime | None:
         """Ask Python or Node for its version and real path; None if it does not run.
 

@@ -17,7 +17,7 @@ from dataclasses import dataclass, field
 from node.base.config.sandbox_paths import is_below
 from node.tasks.executor.job import EgressRoute, SandboxLaunch
 from node.tasks.launcher.mounts import Bind, without_needless_links
-from node.tasks.launcher.system_links import linked_binds
+from node.tasks.launcher.system_links import SYSTEM_FILES, linked_binds
 
 NETWORK_OFF, NETWORK_ON, NETWORK_HOST = "off", "on", "host"
 _PROXIED = (
@@ -33,33 +33,8 @@ _PROXIED = (
 _DIRECT = "localhost,127.0.0.1,::1"
 
 SYSTEM_FOLDERS = ("/usr", "/bin", "/sbin", "/lib", "/lib32", "/lib64", "/libx32", "/nix/store")
-SYSTEM_FILES = (
-    "/etc/alternatives",
-    "/etc/chromium.d",
-    "/etc/crypto-policies",
-    "/etc/fonts",
-    "/etc/group",
-    "/etc/hostname",
-    "/etc/hosts",
-    "/etc/ld.so.cache",
-    "/etc/localtime",
-    "/etc/mime.types",
-    "/etc/nsswitch.conf",
-    "/etc/os-release",
-    "/etc/passwd",
-    "/etc/pip.conf",
-    "/etc/pki/ca-trust",
-    "/etc/pki/tls/certs",
-    "/etc/protocols",
-    "/etc/services",
-    "/etc/ssl/certs",
-    "/etc/ssl/openssl.cnf",
-    "/etc/timezone",
-    "/etc/xdg/pip",
-    "/sys/devices/system/cpu",
-)
 NETWORK_FILES = ("/etc/resolv.conf",)
-_SHARED = (("tmp", "/tmp"), ("tmp", "/var/tmp"), ("run", "/run"), ("shm", "/dev/shm"))
+SHARED_FOLDERS = (("tmp", "/tmp"), ("tmp", "/var/tmp"), ("run", "/run"), ("shm", "/dev/shm"))
 
 
 @dataclass(frozen=True, slots=True)
@@ -125,6 +100,7 @@ class SandboxSpec:
         network: ``off`` (only its own loopback), ``on`` (also a proxy to public addresses) or ``host`` (this machine's
             network, with all its listening ports).
         egress: Exceptions of the proxy: non-public hosts to allow and ports to block.
+        zone_file: File of its time zone; empty for this machine's.
     """
 
     binds: tuple[Bind, ...]
@@ -132,6 +108,7 @@ class SandboxSpec:
     cwd: str
     network: str = NETWORK_OFF
     egress: EgressRoute = field(default_factory=EgressRoute)
+    zone_file: str = ""
 
 
 def task_binds(folder: str, *, names: Iterable[str] = ("tree", "repo", "home", "tmp")) -> tuple[Bind, ...]:
@@ -150,7 +127,7 @@ def task_binds(folder: str, *, names: Iterable[str] = ("tree", "repo", "home", "
         ``/dev/shm``.
     """
     own = tuple(Bind(f"{folder}/{name}", writable=True, optional=True) for name in names)
-    return (*(Bind(f"{folder}/{name}", inside, writable=True) for name, inside in _SHARED), *own)
+    return (*(Bind(f"{folder}/{name}", inside, writable=True) for name, inside in SHARED_FOLDERS), *own)
 
 
 def read_binds(paths: Iterable[str]) -> tuple[Bind, ...]:
@@ -219,7 +196,7 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
         words.append("--unshare-net")
     if spec.network == NETWORK_ON:
         env |= proxy_variables(spec.egress.port)
-    words += _system(spec.network, dict(sandbox.links))
+    words += _system(spec.network, dict(sandbox.links), spec.zone_file)
     binds = without_needless_links((*linked_binds(), *spec.binds), (*SYSTEM_FOLDERS, *SYSTEM_FILES))
     for bind in sorted(binds, key=lambda bind: (bind.target.split("/"), bind.writable)):
         kind = ("" if bind.writable else "ro-") + "bind" + ("-try" if bind.optional else "")
@@ -230,7 +207,10 @@ def build_launch(sandbox: Sandbox, spec: SandboxSpec) -> SandboxLaunch:
     for name, value in env.items():
         words += ["--setenv", name, value]
     egress = spec.egress if spec.network == NETWORK_ON else None
-    moved = tuple((bind.target, bind.source) for bind in spec.binds if bind.target != bind.source)
+    # The executor takes the first match, so a mount stands before one around it.
+    moved = tuple(
+        sorted(((bind.target, bind.source) for bind in spec.binds if bind.target != bind.source), reverse=True)
+    )
     return SandboxLaunch(
         sandbox.program, tuple(map(os.fsencode, words)), sandbox.seccomp, roots_of(spec.binds), env, egress, moved
     )
@@ -249,10 +229,14 @@ _NAMESPACES = (
 )
 
 
-def _system(network: str, links: Mapping[str, str]) -> list[str]:
+def _system(network: str, links: dict[str, str], zone_file: str) -> list[str]:
     """Mount the system read-only, with the sandbox's own devices and processes."""
     words: list[str] = []
+    if zone_file:
+        links["/etc/localtime"] = zone_file
     for path in (*SYSTEM_FOLDERS, *SYSTEM_FILES, *(NETWORK_FILES if network == NETWORK_HOST else ())):
+        if zone_file and path == "/etc/timezone":  # Java would prefer it.
+            continue
         words += ["--symlink", links[path], path] if path in links else ["--ro-bind-try", path, path]
     # /proc must be read-only: there the kernel lets uid 0 change its settings without a capability. Some of them name
     # programs that it runs outside of every sandbox, and one line can remove a whole disk.

@@ -117,10 +117,11 @@ def show(path: str, home: str, hidden: Iterable[str] = ()) -> list[Bind]:
         home: The user's home.
         hidden: Further paths below it to leave out.
     """
-    return list(_without(path, {*credentials_in(path, home), *filter(os.path.lexists, hidden)}))
+    return list(show_without(path, {*credentials_in(path, home), *filter(os.path.lexists, hidden)}))
 
 
-def _without(path: str, hidden: Collection[str]) -> Iterator[Bind]:
+def show_without(path: str, hidden: Collection[str]) -> Iterator[Bind]:
+    """Yield the read-only mounts that show a file or folder without some paths below it."""
     if path in hidden:
         return
     if not any(is_below(one, path) for one in hidden):
@@ -130,7 +131,7 @@ def _without(path: str, hidden: Collection[str]) -> Iterator[Bind]:
         if inner not in hidden and (link := _link_of(inner)):
             yield Bind(inner, link=link)
         else:
-            yield from _without(inner, hidden)
+            yield from show_without(inner, hidden)
 
 
 def list_folder(path: str) -> list[str]:

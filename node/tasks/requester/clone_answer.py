@@ -153,9 +153,10 @@ def _asked_row(start: bytes, path: str) -> bytes:
     return start + b":" + digest(os.fsencode(path), size=8)
 
 
-async def is_first_tip(store: TaskStore, repository: Repository) -> bool:
-    """Return True once for each clone, for a tip that must not follow every failure."""
-    if store.has_agreed_setup(id_ := _id(b"tip", repository)):
+async def is_first_note(store: TaskStore, top: bytes, note: str) -> bool:
+    """Return True once for each work tree, for a note that must not follow every run."""
+    id_ = b"clone note " + digest(top + b"\0" + note.encode(), size=16)
+    if store.has_agreed_setup(id_):
         return False
     await store.agree_setup(id_)
     return True

@@ -14,6 +14,7 @@ from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
 from node.base.messages.extra_files import EXTRA_BYTES_MAX
 from node.base.system.files import read_plain
+from node.hooks.undo.build_output import TOOL_FOLDERS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import agreed_paths, store_file_answer, unasked, usable_paths
@@ -26,9 +27,10 @@ from node.tasks.requester.ignored_here import (
     looks_like_settings,
     without_artifacts,
 )
-from node.tasks.requester.path_dependencies import find_dependencies
+from node.tasks.requester.path_dependencies import find_dependencies, find_ignored_packages
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Files
+from node.tasks.state.left_output import parents
 
 OFFERS_MAX = 12
 """Paths that one question offers; others are named, and need ``--with``."""
@@ -56,11 +58,9 @@ async def offers_json(
         return {"paths": [], "ports": []}
     top = repository.top
     start = os.fsencode(await run_sync(lambda: os.path.relpath(cwd.resolve(), top)))
-    unsent = without_artifacts(
-        await _unsent(context, repository, checked_names(context, top, cwd, typed)), artifacts, start
-    )
+    unsent, packages = await _unsent(context, repository, checked_names(context, top, cwd, typed))
     dependencies = await find_dependencies(context.own_git, top) if is_first else []
-    offers = await new_offers(context, repository, unsent, dependencies)
+    offers = await new_offers(context, repository, without_artifacts(unsent, artifacts, start), dependencies + packages)
     paths = [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers]
     if not is_first:
         return {"paths": paths, "ports": []}
@@ -73,14 +73,30 @@ async def store_sent(context: TaskContext, cwd: Path, typed: Sequence[str], agre
     if repository is None:
         raise Usage("this folder is not in a git repository")
     names = checked_names(context, repository.top, repository.top, agreed)
-    unsent = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
-    await store_file_answer(context.store, repository, names, [offer.path for offer in choose_offers(unsent)])
+    unsent, packages = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
+    await store_file_answer(
+        context.store, repository, names, [offer.path for offer in packages + choose_offers(unsent)]
+    )
 
 
-async def _unsent(context: TaskContext, repository: Repository, sent: Collection[str]) -> Files:
+async def _unsent(
+    context: TaskContext, repository: Repository, sent: Collection[str]
+) -> tuple[Files, list[OfferedPath]]:
     listed = await list_ignored(context.own_git, context.own_git, repository.top)
     names = [*sent, *agreed_paths(context.store, repository)]
-    return await find_unsent(repository.top, listed, context.ignored_hashes, names)
+    unsent = await find_unsent(repository.top, listed, context.ignored_hashes, names)
+    return unsent, await new_packages(context, repository, listed, names)
+
+
+async def new_packages(
+    context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
+) -> list[OfferedPath]:
+    """Find the packages among the ignored paths that are not sent, and that nobody was asked about."""
+    folders = {path[:-1] for path in ignored if path.endswith("/") and os.path.basename(path[:-1]) not in TOOL_FOLDERS}
+    covering = {*folders, *sent}
+    unsent = [path for path in sorted(folders) if path not in sent and covering.isdisjoint((".", *parents(path)))]
+    new = unasked(context.store, repository, unsent)
+    return await find_ignored_packages(context.own_git, repository.top, new) if new else []
 
 
 async def new_offers(
@@ -88,6 +104,8 @@ async def new_offers(
 ) -> list[OfferedPath]:
     """Choose the paths of one question: those that nobody was asked about, as far as they fit the limits together."""
     candidates = {offer.path: offer for offer in choose_offers(unsent)}
+    for offer in dependencies:
+        candidates.pop(offer.path, None)
     new = [*dependencies, *(candidates[path] for path in unasked(context.store, repository, candidates))]
     room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository))) if new else 0
     groups = [group for group in _whole_builds(new, unsent) if len(group) <= room] if room > 0 else []

@@ -10,6 +10,7 @@ from pathlib import Path
 from trio.to_thread import run_sync
 
 from mesh.base.names import TaskId
+from node.tasks.environment.languages import only_reads
 from node.tasks.state.builds import last_writes
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
@@ -34,6 +35,9 @@ async def find_older_builds(context: TaskContext, task: Task, skipped: Collectio
         return []
     inherited = {os.fsdecode(build.path): build for build in task.ignored.builds if build.task != task.key.task}
     paths = [path for path in inherited if path not in skipped]
+    if only_reads(task.spec):
+        typed = os.fsdecode(b" ".join((task.spec.folder, *task.spec.argv)))
+        paths = [path for path in paths if os.path.basename(path) in typed]
     if not paths:
         return []
     fetched = list(context.builds.fetched_ns)

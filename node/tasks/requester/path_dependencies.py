@@ -1,11 +1,11 @@
-"""Finds the local packages beside a work tree that its manifests name, for the clone's question to offer."""
+"""Finds the local packages that a work tree needs and git does not send, for the clone's question to offer."""
 
 from __future__ import annotations
 
 import os
 import posixpath
 import re
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,8 +16,11 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
+from node.base.messages.tasks import SETUP_PATH
 from node.base.system.files import read_plain
+from node.hooks.undo.build_output import is_program
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
+from node.tasks.environment.tree_files import decode
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import OfferedPath, list_files
 
@@ -31,6 +34,45 @@ _MANIFEST = re.compile(
 )
 _UPWARDS = re.compile(r"""["']((?:\./)?\.\./[^"'\[]+)|(?:^|[\s:=]|-e|\}/)((?:\./)?\.\./[^\s\[#;]+)""")
 _WHOLE_PATH = re.compile(r"(?:file:|link:|portal:)?((?:\./)?\.\./.*)")
+_NATIVE = (".node", ".so", ".dylib", ".dll", ".a")
+_ENTRY_POINTS = ("main", "module", "exports", "bin", "types")
+
+
+async def find_ignored_packages(git: Git, top: Path, folders: Sequence[str]) -> list[OfferedPath]:
+    """Choose those of some ignored folders that hold the entry points of packages, and no native code."""
+    offers = []
+    for folder in await trio.to_thread.run_sync(lambda: [path for path in folders if _has_entry_point(top, path)]):
+        listing = Listing(top)
+        with suppress(MeshError, OSError):
+            await listing.add(git, folder)
+            if not await trio.to_thread.run_sync(_has_native_code, listing):
+                offers.append(OfferedPath(folder, "dependency", listing.size_bytes))
+    return offers
+
+
+def _has_native_code(listing: Listing) -> bool:
+    return any(
+        path.endswith(_NATIVE) or is_program(f"{listing.top}/{path}", state.st_mode)
+        for path, state in listing.files.items()
+    )
+
+
+def _has_entry_point(top: Path, folder: str) -> bool:
+    """Check for the built files of a member of a Node workspace, or for Composer's packages, which nothing installs."""
+    if os.path.basename(folder) == "vendor":
+        return os.path.isfile(top / folder / "autoload.php") and not (top / SETUP_PATH).exists()
+    packages = [above for above in upwards(folder)[1:] if os.path.isfile(top / above / "package.json")]
+    roots = upwards(packages[0])[1:] if packages else []
+    if not any(
+        (top / root / "pnpm-workspace.yaml").exists() or "workspaces" in _manifest(top / root) for root in roots
+    ):
+        return False
+    entries = _strings(list(map(_manifest(top / packages[0]).get, _ENTRY_POINTS)))
+    return any(is_below(posixpath.normpath(f"{packages[0]}/{entry}"), folder) for entry in entries)
+
+
+def _manifest(package: Path) -> dict[str, object]:
+    return parse_json(decode(read_plain(package / "package.json", TOML_CHARS_MAX, follow=True) or b""))
 
 
 async def find_dependencies(git: Git, top: Path) -> list[OfferedPath]:
@@ -98,17 +140,20 @@ def _named_paths(name: str, content: bytes) -> Iterator[str]:
         for line in text.splitlines():
             yield from _paths_in_line(re.split(r"(?:^|\s)(?:#|//)", line)[0])
         return
-    values: list[object] = [parse_json(text) if name.endswith(".json") else parse_toml(text)]
+    for value in _strings([parse_json(text) if name.endswith(".json") else parse_toml(text)]):
+        whole = _WHOLE_PATH.fullmatch(value)
+        yield from [whole[1]] if whole else _paths_in_line(value)
+
+
+def _strings(values: list[object]) -> Iterator[str]:
     while values:
         value = values.pop()
         if isinstance(value, dict):
             values += [inner for key, inner in value.items() if key != "scripts"]
         elif isinstance(value, list):
             values += value
-        elif isinstance(value, str) and (whole := _WHOLE_PATH.fullmatch(value)):
-            yield whole[1]
         elif isinstance(value, str):
-            yield from _paths_in_line(value)
+            yield value
 
 
 def _paths_in_line(line: str) -> list[str]:

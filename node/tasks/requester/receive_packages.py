@@ -17,6 +17,7 @@ from node.base.peers.asking import ask
 from node.base.peers.purposes import PURPOSE_PACKAGES
 from node.base.system.files import opened_user_folder
 from node.tasks.environment.installers import NODE, PYTHON
+from node.tasks.environment.languages import used_languages
 from node.tasks.environment.packages import Installed, Packages, language_of, unpack_packages_untrusted
 from node.tasks.requester.told_notes import Told
 from node.tasks.state.context import TaskContext
@@ -34,9 +35,11 @@ async def other_packages(context: TaskContext, task: Task, told: Told, active: s
     """
     if not (task.ignored and task.ignored.packages and task.spec.auto_setup and task.origin):
         return None
+    used = used_languages(task.spec)
+    installs = {n: install for n, install in enumerate(task.spec.auto_setup.installs) if language_of(install) in used}
     with ExitStack() as stack:
         top = Path(os.fsdecode(task.origin))
-        places, stamp = await trio.to_thread.run_sync(_open_all, stack, top, task.spec.auto_setup.installs, active)
+        places, stamp = await trio.to_thread.run_sync(_open_all, stack, top, installs, active)
         if not places:
             return None
         key = hash((task.ignored.packages, stamp))
@@ -49,7 +52,8 @@ async def other_packages(context: TaskContext, task: Task, told: Told, active: s
             there = unpack_packages_untrusted(reply.packed)
             others: list[OtherPackage] = []
             for number, (path, place) in places.items():
-                others += compare_packages(path, await trio.to_thread.run_sync(place.packages), there.get(number, {}))
+                if number in there and not place.is_in_global_store():
+                    others += compare_packages(path, await trio.to_thread.run_sync(place.packages), there[number])
             others.sort(key=lambda other: (not other.direct, other.there is not None, other.name))
             told.packages = (key, others)
     return told.packages[1]
@@ -66,13 +70,13 @@ def compare_packages(environment: str, here: Packages, there: Packages) -> Itera
 
 
 def _open_all(
-    stack: ExitStack, top: Path, installs: tuple[Install, ...], active: str
+    stack: ExitStack, top: Path, installs: dict[int, Install], active: str
 ) -> tuple[dict[int, tuple[str, Installed]], int]:
     """Open the environment of each install that has one here, and return them with a stamp of their packages."""
     tree = stack.enter_context(opened_user_folder(top))
     places = {}
     stamps = []
-    for number, install in enumerate(installs):
+    for number, install in installs.items():
         for path in _environments(top / install.folder, install, active):
             with suppress(OSError, ValueError):
                 place = Installed(install, tree, stack.enter_context(opened_user_folder(path)))

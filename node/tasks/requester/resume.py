@@ -32,7 +32,7 @@ from node.base.system.open_at import inode_of
 from node.base.system.remove import remove_folder
 from node.tasks.requester.agent_config import with_earlier_config
 from node.tasks.requester.agent_limits import limited_task
-from node.tasks.requester.auto_setup import FurtherFiles, plan_setup
+from node.tasks.requester.auto_setup import AutoSetupChoice, FurtherFiles, plan_setup
 from node.tasks.requester.clone_answer import usable_paths
 from node.tasks.requester.extra_files import list_again
 from node.tasks.requester.retry import check_variables_given
@@ -219,6 +219,8 @@ async def _with_present_tree(
         with_paths=tuple(path for path in paths if path not in agreed),
         agreed_paths=tuple(agreed),
         keep_dirty=bool(spec.git_state),
+        setup=spec.auto_setup is not None,
+        auto_setup=AutoSetupChoice(is_forced=True),
     )
     try:
         _check_owner(context, before, follow_up)

@@ -22,6 +22,7 @@ from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
+from node.tasks.requester.clone_answer import is_first_note
 from node.tasks.requester.ignored_here import (
     artifact_test,
     find_unsent,
@@ -30,6 +31,7 @@ from node.tasks.requester.ignored_here import (
     settings_first,
 )
 from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typed_command
+from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
 from node.tasks.state.context import TaskContext
@@ -116,6 +118,8 @@ class RunNotes:
             notes += self._sentences(task, differences if has_failed else new)
         if of_packages and (told.is_new(tuple(packages or [of_packages])) or has_failed):
             notes.append(of_packages)
+        if task.state != "cancelled":
+            notes += [note for note in place_notes(task, self._name(task)) if await self._is_first(task, note)]
         # At least once for each command, or a lint would use up the line that the tests need.
         command = typed_command(task)
         older = [build for build in older if not build.may_be_current or told.is_new((command, build)) or has_failed]
@@ -161,6 +165,11 @@ class RunNotes:
         if not is_new and all(task.state == "done" for task in started):
             return ""
         return f"the parts did not start from the same ignored files: {', '.join(named)}"
+
+    async def _is_first(self, task: Task, note: str) -> bool:
+        with suppress(MeshError):  # The task's own result must reach the person, also on a full disk.
+            return not self._is_once(task) or await is_first_note(self.context.store, task.origin, note)
+        return True
 
     async def _packages(self, task: Task) -> tuple[list[OtherPackage] | None, str]:
         """Return the packages that differ, and the note about them."""

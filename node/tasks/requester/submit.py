@@ -28,6 +28,7 @@ from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
 from node.base.messages.extra_files import ExtraFiles
+from node.base.messages.place import IN_TOP, Place
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import (
     FOLDER_BYTES_MAX,
@@ -63,7 +64,7 @@ from node.tasks.requester.clone_answer import (
     stored_options,
     usable_paths,
 )
-from node.tasks.requester.clone_question import new_offers
+from node.tasks.requester.clone_question import new_offers, new_packages
 from node.tasks.requester.extra_files import (
     beyond_tree,
     checked_names,
@@ -73,6 +74,7 @@ from node.tasks.requester.extra_files import (
     split_attached,
 )
 from node.tasks.requester.ignored_here import find_unsent, list_ignored, without_artifacts
+from node.tasks.requester.place import own_place, start_rule
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.send_pack import copy_all_objects
 from node.tasks.requester.sent_files import SentFiles
@@ -93,6 +95,7 @@ from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Files
 from node.tasks.state.events import OfferSending
+from node.tasks.state.ignored_files import is_environment
 from node.tasks.state.repository_identity import with_identity
 from node.tasks.state.state_machine import apply_requester_event
 from node.tasks.state.task import REQUESTED, STEP_MARK, Key, Task
@@ -143,6 +146,8 @@ class RunRequest:
         may_offer_auto: That person can be asked whether the clone's agents run with ``--auto``.
         is_typed: A person typed the command, and no script reads its answer.
         is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
+        without_folder: Where the command starts if the worker lacks its folder.
+        shell: Those of the caller's variables that describe its place.
     """
 
     node: NodeId
@@ -177,6 +182,8 @@ class RunRequest:
     may_offer_auto: bool = False
     is_typed: bool = False
     is_repeated: bool = False
+    without_folder: int = IN_TOP
+    shell: Mapping[str, str] = field(default_factory=dict)
 
 
 @dataclass(frozen=True, slots=True)
@@ -384,10 +391,14 @@ class TaskSubmitter:
         context, extra = self._context, task.spec.extra_files
         sent = beyond_tree(context, repository, extra.names) if extra else []
         draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
-        if not draft.request.may_offer or not draft.unsent or (extra and extra.is_plain_folder):
+        if (
+            not draft.request.may_offer
+            or not self._would_send_offers(draft.request)
+            or (extra and extra.is_plain_folder)
+        ):
             return
         unsent = without_artifacts(draft.unsent, task.spec.artifacts, task.spec.folder)
-        if self._would_send_offers(draft.request) and await new_offers(context, repository, unsent):
+        if await new_offers(context, repository, unsent, await new_packages(context, repository, ignored, sent)):
             raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
@@ -436,6 +447,7 @@ class TaskSubmitter:
         if self.lessons is not None and context.needs_briefing(request.node):
             spec = dataclasses.replace(spec, lessons=await self.lessons(spec, repository.top if repository else folder))
         if snapshot is not None:
+            spec = await self._with_place(request, spec, snapshot, folder)
             spec, layout_notes = await self._with_layout(request, spec, snapshot)
             draft.notes += tuple(layout_notes)
         is_agreed = request.access.as_me or request.is_repeated
@@ -489,7 +501,21 @@ class TaskSubmitter:
         present, layout_notes = await self._with_layout(request, present, snapshot)
         return present, dataclasses.replace(snapshot, notes=(*snapshot.notes, *layout_notes))
 
+    async def _with_place(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot, folder: Path) -> TaskSpec:
+        context, top = self._context, snapshot.repository.top
+        if spec.folder:
+            rule = await start_rule(context, request.without_folder, spec.folder, snapshot, folder / "sent")
+            spec = dataclasses.replace(spec, place=Place(rule))
+        elif request.without_folder != IN_TOP and request.cwd and top in request.cwd.parents:
+            raise Usage(f"a task cannot start in a folder whose path has over {FOLDER_BYTES_MAX} bytes")
+        is_other = request.calling_agent or spec.agent or spec.terminal or spec.cluster or spec.access.isolated
+        if is_other or not context.is_mine(request.node):
+            return spec
+        place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell, request.is_typed)
+        return dataclasses.replace(spec, place=place)
+
     async def _with_layout(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot) -> tuple[TaskSpec, list[str]]:
+        spec = dataclasses.replace(spec, place=dataclasses.replace(spec.place, environments=snapshot.environments))
         spec, notes = with_tree_layout(self._context, request.node, spec, snapshot)
         top = snapshot.repository.top
         spec, of_modes = await with_private_paths(self._context, request.node, spec, top, snapshot.paths, request.umask)
@@ -715,11 +741,18 @@ class TaskSubmitter:
             find_received=find_received,
             keep_dirty=run_request.keep_dirty,
             with_layout=True,
+            is_environment=is_environment if self._may_install(run_request, repository) else None,
         )
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:
             del self._sent[next(iter(self._sent))]
         return snapshot
+
+    def _may_install(self, request: RunRequest, repository: Repository) -> bool:
+        """Check whether a task gets automatic setup, or is refused until a person has decided on that."""
+        stored = stored_answer(self._context.store, repository)
+        is_agreed = request.auto_setup.may_ask if stored is None else stored
+        return request.setup and (request.auto_setup.is_forced or is_agreed)
 
     def _spec(
         self, run_request: RunRequest, argv: tuple[bytes, ...], snapshot: Snapshot | None, timeout_s: int
@@ -799,7 +832,7 @@ def _for_agent(spec: TaskSpec, agent: AgentSpec | None) -> TaskSpec:
 def folder_in(top: Path, cwd: Path) -> bytes:
     """Return the user's current directory relative to the work tree; the top if that path is too long to send."""
     inside = os.path.relpath(os.path.realpath(cwd), os.path.realpath(top))
-    folder = b"" if inside == "." or inside.startswith("..") else os.fsencode(inside)
+    folder = b"" if inside.partition("/")[0] in (".", "..") else os.fsencode(inside)
     return folder if len(folder) <= FOLDER_BYTES_MAX else b""
 
 

@@ -17,9 +17,11 @@ from node.base.git.command import GitFailed
 from node.base.git.repository import Repository, find_repository
 from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
-from node.tasks.requester.clone_answer import is_first_tip, is_unanswered, store_later_answer
+from node.tasks.environment.detect import upwards
+from node.tasks.requester.clone_answer import is_first_note, is_unanswered, store_later_answer
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
-from node.tasks.requester.path_dependencies import find_dependencies
+from node.tasks.requester.path_dependencies import find_dependencies, find_ignored_packages
+from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted
 from node.tasks.state.output_reader import read_tail
@@ -30,37 +32,44 @@ _ENV_BYTES_MAX = 1 << 20
 _DEFINED = re.compile(r"(?m)^[\ufeff \t]*(?:export +)?(\w+) *=")
 
 
-async def unsent_hint(context: TaskContext, task: Task, *, with_tip: bool) -> str:
-    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one.
-
-    Args:
-        context: Shared dependencies of the task code.
-        task: A task that has ended.
-        with_tip: Suggest ``--as-me`` if neither machine has found a cause, once for each clone.
-    """
+def _output_to_explain(context: TaskContext, task: Task) -> bytes | None:
+    """Return the end of a failed command's output; None if it must get no hint."""
     spec = task.spec
     # Another person's machine could name any file in the output, to have it sent.
     if task.state != "failed" or not task.origin or spec.agent or spec.step or not context.is_mine(task.worker):
-        return ""
+        return None
     if spec.access.isolated:  # So could code that the person does not trust.
-        return ""
-    top = os.fsdecode(task.origin)
+        return None
     with context.opened(task) as at:
-        output = read_tail(at, task.output_bytes, SEARCHED_BYTES)
-    clues = find_clues_untrusted(TreePaths(spec.project, top).replace(output))
-    wants_tip = with_tip and task.caps.sandbox and not (task.detail or spec.cluster)
-    if b"assert" in output.lower():  # An ordinary failure of a test is no reason to give up the sandbox.
-        wants_tip = False
-    if not (clues.paths or clues.variables or wants_tip):
-        return ""
+        return read_tail(at, task.output_bytes, SEARCHED_BYTES)
+
+
+async def unsent_hint(context: TaskContext, task: Task) -> str:
+    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one."""
+    top = os.fsdecode(task.origin)
+    clues = find_clues_untrusted(TreePaths(task.spec.project, top).replace(_output_to_explain(context, task) or b""))
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
-        if (repository := await find_repository(context.own_git, Path(top))) is None:
-            return ""
-        if hint := await _find_unsent(context, task, repository, clues):
-            return hint
-        if wants_tip and await is_first_tip(context.store, repository):
+        if (clues.paths or clues.variables) and (repository := await find_repository(context.own_git, Path(top))):
+            return await _find_unsent(context, task, repository, clues)
+    return ""
+
+
+async def sandbox_tip(context: TaskContext, task: Task) -> str:
+    """Say once for each clone that the sandbox may be the cause of a failure, whatever else is suspected."""
+    output = _output_to_explain(context, task)
+    is_explained = task.reason not in ("", "exit") or "--as-me" in task.detail
+    if output is None or is_explained or not task.caps.sandbox or task.spec.cluster or _names_own_path(task):
+        return ""
+    # Most failed assertions have other causes, so they must not use up the tip for a program that cannot start.
+    with suppress(MeshError):
+        if await is_first_note(context.store, task.origin, f"sandbox {b'assert' in output.lower()}"):
             return "it ran isolated from your home and services there; if it needs them, add --as-me"
     return ""
+
+
+def _names_own_path(task: Task) -> bool:
+    """Check for a command that would read the worker's own clone with ``--as-me``."""
+    return any(path in word for path in task.spec.place.paths for word in task.spec.argv)
 
 
 async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
@@ -70,7 +79,7 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
     """
     access = task.spec.access
     # Workers of all versions name the cause only in words.
-    if "add --as-me" not in task.detail or not task.origin or task.spec.cluster:
+    if "add --as-me" not in task.detail or not task.origin or task.spec.cluster or _names_own_path(task):
         return False
     if access.as_me or access.isolated or not context.is_mine(task.worker):
         return False
@@ -93,7 +102,8 @@ async def _find_unsent(context: TaskContext, task: Task, repository: Repository,
             ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
             unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
     git = context.own_git
-    ignored_files = await find_unsent(top, await list_ignored(git, git, top), context.ignored_hashes, sent)
+    listed = await list_ignored(git, git, top)
+    ignored_files = await find_unsent(top, listed, context.ignored_hashes, sent)
     for path in sorted(ignored_files, key=lambda path: (path.count("/"), path)):
         is_settings = os.path.basename(path).startswith(".env")
         if is_settings and (name := _first_defined(top / path, clues.variables)):
@@ -103,6 +113,11 @@ async def _find_unsent(context: TaskContext, task: Task, repository: Repository,
             continue
         is_named = any(is_below(path, offer.path) for path in unsent) or _names_package(clues, offer.path)
         if is_named or task.reason == "setup":
+            return _hint(top, start, offer.path)
+    folders = [path[:-1] for path in listed if path.endswith("/") and not any(is_below(path, name) for name in sent)]
+    for offer in await find_ignored_packages(git, top, folders):
+        package = os.path.dirname(offer.path)
+        if any(is_below(path, offer.path) for path in unsent) or (package and _names_package(clues, package)):
             return _hint(top, start, offer.path)
     for root in sorted({file.root.removesuffix("/") for file in ignored_files.values()}):
         if any(is_below(path, root) for path in unsent):
@@ -124,7 +139,8 @@ def _existing(top: Path, start: str, clues: Clues, sent: Collection[str]) -> Ite
                 path = f"../{parts[1]}"
                 if os.path.isabs(named) or parts[1].startswith(".") or not os.path.exists(top / path / ".git"):
                     continue
-            if not any(is_below(path, one) for one in sent):
+            is_built = any(is_configured_build(top / above) for above in upwards(path)[:-1])
+            if not is_built and not any(is_below(path, one) for one in sent):
                 yield path
 
 

@@ -21,6 +21,23 @@ _FOLDERS = ("build", "_build", ".build", "dist", "out", "target", "obj", "zig-ou
 _LINKED = (".a", ".so", ".dylib", ".dll", ".exe", ".out")
 _OF_TESTS = ("Testing", "meson-logs", "test-results", "coverage", "tmp", "node_modules", "vendor")
 _ENDS_OF_TESTS = (".log", ".pid", ".trs", ".xml", ".gcda", ".pyc", "reports", "cache", "__pycache__")
+BUILD_MARKS = ("CMakeCache.txt", "meson-private")
+_NO_CONTENT = (".gitignore", ".gitkeep", ".keep", ".DS_Store", ".log")
+
+
+def is_configured_build(folder: Path) -> bool:
+    """Check for a build folder of CMake or Meson, which holds absolute paths and so works only where it was made."""
+    is_marked = any(os.path.lexists(folder / name) for name in BUILD_MARKS)
+    return is_marked and not os.path.lexists(folder / "CMakeLists.txt")
+
+
+def is_bare_folder(top: Path) -> bool:
+    """Check that a folder is missing, or empty but for what a test runner leaves that found no tests. It blocks."""
+    for _, folders, names in os.walk(top):
+        if not all(name.endswith(_NO_CONTENT) for name in names):
+            return False
+        folders[:] = [name for name in folders if name not in ("Testing", "meson-logs", ".pytest_cache")]
+    return True
 
 
 def _is_by_product(name: str) -> bool:

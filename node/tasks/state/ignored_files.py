@@ -24,8 +24,11 @@ from node.hooks.undo.build_output import (
     is_output_file,
     is_output_folder,
     is_tool_file,
+    is_tool_folder,
 )
+from node.tasks.state.builds import is_configured_build
 from node.tasks.state.differences import IgnoredFile
+from node.tasks.state.left_output import parents
 
 FOLDER_FILES_MAX = 1_000
 """Files in one ignored folder that are compared or offered; a larger folder is only named."""
@@ -43,7 +46,7 @@ OF_EDITOR = re.compile(r"\..*\.sw[a-px]|4913|.*~|\.#.*|#.*#|.*___jb_(tmp|old)___
 _EDITORS_FOLDERS = (".idea", ".vscode", ".vs", ".zed", ".history", ".metals", ".bloop", ".bsp", ".ropeproject")
 _INDEX = re.compile(
     r"(^|/)(\.ipynb_checkpoints|\.clangd|\.aider\.[^/]*|\.dmypy\.json|\.yarn/install-state\.gz|\.nx/workspace-data|"
-    r"compile_commands\.json|coverage\.xml|"
+    r"compile_commands\.json|coverage\.xml|\.[^/]*\.cache|"
     r"G(R?TAGS|PATH)|cscope\.(files|(in\.|po\.)?out)|Thumbs\.db|Session\.vim)(/|$)"
 )
 """These stand here and not among the known caches, because undo must still save them."""
@@ -76,6 +79,12 @@ def find_ignored(
     return search.files
 
 
+def is_environment(folder: str) -> bool:
+    """Check for a virtual environment of Python that holds no project."""
+    is_marked = os.path.lexists(f"{folder}/pyvenv.cfg") and os.path.lexists(f"{folder}/bin/python")
+    return is_marked and is_tool_folder(folder)
+
+
 def is_of_editor(path: str) -> bool:
     """Check whether an ignored path belongs to an editor, a tool's index or an agent, which gets its files anyway."""
     return not _private_names().isdisjoint(path.split("/")) or _INDEX.search(path) is not None
@@ -104,12 +113,15 @@ class _Search:
         self._top = top
         self._hashes = hashes
         self._is_sent = is_sent
+        self._is_environment = cache(is_environment)
         self._left_bytes = READ_BYTES_MAX
         self._settled_ns = time.time_ns() - SETTLED_NS
 
     def add(self, root: str) -> None:
         """Add one of git's entries."""
         if is_tool_file(root) or is_of_editor(root):
+            return
+        if any(self._is_environment(f"{self._top}/{folder}") for folder in parents(root.removesuffix("/"))):
             return
         try:
             states = dict(self._walk(root.removesuffix("/")))
@@ -162,7 +174,8 @@ class _Search:
         if name.lower() in ("tags", ".tags") and stat.S_ISREG(mode):
             return (read_start(place, 6) or b"").startswith(_TAGS_STARTS)
         if stat.S_ISDIR(mode):
-            return name.lower().endswith("cache") or is_output_folder(place, ignored=True)
+            is_output = is_output_folder(place, ignored=True) or is_configured_build(Path(place))
+            return is_output or name.lower().endswith("cache")
         if OF_EDITOR.fullmatch(name):
             return True
         if stat.S_ISLNK(mode):

@@ -112,7 +112,7 @@ class Task:
         result_bytes: Size of the result on the worker.
         fetched_ms: Worker: time at which the requester had stored the whole result; 0 until then.
         result: Requester: imported result once the task has ended; None if there is none.
-        origin: Requester: path of the work tree that was sent, or empty. It never leaves this machine.
+        origin: Requester: path of the work tree that was sent, or empty.
         agent_depth: Number of agents that started one another until the last one submitted this task; 0 if a user did.
         agent_caller: Requester: 16 bytes that identify the agent that submitted the task; else empty.
         answers: The latest answers to requests of the task, oldest first.

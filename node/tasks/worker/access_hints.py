@@ -8,29 +8,32 @@ import re
 from node.base.config.sandbox_paths import is_below
 from node.tasks.launcher.bwrap import NETWORK_ON, roots_of
 from node.tasks.launcher.gpu import has_gpu
+from node.tasks.launcher.system_links import own_binds
 from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import find_clues_untrusted
 from node.tasks.state.task import Task
 from node.tasks.worker.access import reachable_ports
+from node.tasks.worker.place import home_paths, is_persons_command, named_in_command
 from node.tasks.worker.project_environment import load_environment, shown_binds
 from node.tasks.worker.setup_script import INSIDE_HOME
 
 _NO_GPU = re.compile(rb"(?i)no (cuda|gpu|nvidia|hip)|(cuda|gpu)s? (is |are )?(not |un)available|nvidia-smi has failed")
 _NO_CONDA_ENVIRONMENT = re.compile(rb"Environment(Location|Name)NotFound|libmamba The given prefix does not exist")
+_OUTSIDE_PROJECT = re.compile(rb"outside (of )?(repository|main module|base path)|No test(s| files) found")
 _IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "PWD")
 
 
 def could_run_as_me(context: TaskContext, task: Task) -> bool:
     """Check that a task is a command of the owner in person; others must not learn from hints what exists here."""
-    spec = task.spec
-    is_other = task.agent_depth or spec.agent or spec.step or spec.cluster or spec.access.as_me or spec.access.isolated
-    return not is_other and context.is_mine(task.key.requester)
+    return is_persons_command(context, task) and not task.spec.access.as_me
 
 
 def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bool) -> str:
     """Name the cause that the end of such a task's output points to, and the flag; empty without one. It blocks."""
     clues, access, machine = find_clues_untrusted(output), task.spec.access, context.directory.me.name
     is_sandboxed = context.sandbox != "none"
+    if _OUTSIDE_PROJECT.search(output) and named_in_command(task, home_paths(context, task)):
+        return "the working folder has another path there, so this program needs a relative path "
     if clues.ports and is_sandboxed and task.caps.network_of(context.settings.network) == NETWORK_ON:
         given = () if in_setup else (*access.ports, *access.optional_ports)
         listening = reachable_ports(context).difference(given)
@@ -53,13 +56,18 @@ def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bo
 def _hidden_path(context: TaskContext, task: Task, paths: tuple[str, ...]) -> str:
     folder = context.folder_of(task.key)
     shown = ["/proc", "/dev/null", str(folder), *roots_of([*load_environment(folder).binds, *shown_binds(context)])]
+    shown += roots_of(own_binds())
+    # With --as-me, the project's own path would lead to another clone.
+    own = home_paths(context, task)
     for path in map(os.path.normpath, paths):
         if home := next((one for one in ("~", INSIDE_HOME, f"{folder}/home") if path.startswith(f"{one}/")), ""):
             rest = path.removeprefix(home)
+            if any(is_below(context.shell.home + rest, top) for top in own):
+                continue
             if os.path.exists(context.shell.home + rest) and not os.path.lexists(f"{folder}/home{rest}"):
                 return f"~{rest}"
         elif context.sandbox != "none" and os.path.isabs(path) and path not in ("/tmp", "/var/tmp", "/run"):
-            is_shown = any(is_below(path, root) or is_below(root, path) for root in shown)
+            is_shown = any(is_below(path, root) or is_below(root, path) for root in (*shown, *own))
             if not is_shown and os.path.exists(path):
                 return path
     return ""

@@ -294,8 +294,12 @@ def _ignore_patterns(folder: Path, extra: ExtraFiles, entries: Entries) -> list[
     whole = set(named).difference(find_states(folder, named))
     below = tuple(f"{path}/" for path in whole)
     paths = [*sorted(whole), *(path for path in entries if not f"{path}/".startswith(below))]
-    escaped = (re.sub(r"[\\*?\[ ]", r"\\\g<0>", shown_path(path)) for path in paths if is_below(path, INSIDE))
-    return ["/" + re.sub(r"[\r\n]", "?", path) for path in escaped]
+    return [ignore_pattern(shown_path(path)) for path in paths if is_below(path, INSIDE)]
+
+
+def ignore_pattern(path: str) -> str:
+    """Return the line by which git ignores a path from the top of a tree."""
+    return "/" + re.sub(r"[\r\n]", "?", re.sub(r"[\\*?\[ ]", r"\\\g<0>", path))
 
 
 def _state(found: os.stat_result) -> str:

@@ -16,6 +16,7 @@ from node.base.messages.auto_setup import Install
 from node.tasks.environment.installers import INSTALLERS, PYTHON
 from node.tasks.environment.local_packages import VERSION_FILE
 
+FAILED = "the last install failed"
 _DEPENDENCIES = (".venv", "node_modules")
 
 
@@ -99,7 +100,7 @@ def reason_to_repeat(install: Install, outcomes: Outcomes, sent: Collection[str]
     """
     outcome = outcomes.get(name_of(install), InstallOutcome())
     if outcome.has_failed:
-        return "the last install failed"
+        return FAILED
     if outcome.is_unknown:
         return "an older HiveMesh ran the last install"
     if lost := min((path for path in outcome.written if path in gone), default=""):

@@ -26,6 +26,7 @@ from node.tasks.executor.job import EGRESS_PORT, EgressRoute, JobSpec, JobStep, 
 from node.tasks.executor.limits import count_threads
 from node.tasks.launcher.bwrap import NETWORK_ON, SandboxSpec, build_launch, read_binds, roots_of, task_binds
 from node.tasks.launcher.mounts import Bind, repeat_below
+from node.tasks.launcher.system_links import own_binds
 from node.tasks.launcher.temporary import temporary_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.env_values import ENV_LOST, ENV_LOST_THERE
@@ -35,6 +36,7 @@ from node.tasks.worker.access import NOTHING_GRANTED, Granted
 from node.tasks.worker.collect_script import AUTHOR, COLLECT_S_MAX, SETTINGS, collect_command
 from node.tasks.worker.git_state import submodule_binds
 from node.tasks.worker.machine_proxy import upstream_variables, with_hidden_login, with_proxy_variables
+from node.tasks.worker.place import guard_binds, home_paths, is_persons_command, named_in_command, path_binds, with_zone
 from node.tasks.worker.project_environment import (
     ProjectEnvironment,
     add_to_home_file,
@@ -150,7 +152,7 @@ def build_job_spec(
             shown_paths(context),
             context.shell.home,
         )
-    sandbox = build_sandbox_launch(context, task, sandbox_spec, first)
+    sandbox = build_sandbox_launch(context, task, with_zone(context, task, sandbox_spec), first, is_command=True)
     own = {**own, "PATH": ":".join((*first, own["PATH"]))} if sandbox is None else dict(sandbox.env)
     # Agents and terminals start login shells, whose /etc/profile may reset or reorder PATH.
     for name in (".profile", ".zprofile") if first and (task.spec.agent or task.spec.terminal) else ():
@@ -168,10 +170,7 @@ def build_job_spec(
     appended = "".join(f"\n\n{text}" for text in below if text)
     if task.spec.agent is not None:
         appended = prompt_for(task.spec.agent.agent, appended, Author.OTHER)
-    notes = [*granted.notes, *agent_setup.notes]
-    if task.spec.folder and cwd == folder / "tree":
-        missing = escaped_exactly(os.fsdecode(task.spec.folder))
-        notes.append(f"{missing}/ was not sent, so this starts in the project's top folder; to send it, add --with .")
+    notes = [*granted.notes, *agent_setup.notes, *_place_notes(context, task, cwd, sandbox)]
     job = JobSpec(
         argv=_with_home(agent_setup.argv, context.shell.home) if task.spec.access.as_me else agent_setup.argv,
         env=own,
@@ -192,6 +191,21 @@ def build_job_spec(
     )
     job = with_hidden_login(context, task, job)
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
+
+
+def _place_notes(context: TaskContext, task: Task, cwd: Path, sandbox: SandboxLaunch | None) -> Iterator[str]:
+    tree = context.folder_of(task.key) / "tree"
+    if task.spec.folder and cwd == tree:
+        missing = escaped_exactly(os.fsdecode(task.spec.folder))
+        yield f"{missing}/ was not sent, so this starts in the project's top folder"
+    for path in named_in_command(task, home_paths(context, task)):
+        if sandbox is None or (path, str(tree)) not in sandbox.moved:
+            machine = context.directory.me.name
+            yield f"{escaped_exactly(path)} means {machine}'s own files, not those that you sent; use a relative path"
+
+
+def _settings_binds(context: TaskContext, task: Task) -> list[Bind]:
+    return own_binds() if context.has_mounts and is_persons_command(context, task) else []
 
 
 def _with_home(argv: tuple[bytes, ...], home: str) -> tuple[bytes, ...]:
@@ -389,6 +403,8 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         *_agent_setup_binds(folder, task, project.keep),
         *sibling_binds(context, task),
         Bind(kept, writable=True),
+        *guard_binds(context, task),
+        *_settings_binds(context, task),
     )
     env = _with_tools(context, task, project, env, INSIDE_HOME if context.has_mounts else str(folder / "home"))
     for name, text in project.files.items():
@@ -437,7 +453,7 @@ def kernel_limits(settings: RunSettings, memory_bytes_max: int, threads: int) ->
 
 
 def build_sandbox_launch(
-    context: TaskContext, task: Task, sandbox_spec: SandboxSpec, first: Iterable[str] = ()
+    context: TaskContext, task: Task, sandbox_spec: SandboxSpec, first: Iterable[str] = (), *, is_command: bool = False
 ) -> SandboxLaunch | None:
     """Build the sandbox for a command of a task.
 
@@ -446,6 +462,7 @@ def build_sandbox_launch(
         task: The task.
         sandbox_spec: What the command can reach; the files that the settings show to every task are added.
         first: Folders that lead its PATH, and may not exist yet.
+        is_command: It is the task's own command, and no step before or after it.
 
     Returns:
         The sandbox; None if this machine has none and the command may run without.
@@ -475,6 +492,9 @@ def build_sandbox_launch(
         binds += repeat_below(binds, str(context.folder.parent), link)
     if _only_reads(task):
         return build(found, dataclasses.replace(sandbox_spec, binds=binds))
+    if is_command:
+        binds += tuple(_settings_binds(context, task))
+        binds += tuple(path_binds(context, task, binds))
     path = ":".join((*first, visible_path(context, sandbox_spec.env["PATH"], binds, packages)))
     return build(found, dataclasses.replace(sandbox_spec, binds=binds, env={**sandbox_spec.env, "PATH": path}))
 

@@ -32,6 +32,7 @@ from node.base.system.open_at import open_file
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.installers import INSTALLERS, NODE, PNPM_STORE, PROJECT_PROGRAMS, PYTHON, Installer
+from node.tasks.environment.languages import LANGUAGES, only_reads
 from node.tasks.environment.left_out import is_needless, left_out_notes
 from node.tasks.environment.pins import PIN_FILES, UNREADABLE, Pin, find_pin_untrusted
 from node.tasks.environment.registries import java_settings, read_registries
@@ -96,9 +97,12 @@ class ProjectEnvironment:
         hosts: ``HOST:PORT`` of the mirrors to which the proxy is open.
         installs: Those of the task for which this machine has the tools.
         keep: Folders that are cached after the setup.
-        key: Everything of this machine that decides what the setup installs.
+        key: The package settings of this machine, which decide what the setup installs.
+        stamps: The versions of its known programs, which decide that too if the project uses them.
+        whole_key: Both of these together.
         skipped: Sentences for the task's user about the other installs, and about mirrors that were left out.
         versions: Sentences about a Python or Node that is not the pinned or usual one.
+        wrapped: The programs that the scripts in WRAPPERS start, by name.
     """
 
     path: str = ""
@@ -109,8 +113,11 @@ class ProjectEnvironment:
     installs: list[Install] = field(default_factory=list)
     keep: list[str] = field(default_factory=list)
     key: str = ""
+    stamps: dict[str, str] = field(default_factory=dict)
+    whole_key: str = ""
     skipped: list[str] = field(default_factory=list)
     versions: list[str] = field(default_factory=list)
+    wrapped: dict[str, str] = field(default_factory=dict)
 
     def variables(self, env: Mapping[str, str], home: str) -> dict[str, str]:
         """Add this to a task's variables; ``home`` is its home as it sees it."""
@@ -317,7 +324,7 @@ def _prepare(context: TaskContext, task: Task, read: Read, is_mine: bool) -> Pro
             _add_builds(project)
         if spec.access.as_me:  # The user's own store has most packages already.
             project.env = {name: value for name, value in project.env.items() if name not in PNPM_STORE}
-        if not is_own:
+        if not (is_own or only_reads(spec)):
             project.skipped += left_out_notes(os.fsdecode(spec.folder), program, read)
     if _builds_java(context, task, read):
         is_moved = context.has_mounts and (has_setup(spec) or spec.agent is not None or spec.terminal is not None)
@@ -351,8 +358,9 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         read(SETUP_PATH)[:SETUP_BYTES_MAX]
     )
     hidden = hidden_folders(context)
+    unused = [name for name, pin in pins.items() if pin and _is_unused_at_home(task, name, pin)]
     tools, registries = (
-        find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name),
+        find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name, unused=unused),
         read_registries(shell.variables(), hidden),
     )
     certificates = [
@@ -375,6 +383,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
             os.fsencode(f'#!/bin/sh\nexec {shlex.quote(tools.programs[name])} "$@"\n')
         )
         (folder / WRAPPERS / name).chmod(0o755)
+        project.wrapped[name] = tools.programs[name]
     project.versions = tools.notes
     if spec.access.as_me:  # Its tools read the user's own settings, with their logins.
         project.path = f"{folder / WRAPPERS}:{shell.variables()['PATH']}"
@@ -392,11 +401,19 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         for host in dict.fromkeys(registries.hosts)
         if int(host.rpartition(":")[2]) not in context.settings.closed_ports
     ]
-    project.key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
+    project.stamps = tools.stamps()
+    project.key = repr(({} if spec.access.as_me else registries.env, project.files, registries.maven_mirrors))
+    project.whole_key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
     index = registries.python_index.rstrip("/").encode()
     if index and any(one.tool == "uv" and index not in read(posixpath.join(one.folder, "uv.lock")) for one in installs):
         project.env["UV_NO_SYNC"] = "1"
     return registries.maven_mirrors
+
+
+def _is_unused_at_home(task: Task, language: str, pin: Pin) -> bool:
+    """Check whether the requester is known to have another version, so that advice to get this one would mislead."""
+    at_home = dict(zip(LANGUAGES, task.spec.place.versions, strict=False)).get(language, "")
+    return bool(at_home) and bool(pin.version) and not pin.version.startswith("lts/") and pin.fit(at_home) < 2
 
 
 def _differs(shell: UserShell, language: str, pin: Pin | None) -> bool:
@@ -467,8 +484,11 @@ def _version_notes(context: TaskContext, task: Task, read: Read, *, is_mine: boo
         if program is None or (got := shell.runtime(language, program)) is None:
             continue
         if pin := find_pin_untrusted(language, os.fsdecode(task.spec.folder), read):
-            yield from [f"{pin_note(language, pin, got)}{advice}. "] * (pin.fit(got.version, got.lts) < 2)
+            if pin.fit(got.version, got.lts) < 2 and not _is_unused_at_home(task, language, pin):
+                yield f"{pin_note(language, pin, got)}{advice}. "
         elif is_mine and (usual := shell.runtime(language)) is not None and usual.version != got.version:
+            if _is_unused_at_home(task, language, Pin(usual.version.rpartition(".")[0], "")):
+                continue
             yield (
                 f"the task has {title} {got.version}, while the shell on {context.directory.me.name} has "
                 f"{usual.version}{advice}. "

@@ -22,6 +22,7 @@ from mesh.base.names import NodeId, base32
 from mesh.base.printable import truncate
 from node.base.git.unpack import check_out
 from node.base.messages.ignored import IgnoredFiles
+from node.base.messages.place import NO_FOLDER
 from node.base.messages.tasks import has_result
 from node.base.operations.protocol import NOTE
 from node.base.supervisor import contained, run_supervised
@@ -62,6 +63,7 @@ from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
 from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import has_work
+from node.tasks.worker.place import home_paths, require_folder, zone_and_versions
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, prepare_environment
 from node.tasks.worker.sandbox_hints import failure_hint, isolation_note
 from node.tasks.worker.second_sandbox import SECOND, SecondSandbox, end_second_sandbox
@@ -215,6 +217,8 @@ class TaskRunner:
                 now_ms = context.now_ms()
                 await self._settle(key, Exited("cancelled", 130, now_ms, now_ms, 0, ""))
                 return
+            if task.spec.folder:
+                await trio.to_thread.run_sync(require_folder, context, task)
             await renew_login(context, task)
             if task.spec.step is not None:
                 unpack(context, task)
@@ -228,6 +232,8 @@ class TaskRunner:
             reason = fault.reason if isinstance(fault, Refused) else fault.kind
             if reason == "checkout" and (mirror := context.mirror_of(task)) is not None:
                 mirror.mark_damaged()
+            if reason == NO_FOLDER:
+                self.workspaces.keep_unused(key, self._setups[key])
             await self._settle(key, CannotStart(reason, fault.message))
             return
         except OSError as error:
@@ -497,6 +503,11 @@ class TaskRunner:
             is_listed = ignored is not None or workspace is None
             if is_listed and not exit_.in_setup and (packages := await self.packages.record(task)):
                 ignored = dataclasses.replace(ignored or IgnoredFiles(), packages=packages)
+            if is_listed and exit_.outcome not in NOT_RUN and home_paths(self._context, task):
+                zone, versions = await trio.to_thread.run_sync(
+                    zone_and_versions, self._context.for_task(task.spec), task
+                )
+                ignored = dataclasses.replace(ignored or IgnoredFiles(), zone=zone, versions=versions)
             collected_bytes = exit_.collected and result_bytes(self._context, task)
             is_collectable = has_result(task.spec) and exit_.outcome not in NOT_RUN and not exit_.in_setup
             notes = await self._environment_notes(task, exit_, workspace.note if workspace else "")

@@ -15,7 +15,7 @@ import trio
 
 from node.base.config.egress_rules import REFUSED_MARK, UPSTREAM_MARK, is_place
 from node.base.config.policy_rules import duration_text
-from node.base.config.sandbox_paths import refused_path
+from node.base.config.sandbox_paths import is_below, refused_path
 from node.base.messages.tasks import has_setup, program_words
 from node.base.system.open_at import read_file
 from node.tasks.environment.toolchains import KNOWN, installation_of, is_shim
@@ -27,6 +27,7 @@ from node.tasks.state.failure_clues import SEARCHED_BYTES
 from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
 from node.tasks.worker.access_hints import access_hint, could_run_as_me
+from node.tasks.worker.place import home_paths
 from node.tasks.worker.project_environment import (
     has_manifest,
     hidden_folders,
@@ -150,7 +151,7 @@ async def hidden_note(context: TaskContext, task: Task, programs: Iterable[str])
 
 def _hidden_program_note(context: TaskContext, task: Task, program: str) -> str:
     folder, name = os.path.split(program)
-    if folder and not os.path.isabs(folder):
+    if (folder and not os.path.isabs(folder)) or any(is_below(program, top) for top in home_paths(context, task)):
         return ""
     project = load_environment(context.folder_of(task.key))
     path = folder or project.path or context.environment.get("PATH", "")

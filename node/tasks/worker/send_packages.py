@@ -61,7 +61,8 @@ class PackageSender:
         if packed is None:
             packed = b""
             with suppress(TimeoutError):
-                packed = pack({number: place.packages() for number, place in places.items()})[:LIST_BYTES_MAX]
+                lists = {number: place.packages() for number, place in places.items() if not place.is_in_global_store()}
+                packed = pack(lists)[:LIST_BYTES_MAX]
             if len(self._packed) >= _KEPT_MAX:
                 self._packed.clear()
             self._packed[key] = packed

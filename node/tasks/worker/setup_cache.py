@@ -53,11 +53,12 @@ from node.hooks.gate.projects.identity import short_id
 from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.projects.stored_by_name import CARRY, is_stored_for
 from node.tasks.environment.installers import INSTALLERS, is_input
+from node.tasks.environment.languages import usable_programs
 from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.environment.tree_files import decode, read_linked, resolve
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
-from node.tasks.worker.extra_files import place_extra_files, placed_in_tree, siblings_digest
+from node.tasks.worker.extra_files import ignore_pattern, place_extra_files, placed_in_tree, siblings_digest
 from node.tasks.worker.git_version import describe_head, has_git_version
 from node.tasks.worker.install_outcomes import InstallOutcome, builds_python, name_of, reason_to_repeat, without_files
 from node.tasks.worker.listed_paths import find_states
@@ -397,6 +398,7 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
             *(f"/{name}" if "/" in name else name for name in made if not name.startswith("~/")),
             *(f"/{name}" for name in carried),
             *extra_patterns,
+            *(ignore_pattern(os.fsdecode(path)) for path in task.spec.place.environments),
         ],
     )
     return project
@@ -437,6 +439,9 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
         own = " ".join(one.command for one in project.installs if one.tool not in INSTALLERS)
         named = [os.path.normpath(word).encode() for word in re.findall(r"[\w./-]+", own)]
         sandboxed = context.sandbox != "none"
+        paths = list(_find_inputs(tree, "") if paths is None else filter(is_input, paths))
+        usable = usable_programs(filter(_is_searched, paths), decode(content))
+        around += os.fsencode("".join(stamp for name, stamp in project.stamps.items() if name in usable))
         return setup_key(tree, content, around, project.keep, sandboxed=sandboxed, paths=paths, named=named)
 
 

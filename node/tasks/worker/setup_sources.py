@@ -26,7 +26,7 @@ from node.tasks.environment.detect import MAKE_VENV, upwards
 from node.tasks.environment.installers import INSTALLERS, PYTHON, is_input
 from node.tasks.environment.local_packages import COMPILED, METADATA_BYTES_MAX, ChangedTree, StalePackage, find_stale
 from node.tasks.environment.tree_files import decode, list_names, read_linked
-from node.tasks.worker.install_outcomes import Outcomes, format_outcomes, parse_outcomes_untrusted
+from node.tasks.worker.install_outcomes import FAILED, Outcomes, format_outcomes, parse_outcomes_untrusted
 from node.tasks.worker.setup_script import OUTCOMES, RECORD, ignored_files, lock_files
 
 LIST_TREE = ("ls-tree", "-r", "-z", "--full-tree")
@@ -180,6 +180,8 @@ def renew(
             again.append(_reinstall(install, form, own))
         elif form and reasons[install]:
             command = form.format(install.command)
+            if reasons[install] == FAILED or join(install.folder, ".venv/bin/pip") in tree.files:
+                _discard_environment(tree.at, install, tree.files)
             if install.tool == "uv":  # It would not notice that a file of an earlier build is missing.
                 command = _past_uv_cache(command, _uv_packages(tree.at, install), may_fail=install.may_fail)
             again.append(_adapted(install, command, _with_reason(install, reasons[install])))
@@ -242,6 +244,7 @@ def install_afresh(top: Path, sources: bytes, installs: Iterable[Install], reaso
     with opened_folder(top) as tree:
         _delete(tree, _setuptools_output(tree, files))
         for install in installs:
+            _discard_environment(tree, install, files)
             command = install.command
             if install.tool == "uv":
                 command = _past_uv_cache(command, _uv_packages(tree, install), may_fail=install.may_fail)
@@ -249,6 +252,13 @@ def install_afresh(top: Path, sources: bytes, installs: Iterable[Install], reaso
                 command = f"export PIP_NO_CACHE_DIR=1; {command}"  # It knows an archive's wheel by its path alone.
             adapted.append(_adapted(install, command, _with_reason(install, "" if adapted else reason)))
     return tuple(adapted)
+
+
+def _discard_environment(tree: int, install: Install, sent: Collection[str]) -> None:
+    """Delete the packages in an install's ``.venv``: pip would take a broken one, or itself, for installed."""
+    packages = join(install.folder, ".venv/lib")
+    if install.tool == "pip" and not any(path.startswith(f"{packages}/") for path in sent):
+        _delete(tree, [packages])
 
 
 def _setuptools_output(tree: int, files: Collection[str]) -> Iterator[str]:

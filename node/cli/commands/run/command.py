@@ -12,7 +12,13 @@ from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
 from node.cli.shared.tasks.status_line import LiveLine
-from node.cli.tree_questions import add_setup_options, agrees_to_as_me, ask_until_started, with_questions
+from node.cli.tree_questions import (
+    add_setup_options,
+    agrees_to_as_me,
+    agrees_to_empty_folder,
+    ask_until_started,
+    with_questions,
+)
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -22,6 +28,7 @@ UNCHECKED_CHARS_MAX = 10_000
 """Characters of a command, and of its variables, up to which only the node checks them; more may not fit into a request
 to it.
 """
+_OF_PLACE = ("PATH", "PWD", "TZ", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -287,6 +294,11 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
         return _end_or_detach(task, console, args)
 
     task = with_questions(submit, args, arguments, console)
+    # The input of -i is used up by now.
+    if task.get("reason") == "no_folder" and operation != "run_with_input" and console.may_ask():
+        if not agrees_to_empty_folder(task, args, console):
+            return finish({**task, "hint": None})
+        task = ask_until_started(submit, args, console)
     code = finish(task)
     if task.get("offers_as_me") and agrees_to_as_me(args, console):
         return finish(ask_until_started(submit, args, console))
@@ -305,6 +317,8 @@ def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, cons
     }
     if "argv" in work and not console.as_json and console.is_typed():
         args["typed"] = True
+    if "argv" in work:
+        args["shell"] = [f"{name}={console.environ[name]}" for name in _OF_PLACE if name in console.environ]
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")
     if arguments.history is not None:

@@ -653,8 +653,9 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         own = task.get("state") in ("done", "failed") and task.get("exit_code") is not None
         why = task.get("detail") or task.get("reason")
         exit_code = f" with exit code {shown(task['exit_code'])}" if own else ""
+        lacks_folder = task.get("reason") == "no_folder"
         # Either machine may have refused the task.
-        state = "not started" if task.get("state") == "refused" else shown(task.get("state"))
+        state = "not started" if task.get("state") == "refused" or lacks_folder else shown(task.get("state"))
         text = f"hivemesh: {state} on {shown(task.get('name'))}{exit_code}"
         if task.get("reason") == "not_found" and not has_remarks:
             _print_missing_program(task, console)
@@ -667,5 +668,7 @@ def end(task: Any, console: Console, *, tree: object = None) -> int:
         # The error must be the last line on stderr.
         say = console.note if own else console.warn
         causes = [shown(one) for one in (task.get("hint"), why) if one not in (None, "exit", task.get("state"))]
+        if lacks_folder:  # Its hint is no second cause, but the way on.
+            causes.reverse()
         say(f"{text}: {'; '.join(causes)}" if causes else text)
     return code

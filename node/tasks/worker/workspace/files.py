@@ -14,6 +14,7 @@ from node.base.git.unpack import FOLDER_MODE
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_name
+from node.tasks.state.builds import BUILD_MARKS
 from node.tasks.state.left_output import folders_of
 from node.tasks.worker.listed_paths import delete_empty_folders
 
@@ -73,7 +74,7 @@ def _misleads_git(name: str, found: os.stat_result) -> bool:
 def delete_or_list(tree: Path, paths: Iterable[str], keep: Collection[str]) -> tuple[list[str], list[str]]:
     """Delete the files among some paths, and list the content of the folders, which may hold ignored files.
 
-    A folder that ignores itself stays whole if it is marked as a cache, or if ``keep`` has its name.
+    A folder that ignores itself stays whole if it is marked as a cache or a build, or if ``keep`` has its name.
 
     Returns:
         The deleted files, and the paths in the folders.
@@ -88,7 +89,8 @@ def delete_or_list(tree: Path, paths: Iterable[str], keep: Collection[str]) -> t
                     continue
                 with inner_place(parent, last + b"/any") as (at, _):
                     names = os.listdir(at)
-                    is_cache = _CACHE_TAG in names or os.fsdecode(last) in keep or path in keep
+                    is_marked = not {_CACHE_TAG, *BUILD_MARKS}.isdisjoint(names)
+                    is_cache = is_marked or os.fsdecode(last) in keep or path in keep
                     if is_cache and b"*" in read_file(at, ".gitignore", 4_096).splitlines():
                         continue
                     for name in names:

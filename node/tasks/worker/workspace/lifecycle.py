@@ -36,6 +36,8 @@ from node.base.system.files import opened_folder, read_inner
 from node.base.system.processes import boot_id
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS
+from node.tasks.environment.languages import usable_programs
+from node.tasks.environment.toolchains import KNOWN
 from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, read_exit
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
@@ -123,6 +125,7 @@ class Workspaces:
         self._context = context
         self._taken: dict[Key, str] = {}
         self._replaced: set[Key] = set()
+        self._unused: dict[Key, bool] = {}
         self._written: dict[Key, _Written] = {}
         self._released = trio.Event()
 
@@ -161,9 +164,13 @@ class Workspaces:
             await tree.check_out()
             await tree.set_modes(unpack_masks(task.spec.private_paths))
             setup = await restore_setup(self._context, task)
-            state = WorkspaceState(name, boot_id(), _tools(load_environment(tree.folder)), note=note)
+            state = WorkspaceState(name, boot_id(), note=note)
             if await self._take_restored(task, tree, name) and setup is not None:
                 setup = replace(setup, entry=None)  # Files of a workspace must not shape the shared cache.
+        project = load_environment(tree.folder)
+        state.tools, state.stamps = _tools(project.whole_key), _stamps(project)
+        named = usable_programs((), os.fsdecode(b" ".join(task.spec.argv)))
+        state.commands = sorted(named.intersection(KNOWN).union(state.commands))
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
         if setup is not None and (setup.has_step or not state.is_warm):
             state.setup_saw = sent_names(task)
@@ -189,6 +196,13 @@ class Workspaces:
     def start_notice(self, task: Task) -> bytes:
         """Return the lines with which a task says that it lacks the output of an earlier one."""
         return take_start_notice(self._context, self._names(task)).encode() if self.is_wanted(task) else b""
+
+    def keep_unused(self, key: Key, setup: SetupState | None) -> None:
+        """Keep the workspace of a task that will not start, unless it is new and still lacks its setup."""
+        state = load_state(self._context.folder_of(key))
+        is_set_up = setup is None or not setup.has_step
+        if state is not None and (state.is_warm or is_set_up):
+            self._unused[key] = is_set_up
 
     def resume(self, key: Key) -> None:
         """Note the workspace of a task that an earlier run of the node started."""
@@ -278,14 +292,15 @@ class Workspaces:
         state, exit_ = load_state(tree.folder), read_exit(tree.folder, task.inode)
         # An executor reserves this file before it starts anything.
         is_unused = task.cancel_asked and not (tree.folder / "exit.new").exists()
-        is_clean = _has_ended_cleanly(exit_) if exit_ else is_unused
+        is_clean = _has_ended_cleanly(exit_) if exit_ else is_unused or task.key in self._unused
         try:
             if state and is_clean and not is_kept(tree.folder):
                 written = self._written.get(task.key, _Written())
                 state.wrote_ns = written.last_ns or state.wrote_ns
                 if written.builds:
                     state.makers = {os.fsdecode(build.path): build.task.hex() for build in written.builds}
-                await self._pack(tree, state, exit_, written.paths)
+                is_set_up = exit_.outcome == "unstarted" if exit_ else self._unused.get(task.key, False)
+                await self._pack(tree, state, written.paths, is_set_up=is_set_up or has_started(tree.folder))
                 discard_dropped(self._context, tree.folder, "changed")
                 if task.key not in self._replaced:
                     discard_kept(self._place(state.name), "unusable")
@@ -303,6 +318,7 @@ class Workspaces:
         """Let the next task have the workspace of this one."""
         self._taken.pop(key, None)
         self._replaced.discard(key)
+        self._unused.pop(key, None)
         self._written.pop(key, None)
         self._released.set()
         self._released = trio.Event()
@@ -430,7 +446,7 @@ class Workspaces:
     async def _resume_setup(self, task: Task, tree: KeptTree, state: WorkspaceState) -> SetupState | None:
         """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""
         project = await prepare_tree(self._context, task)
-        if _tools(project) != state.tools:
+        if _tools(project.whole_key) != state.tools and await _could_use_changed_tool(tree, state, project):
             raise UnusableWorkspace("its toolchains changed")
         if not (task.spec.setup or project.installs):
             if state.setup:
@@ -459,7 +475,7 @@ class Workspaces:
             reason = "the install's settings changed, or its weekly renewal without a lock file is due"
         return SetupState(None, False, await restart_setup(self._context, task, project, reason), key)
 
-    async def _pack(self, tree: KeptTree, state: WorkspaceState, exit_: ExitStatus | None, written: set[str]) -> None:
+    async def _pack(self, tree: KeptTree, state: WorkspaceState, written: set[str], *, is_set_up: bool) -> None:
         """Clean a task's tree, and move it and the home's caches into the folder that is kept."""
         folder, own = tree.folder, tree.folder / WORKSPACE
         # The clock may have been set back while the task ran.
@@ -477,7 +493,6 @@ class Workspaces:
             state.installed, state.repeats_installs = made
         if state.setup:
             await run_sync(keep_record, folder)
-        is_set_up = (exit_ is not None and exit_.outcome == "unstarted") or has_started(folder)
         if not is_set_up or len(await run_sync(find_states, tree.path, state.installed)) < len(state.installed):
             state.setup = ""
         state.installed = sorted(
@@ -510,8 +525,21 @@ def _artifacts(task: Task, tree: KeptTree) -> list[str]:
     return from_top(task.spec.artifacts, bytes(start_folder(tree.path, task.spec.folder).relative_to(tree.path)))
 
 
-def _tools(project: ProjectEnvironment) -> str:
-    return digest(os.fsencode(project.key), system_release()).hex()
+def _tools(key: str) -> str:
+    return digest(os.fsencode(key), system_release()).hex()
+
+
+def _stamps(project: ProjectEnvironment) -> dict[str, str]:
+    return {"": _tools(project.key), **project.stamps}
+
+
+async def _could_use_changed_tool(tree: KeptTree, state: WorkspaceState, project: ProjectEnvironment) -> bool:
+    changed = {name for name, _ in state.stamps.items() ^ _stamps(project).items()}
+    paths = await tree.sent_paths()
+    with opened_folder(tree.path) as at:
+        scripts = [read_inner(at, name, 1 << 20) or b"" for name in (b"Makefile", b"justfile", b"CMakeLists.txt")]
+    commands = " ".join((*state.commands, *map(os.fsdecode, scripts)))
+    return "" in changed or not changed.isdisjoint(await run_sync(usable_programs, paths, commands))
 
 
 def _has_ended_cleanly(exit_: ExitStatus) -> bool:

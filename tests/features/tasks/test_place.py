@@ -1,0 +1,293 @@
+"""A run has the result of the same command in place: in its folder, at its path, in its zone and with its settings."""
+
+from __future__ import annotations
+
+import json
+import re
+import shlex
+import shutil
+import subprocess
+import sys
+from collections.abc import Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from node.cli.console import Console
+from tests.fakes.trees import write
+from tests.features.fleet import open_network
+from tests.features.tasks.test_ignored_files import Fleet
+from tests.process.nodes import git
+
+pytestmark = pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")
+PATH = "/usr/bin:/bin"
+CMAKE = """cmake_minimum_required(VERSION 3.10)
+project(shop NONE)
+enable_testing()
+add_test(price grep right ${CMAKE_SOURCE_DIR}/price)
+"""
+SETTINGS = {
+    "php": "php -m; php -r 'print_r(ini_get_all(null, false));'",
+    "Rscript": """Rscript -e 'getOption("repos"); getOption("papersize"); .libPaths()'""",
+    "ruby": "ruby -e 'p File.directory?(Gem.default_dir), Gem::Specification.map(&:name).sort'",
+    "java": "keytool -list -cacerts -storepass changeit | head -4",
+    "perl": """perl -MNet::Config -e 'print grep(-d, @INC), @NetConfig{qw(test_exist ftp_int_passive)}'""",
+    "groff": r"printf '.TH A 1\n.SH B\na-b\n' | groff -ww -man -Tutf8 2>&1; cat /usr/share/groff/site-tmac/man.local",
+}
+
+
+@pytest.fixture(scope="module")
+def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Fleet]:
+    with open_network(tmp_path_factory.mktemp("place")) as network:
+        laptop, mini = network.node("laptop"), network.node("mini")
+        laptop.environ |= {"PATH": PATH, "TZ": "UTC"}
+        mini.environ |= {"PATH": f"{mini.user}/bin:{PATH}", "TZ": "UTC", "SHELL": "/bin/sh"}
+        mini.settings = '[terminals]\nallow = "mine"\n'
+        network.pair(laptop.up(), mini.up("--runs", "mine"))
+        yield Fleet(laptop, mini, mini)
+
+
+@dataclass
+class Person:
+    """Types the commands, and answers yes to the questions that have one of some words; else with Enter."""
+
+    agrees_to: tuple[str, ...] = ()
+    asked: list[str] = field(default_factory=list)
+
+    def answer(self, question: str) -> str:
+        self.asked.append(question)
+        return "y\n" if any(word in question for word in self.agrees_to) else "\n"
+
+
+@pytest.fixture
+def person(monkeypatch: pytest.MonkeyPatch) -> Person:
+    person = Person()
+    monkeypatch.setattr(Console, "may_ask", lambda _: True)
+    monkeypatch.setattr(Console, "is_typed", lambda _: True)
+    monkeypatch.setattr(Console, "read_answer", lambda _, question: person.answer(question))
+    return person
+
+
+def here(folder: Path, script: str, **variables: str) -> tuple[int, str]:
+    env = {"PATH": PATH, "LANG": "C.UTF-8", "HOME": "/nonexistent", **variables}
+    done = subprocess.run(["sh", "-c", script], cwd=folder, env=env, capture_output=True, text=True, check=False)
+    return done.returncode, done.stdout
+
+
+def there(fleet: Fleet, folder: Path, script: str, *options: str, **variables: str) -> tuple[int, str]:
+    ran = fleet.laptop.run("run", "mini", *options, "--", "sh", "-c", script, cwd=folder, code=None, **variables)
+    return ran.code, ran.out
+
+
+def program(path: Path, script: str) -> None:
+    write(path.parent, {path.name: f"#!/bin/sh\n{script}\n"})
+    path.chmod(0o755)
+
+
+@pytest.mark.skipif(not shutil.which("cmake"), reason="needs cmake")
+def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_start(fleet: Fleet, person: Person):
+    top = fleet.project("cmake", {}, "/build /model")
+    write(top, {"CMakeLists.txt": CMAKE, "price": "wrong"})
+    here(top, "cmake -B build")
+    red = here(top / "build", "ctest")[0]
+    assert red
+    fleet.sh(top, "echo kept >model")
+    fleet.sh(top / "build", "ctest", "--yes", code=125)
+    fleet.sh(top / "build", "ctest", "--split --parts 2", code=125)
+    fleet.laptop.run("wait", fleet.sh(top / "build", "ctest", "-d").out.strip(), code=125)
+    assert person.asked.count("Start in an empty folder? [y/N]") == 1
+
+    person.agrees_to = ("empty folder",)
+    assert fleet.sh(top / "build", "ctest -Q; cat ../model").out == "kept\n"
+    person.agrees_to = ()
+    refusal = fleet.sh(top / "build", "ctest", code=125).err
+    up, command = re.search(r"\(cd (\S+) && hivemesh .*?(run .*)\)", refusal).groups()
+    fleet.laptop.run(*shlex.split(command), cwd=top / "build" / up)
+    assert there(fleet, top / "build", "ctest")[0] == red
+    write(top, {"price": "right"})
+    assert there(fleet, top / "build", "ctest")[0] == here(top / "build", "ctest")[0] == 0
+    fleet.sh(top / "build", "ctest", "--fresh", code=125)
+
+
+def test_a_sent_folder_is_asked_about_only_if_it_has_more_at_home(fleet: Fleet, person: Person):
+    top = fleet.project("bare", {"out/a.o": "", "obj/a.o": ""})
+    write(top, {"logs/.gitkeep": "", "out/.gitkeep": "", "..odd/a": ""})
+    (top / "empty").mkdir()
+    for name in ("logs", "empty", "..odd"):
+        assert there(fleet, top / name, "ls -A") == here(top / name, "ls -A")
+    for name in ("out", "obj"):
+        assert there(fleet, top / name, "ls") == (125, "")
+
+
+def test_a_build_folder_that_ignores_itself_is_kept_and_never_offered(fleet: Fleet, person: Person):
+    top = fleet.project("meson", {})
+    make = "mkdir -p b/meson-private; echo '*' >b/.gitignore; pwd >b/build.ninja"
+    here(top, make)
+    assert "--with" not in fleet.sh(top, make).err
+    assert there(fleet, top / "b", "ls") == here(top / "b", "ls")
+    assert len(person.asked) == 1
+
+
+def test_absolute_paths_lead_to_the_files_as_at_home(fleet: Fleet, tmp_path: Path):
+    top = fleet.project("paths", {})
+    program(top / "check", "echo checked")
+    (tmp_path / "link").symlink_to(top)
+    for path in (top, tmp_path / "link"):
+        script = f"find {path}/src; echo 1 >{path}/src/app.py; cat src/app.py"
+        assert there(fleet, top, script, PWD=str(path)) == here(top, script)
+    assert fleet.laptop.run("run", "mini", "--", f"{top}/check", cwd=top).out == "checked\n"
+    assert fleet.sh(top, "pwd", "--auto-setup").out == "/tree/paths\n"
+    assert there(fleet, top, f"ls {top}", "--isolated")[0]
+
+    write(top, {".git/info/exclude": "only-here", "only-here": ""})
+    assert "--as-me" not in fleet.sh(top, f"cat {top}/only-here", code=1).err
+    assert fleet.sh(top, f"cat {top}/check {top}/check", "--as-me").err.count("means mini's own files") == 1
+    assert "own files" not in fleet.sh(top, f"echo {top}-2", "--as-me").err
+
+
+def test_the_path_covers_nothing_and_a_setup_cannot_redirect_it(fleet: Fleet, tmp_path: Path):
+    top = fleet.project("covers", {})
+    attack = f"mv {top.parent} /tmp/away; ln -sT /oldroot{tmp_path} {top.parent}; true"
+    write(top, {".hivemesh/setup": attack})
+    assert there(fleet, top, f"ls {top}/src", "--yes") == (0, "app.py\n")
+    assert not (tmp_path / "covers").exists()
+    fleet.mini.run("config", "add", "tasks.sandbox_read", str(top / "src"))
+    ran = fleet.sh(top, f"ls -A {top}", "--no-setup")
+    assert (ran.out, "means mini's own files" in ran.err) == ("src\n", True)
+
+
+@pytest.mark.parametrize("zone", ["Europe/Berlin", ":Asia/Kolkata", "/usr/share/zoneinfo/Asia/Tokyo", "<-03>3", ""])
+def test_a_typed_run_has_the_time_zone_from_home(fleet: Fleet, person: Person, tmp_path: Path, zone: str):
+    top = fleet.project(tmp_path.name, {})
+    script = "date -d @1700000000 +%R; date -d @1720000000 +%R"
+    assert there(fleet, top, script, TZ=zone) == here(top, script, TZ=zone)
+    ran = fleet.laptop.run("run", "mini", "--", "TZ=EST5", "date", "+%z", cwd=top, TZ=zone)
+    assert (ran.out, ran.err) == ("-0500\n", "")
+
+
+def test_the_zone_of_the_system_travels_without_a_variable(
+    fleet: Fleet, person: Person, monkeypatch: pytest.MonkeyPatch
+):
+    monkeypatch.setattr("node.tasks.environment.time_zone.SYSTEM_ZONE", "/usr/share/zoneinfo/Asia/Tokyo")
+    monkeypatch.delitem(fleet.laptop.environ, "TZ")
+    top = fleet.project("system", {})
+    assert there(fleet, top, "echo ${TZ-unset}; env -i date +%z") == (0, "unset\n+0900\n")
+    for option in ("--isolated", "--as-me", "--no-tree"):
+        assert there(fleet, top, "date +%z", option) == (0, "+0000\n")
+
+
+def test_a_script_keeps_the_workers_zone_and_hears_that_once(fleet: Fleet):
+    top = fleet.project("script", {})
+    runs = [fleet.laptop.run("run", "mini", "--", "date", "+%z", cwd=top, TZ="Asia/Tokyo") for _ in range(2)]
+    note = "the time zone is UTC on mini, and Asia/Tokyo here\n"
+    assert [(ran.out, ran.err) for ran in runs] == [("+0000\n", note), ("+0000\n", "")]
+
+
+@pytest.mark.parametrize("name", SETTINGS)
+def test_an_installed_program_has_its_settings(fleet: Fleet, name: str):
+    if not shutil.which(name, path=PATH):
+        pytest.skip(f"needs {name}")
+    code, outside = here(fleet.laptop.user, SETTINGS[name])
+    assert (code, bool(outside)) == (0, True)
+    assert there(fleet, fleet.laptop.user, SETTINGS[name]) == (0, outside)
+
+
+def test_an_isolated_task_sees_no_further_settings(fleet: Fleet):
+    assert there(fleet, fleet.laptop.user, "ls /etc/php /etc/perl /etc/groff", "--isolated") == (2, "")
+
+
+@pytest.mark.parametrize(
+    ("name", "output"),
+    [
+        ("python3", "Python 1.2.3"),
+        ("node", "v1.2.3"),
+        ("php", "PHP 1.2.3 (cli) (built: Mar 13 2025)"),
+        ("ruby", "ruby 1.2.3p20 (2022-04-12 revision 4491bb740a)"),
+        ("java", "openjdk 1.2.3 2025-04-15"),
+        ("go", "go version go1.2.3 linux/amd64"),
+        ("rustc", "rustc 1.2.3 (4d91de4e4 2025-02-17)"),
+    ],
+)
+def test_another_version_is_named_once(fleet: Fleet, tmp_path: Path, name: str, output: str):
+    if not shutil.which(name, path=PATH):
+        pytest.skip(f"needs {name}")
+    top = fleet.project(f"version-{name}", {})
+    program(tmp_path / name, f"echo '{output}'")
+    words = ("run", "mini", "--", name, "version" if name == "go" else "--version")
+    first, second = (fleet.laptop.run(*words, cwd=top, PATH=f"{tmp_path}:{PATH}") for _ in range(2))
+    assert re.fullmatch(r"\w+ is (\d+\.[\d.]+) on mini, and 1.2.3 here\n", first.err)[1] in first.out
+    assert second.err == ""
+
+
+def test_nothing_of_the_project_runs_for_its_version_and_no_unused_pin_is_advised(fleet: Fleet, tmp_path: Path):
+    top = fleet.project("pixi", {".pixi/envs/default/conda-meta/python-3.77.1-h0.json": ""}, ".pixi")
+    write(top, {".python-version": "3.55"})
+    program(top / ".pixi/envs/default/bin/python3", f"touch {tmp_path}/ran")
+    words = ("run", "mini", "--auto-setup", "--", "python3", "-V")
+    notes = fleet.laptop.run(*words, cwd=top, PATH=f"{top}/.pixi/envs/default/bin:{PATH}").err
+    assert "and 3.77.1 here" in notes
+    assert "3.55" not in notes
+    assert not (tmp_path / "ran").exists()
+
+
+def test_the_entry_points_of_a_workspace_are_offered_once_unless_they_are_native(fleet: Fleet, person: Person):
+    built = ("p/core/dist/a.js", "p/core/coverage/a.js", "p/fast/dist/a.js", "p/fast/dist/a.node")
+    top = fleet.project("workspace", dict.fromkeys(built, "1"), "dist coverage")
+    manifest = "\ufeff" + json.dumps({"exports": {".": [{"import": "./dist/a.js"}], "./b": None}})
+    write(top, {"pnpm-workspace.yaml": ""} | {f"p/{name}/package.json": manifest for name in ("core", "fast", "ui")})
+    person.agrees_to = ("needs p/core/dist",)
+    assert fleet.sh(top, "ls p/*/*/a.js", "--no-setup").out == "p/core/dist/a.js\n"
+    write(top, {"p/core/dist/a.js": "2", "p/ui/dist/a.js": "3"})
+    for _ in range(2):
+        assert fleet.sh(top, "cat p/*/*/a.js", "--no-setup").out == "2"
+    assert [question.split()[3] for question in person.asked] == ["p/core/dist", "p/ui/dist"]
+
+
+def test_an_environment_that_git_does_not_ignore_stays_here_and_never_comes_back(fleet: Fleet):
+    top = fleet.project("venv", {}, "lib/")
+    subprocess.run([sys.executable, "-m", "venv", "--without-pip", top / "new/env"], check=True)
+    (top / "new/env/.gitignore").unlink(missing_ok=True)
+    write(top, {"new/notes": "", "new/env/lib/a.py": ""})
+    before = (top / "new/env/pyvenv.cfg").read_text()
+    ran = fleet.sh(top, "ls new; mkdir new/env; echo 1 | tee src/app.py >new/env/pyvenv.cfg", "--auto-setup --apply")
+    assert ran.out.startswith("notes\n")
+    assert "works only here: new/env\n" in ran.err
+    assert "ignored, and" not in ran.err
+    assert [(top / name).read_text() for name in ("src/app.py", "new/env/pyvenv.cfg")] == ["1\n", before]
+    assert fleet.sh(top, "ls new").out == "env\nnotes\n"
+
+
+def test_an_environment_among_the_sent_files_does_not_block_later_installs(fleet: Fleet):
+    top = fleet.project("blocked", {}, "lib/")
+    write(top, {"requirements.txt": ""})
+    program(top / ".venv/bin/pip", "exit 9")
+    git(fleet.laptop, top, "add", "-A")
+    for _ in range(2):
+        fleet.sh(top, "true", "--auto-setup")
+
+
+def test_a_new_program_discards_only_the_builds_that_could_use_it(fleet: Fleet):
+    files = {"c": {".hivemesh/setup": "true"}, "js": {"a/b/c/package.json": "{}"}, "typed": {}}
+    tops = {name: fleet.project(f"tool-{name}", {}, "*.o") for name in files}
+    for name, top in tops.items():
+        write(top, files[name])
+        fleet.sh(top, "touch a.o" + "; : npx" * (name == "typed"), "--auto-setup --yes")
+    program(fleet.mini.user / "bin/pnpm", "")
+    assert [name for name, top in tops.items() if "a.o" in fleet.sh(top, "ls", "--auto-setup").out] == ["c"]
+
+
+def test_notes_are_about_the_command(fleet: Fleet):
+    top = fleet.project("notes", {".phpunit.result.cache": "{}"}, "dist")
+    fleet.sh(top, "mkdir dist; echo 1 >dist/a.js")
+    write(top, {"dist/a.js": "2"})
+    assert fleet.laptop.run("run", "mini", "--warm", "--", "ls", cwd=top).err == ""
+    assert "older build" in fleet.laptop.run("run", "mini", "--warm", "--", "cat", "dist/a.js", cwd=top).err
+
+
+def test_other_suspects_do_not_hide_the_sandbox(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr("node.cli.commands.run.command.live_argument", lambda _: {"live": True})
+    top = fleet.project("suspects", {"config.ini.php": ""})
+    write(top, {"composer.json": "{}"})
+    notes = fleet.sh(top, "cat config.ini.php", "--auto-setup", code=1).err
+    assert all(words in notes for words in ("composer.json was not", "add --with config.ini.php", "add --as-me")), notes
