@@ -40,7 +40,7 @@ async def find_empty_folders(
         empty += without_files
         if searched > SEARCHED_MAX:
             break
-        ignored = await _find_ignored(git, top, [folder for folder in subfolders if folder not in with_files])
+        ignored = await find_ignored(git, top, [folder for folder in subfolders if folder not in with_files])
         level = [folder for folder in subfolders if folder not in ignored]
     return sorted(set(empty) - folders_above(empty))
 
@@ -78,15 +78,16 @@ def _read_level(top: Path, level: list[bytes], with_files: set[bytes]) -> tuple[
     return without_files, subfolders
 
 
-async def _find_ignored(git: Git, top: Path, folders: list[bytes]) -> set[bytes]:
-    if not folders:
+async def find_ignored(git: Git, top: Path, paths: list[bytes]) -> set[bytes]:
+    """Return those of some paths that git's rules ignore."""
+    if not paths:
         return set()
     # After "./", a colon at the start of a name is no pathspec magic.
-    feed = b"".join(b"./" + folder + b"\0" for folder in folders)
+    feed = b"".join(b"./" + path + b"\0" for path in paths)
     try:
         listed = await git.run(["check-ignore", "--no-index", "-z", "--stdin"], cwd=top, feed=feed)
     except GitFailed as failed:
         if failed.code != _NONE_IGNORED:
             raise
         return set()
-    return {folder.removeprefix(b"./") for folder in listed.split(b"\0")}
+    return {path.removeprefix(b"./") for path in listed.split(b"\0")[:-1]}

@@ -27,7 +27,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
-from node.base.git.empty_folders import find_empty_folders, folders_above
+from node.base.git.empty_folders import find_empty_folders, find_ignored, folders_above
 from node.base.git.history import History, estimate_history, find_boundary, fits, rest_fits
 from node.base.git.index import CACHED, HIDDEN, INTENDED, IndexChanges, IndexEntry
 from node.base.git.index_listing import IndexListing
@@ -86,6 +86,7 @@ class Snapshot:
         local: Tracked files whose content on disk is sent although git does not record it.
         paths: Those of its files and folders that may be private.
         environments: The untracked virtual environments that were left out.
+        ignored: The ignored files, and folders with a final slash; None if a commit was taken.
     """
 
     repository: Repository
@@ -100,6 +101,7 @@ class Snapshot:
     local: tuple[UntrackedFile, ...] = ()
     paths: Collection[bytes] = ()
     environments: tuple[bytes, ...] = ()
+    ignored: list[str] | None = None
 
 
 async def take_snapshot(
@@ -183,19 +185,10 @@ async def take_snapshot(
             notes = [*notes, *of_files]
             if environments:
                 notes.append(f"not sent, since a virtual environment works only here: {_some(environments)}")
-            snapshot = Snapshot(
-                repository,
-                taken,
-                untracked,
-                tuple(notes),
-                setup,
-                boundary,
-                git_state,
-                local=local,
-                environments=environments,
-            )
+            snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
             if not with_layout or commit:
                 return replace(snapshot, paths=stage.list_sent())
+            snapshot = replace(snapshot, environments=environments, ignored=await stage.list_ignored())
             empty_folders = await stage.list_empty_folders()
             broken_links = await stage.list_broken_links(empty_folders)
             paths = await stage.list_maybe_private() + empty_folders
@@ -318,6 +311,7 @@ class _Stage:
         self._nested: list[bytes] = []
         self._warnings: list[bytes] = []
         self._others: list[bytes] = []
+        self._ignored: set[bytes] = set()
         self._untracked_folders: list[bytes] = []
         self._untracked: list[bytes] = []
         self._local: list[bytes] = []
@@ -374,20 +368,32 @@ class _Stage:
         return self._listed
 
     async def _list_others(self) -> list[bytes]:
-        """List untracked files and nested repositories, and note the untracked folders.
+        """List untracked files and nested repositories, and note the untracked folders and the ignored paths.
 
         Only with ``--directory`` does git list empty folders, but then not the files in untracked ones.
         """
-        listing = ("ls-files", "-z", "-o", "--exclude-standard")
-        outermost = (await self._run(*listing, "--directory")).split(b"\0")[:-1]
+        beside = (await self._run("ls-files", "-z", "-o", "--directory")).split(b"\0")[:-1]
+        ignored = await find_ignored(self._git, self._repository.top, [path.removesuffix(b"/") for path in beside])
+        self._ignored = {path for path in beside if path.removesuffix(b"/") in ignored}
+        outermost = [path for path in beside if path not in self._ignored]
         self._untracked_folders = [path[:-1] for path in outermost if path.endswith(b"/")]
+        return sorted({*await self._list_inside(), *(path for path in outermost if not path.endswith(b"/"))})
+
+    async def _list_inside(self, *options: str) -> list[bytes]:
         if not self._untracked_folders:
-            return outermost
+            return []
         pathspecs = []
         if len(self._untracked_folders) <= _PATHSPECS_MAX:
             pathspecs = [f":(literal){os.fsdecode(folder)}" for folder in self._untracked_folders]
-        inside = (await self._run(*listing, "--", *pathspecs)).split(b"\0")[:-1]
-        return sorted({*inside, *(path for path in outermost if not path.endswith(b"/"))})
+        listed = await self._run("ls-files", "-z", "-o", "--exclude-standard", *options, "--", *pathspecs)
+        return listed.split(b"\0")[:-1]
+
+    async def list_ignored(self) -> list[str]:
+        """List the ignored paths of this repository and its submodules, without another pass over the tree."""
+        ignored = list(map(os.fsdecode, self._ignored.union(await self._list_inside("--ignored", "--directory"))))
+        for path, stage in self._below.items():
+            ignored += [f"{os.fsdecode(path)}/{inner}" for inner in await stage.list_ignored()]
+        return ignored
 
     async def _list_changes(self) -> dict[bytes, bytes]:
         """List the files that differ from the index, each with git's letter for the kind of change."""

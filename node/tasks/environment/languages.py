@@ -6,10 +6,10 @@ import os
 import re
 from collections.abc import Iterable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
 from pathlib import Path
 
 from node.base.config.sandbox_paths import is_below
+from node.base.messages.place import Versions
 from node.base.messages.tasks import TaskSpec, program_words
 from node.base.system.files import opened_user_folder, read_plain
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
@@ -20,26 +20,20 @@ from node.tasks.environment.tree_files import decode, list_names, read_linked
 from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import is_system
 
-
-@dataclass(frozen=True, slots=True)
-class Language:
-    """A language with the names of its programs, the one that has its version first, and the suffixes of scripts."""
-
-    title: str
-    programs: str
-    suffixes: tuple[str, ...] = ()
-
-
 LANGUAGES = {
-    PYTHON: Language("Python", "python3 python pip pip3 pytest uv uvx poetry pdm hatch tox nox", (".py",)),
-    NODE: Language("Node", "node npm npx corepack pnpm yarn vitest jest bun bunx deno", (".js", ".mjs", ".cjs")),
-    "php": Language("PHP", "php composer phpunit pest artisan", (".php",)),
-    "ruby": Language("Ruby", "ruby gem bundle rake rspec rails", (".rb",)),
-    "java": Language("Java", "java javac mvn mvnw gradle gradlew"),
-    "go": Language("Go", "go gofmt"),
-    "rust": Language("Rust", "rustc cargo rustup"),
+    PYTHON: ("python3", "python", "pip", "pip3", "uv", "uvx", "poetry", "pdm", "hatch", "tox", "nox"),
+    NODE: ("node", "npm", "npx", "corepack", "pnpm", "yarn", "bun", "bunx", "deno"),
+    "php": ("php",),
+    "ruby": ("ruby", "gem", "bundle", "rake"),
+    "java": ("java", "javac", "mvn", "gradle"),
+    "go": ("go", "gofmt"),
+    "rust": ("rustc", "cargo", "rustup"),
 }
-"""In the order of ``Place.versions``."""
+"""The programs of each language, first the one that has its version; in the order of ``Place.versions``."""
+_SCRIPT = re.compile(
+    r"(?P<python>pytest|.*\.py)|(?P<node>vitest|jest|.*\.[cm]?js)|(?P<php>composer|phpunit|pest|.*\.php)"
+    r"|(?P<ruby>rspec|rails|.*\.rb)|(?P<java>mvnw|gradlew)"
+)
 _BUILD_FILES = {"CMakeLists.txt": ("cmake", "make", "ninja"), "meson.build": ("ninja", "python3")}
 _OWN_ENVIRONMENT = re.compile(r"pixi|conda|(micro)?mamba|pipenv|uvx|hatch|tox|nox|docker|nix|nix-shell")
 _OWN_VERSION = re.compile(r"(python|php|ruby)\d\.\d+|bunx?|deno|mise|nvm")
@@ -57,17 +51,14 @@ def command_programs(argv: Sequence[bytes]) -> list[str]:
 
 def only_reads(spec: TaskSpec) -> bool:
     """Check for a command such as ``ls`` or ``grep``, which uses no language and runs no build."""
-    return bool(spec.argv) and os.fsdecode(spec.argv[0]) in READING_PROGRAMS
+    return bool(spec.argv) and os.fsdecode(spec.argv[0]) in set(READING_PROGRAMS) - {"git", "true", "false"}
 
 
 def languages_of(programs: Iterable[str]) -> set[str]:
     """Return the languages to which some programs and scripts belong."""
     names = set(map(os.path.basename, programs))
-    return {
-        key
-        for key, language in LANGUAGES.items()
-        if names.intersection(language.programs.split()) or any(name.endswith(language.suffixes) for name in names)
-    }
+    of_scripts = {str(found.lastgroup) for found in map(_SCRIPT.fullmatch, names) if found}
+    return of_scripts | {key for key, known in LANGUAGES.items() if not names.isdisjoint(known)}
 
 
 def usable_programs(paths: Iterable[str], commands: str) -> set[str]:
@@ -75,7 +66,7 @@ def usable_programs(paths: Iterable[str], commands: str) -> set[str]:
     names = {path.rpartition("/")[2] for path in paths}
     usable = set(re.findall(r"\w+", commands))
     languages = languages_of(usable) | {key for key in LANGUAGES if tools_for(names, key)}
-    usable.update(*(LANGUAGES[key].programs.split() for key in languages))
+    usable.update(*(LANGUAGES[key] for key in languages))
     usable.update(*(programs for name, programs in _BUILD_FILES.items() if name in names))
     return usable
 
@@ -93,35 +84,23 @@ def used_languages(spec: TaskSpec) -> set[str]:
     return languages_of(programs) or installed_languages(spec)
 
 
-def find_versions(
-    shell: UserShell,
-    spec: TaskSpec,
-    languages: Iterable[str],
-    top: Path,
-    variables: Mapping[str, str],
-    wrapped: Mapping[str, str] = {},
-) -> tuple[str, ...]:
-    """Find the versions that a command gets in a tree with some variables, for ``Place.versions``. It blocks.
-
-    ``wrapped`` has the programs that precede those of PATH outside the tree.
-    """
+def find_versions(shell: UserShell, spec: TaskSpec, keys: set[str], top: Path, env: Mapping[str, str]) -> Versions:
+    """Find the versions of some languages that a command gets in a tree. It blocks."""
     versions = dict.fromkeys(LANGUAGES, "")
     start, programs = os.fsdecode(spec.folder), command_programs(spec.argv)
     if any(_OWN_VERSION.fullmatch(os.path.basename(name)) for name in programs):
         return ()
     with suppress(OSError, ValueError), opened_user_folder(top) as tree:
-        for key in versions.keys() & languages:
-            usual = LANGUAGES[key].programs.split()[0]
-            name = next((name for name in programs if os.path.basename(name) in (key, usual)), usual)
-            folders = [""] if "/" in name else variables.get("PATH", "").split(":")
-            if key == "java" and name not in programs and "JAVA_HOME" in variables:
-                folders.insert(0, f"{variables['JAVA_HOME']}/bin")
+        for key in versions.keys() & keys:
+            usual = LANGUAGES[key][0]
+            name = next((name for name in programs if name.endswith((f"/{key}", f"/{usual}"))), usual)
+            folders = [""] if "/" in name else env.get("PATH", "").split(":")
+            if key == "java" and name not in programs and "JAVA_HOME" in env:
+                folders.insert(0, f"{env['JAVA_HOME']}/bin")
             paths = (os.path.normpath(os.path.join(top, start, folder, name)) for folder in folders)
             program = next(filter(os.path.lexists, paths), "")
-            if not is_below(program, str(top)):
-                # This runs outside every sandbox, so a command must not choose the file.
-                program = "" if "/" in name and not is_system(program) else wrapped.get(name, program)
-            if program:
+            # This runs outside every sandbox, so a command must not choose the file.
+            if program and ("/" not in name or is_system(program) or is_below(program, str(top))):
                 versions[key] = _version_of(shell, key, program, os.path.realpath(top), tree, start)
     return tuple(versions.values()) if any(versions.values()) else ()
 

@@ -16,50 +16,13 @@ from glob import escape, glob
 from node.base.config.sandbox_paths import is_below
 from node.base.system.files import read_plain
 from node.tasks.environment.installers import NODE, PYTHON
+from node.tasks.environment.languages import LANGUAGES
 from node.tasks.environment.pins import Pin
 from node.tasks.environment.user_shell import PROGRAMS, Runtime, UserShell
 from node.tasks.launcher.bwrap import is_system
 from node.tasks.launcher.mounts import Bind, links_to, show
 
-KNOWN = (
-    "python3",
-    "python",
-    "pip",
-    "pip3",
-    "uv",
-    "uvx",
-    "poetry",
-    "pdm",
-    "hatch",
-    "tox",
-    "nox",
-    "node",
-    "npm",
-    "npx",
-    "corepack",
-    "pnpm",
-    "yarn",
-    "bun",
-    "bunx",
-    "deno",
-    "cargo",
-    "rustc",
-    "rustup",
-    "go",
-    "gofmt",
-    "java",
-    "javac",
-    "mvn",
-    "gradle",
-    "ruby",
-    "gem",
-    "bundle",
-    "rake",
-    "make",
-    "cmake",
-    "ninja",
-    "just",
-)
+KNOWN = (*(name for key in LANGUAGES if key != "php" for name in LANGUAGES[key]), "make", "cmake", "ninja", "just")
 """Programs that a task gets if the worker's shell has them; the program of its command is added."""
 VERSIONS_MAX = 24
 """Installed versions of one language that are compared with a pin; further ones are ignored."""

@@ -60,9 +60,9 @@ def place_notes(task: Task, worker: str) -> Iterator[str]:
     here = place.tz or place.zone
     if here and there and zone_rule(here) not in ("", zone_rule(there)):
         yield f"the time zone is {there} on {worker}, and {here} here"
-    for language, ours, theirs in zip(LANGUAGES.values(), place.versions, task.ignored.versions, strict=False):
+    for language, ours, theirs in zip(LANGUAGES, place.versions, task.ignored.versions, strict=False):
         if ours and theirs and series(ours) != series(theirs):
-            yield f"{language.title} is {theirs} on {worker}, and {ours} here"
+            yield f"{language} is {theirs} on {worker}, and {ours} here"
 
 
 def way_to_make_folder(task: Task, run: Sequence[str]) -> str:

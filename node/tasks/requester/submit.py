@@ -14,12 +14,11 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import NodeId, TaskId
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.git.bare import copy_bare
 from node.base.git.history import History
-from node.base.git.parallel import run_both
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
 from node.base.git.untracked import UntrackedFile, check_new_untracked
@@ -209,7 +208,6 @@ class Draft:
     """A request on its way to a task, with the clone's stored options.
 
     Attributes:
-        ignored: The ignored files of the work tree; None if they were not listed.
         task: The task, once it is prepared. It has a folder, and is not recorded.
     """
 
@@ -221,7 +219,6 @@ class Draft:
     notes: tuple[str, ...]
     unsent: Files | None = None
     snapshot: Snapshot | None = None
-    ignored: list[str] | None = None
     task: Task | None = None
 
 
@@ -298,13 +295,10 @@ class TaskSubmitter:
         try:
             for folder in folders:
                 make_folder(folder)
-            snapshot, ignored = await run_both(
-                partial(self._snapshot, [draft.request for draft in drafts], repository, folders[0]),
-                partial(self._list_ignored, requests[0], repository),
-            )
+            snapshot = await self._snapshot([draft.request for draft in drafts], repository, folders[0])
             for folder in folders[1:] if snapshot else ():
                 await copy_snapshot(folders[0], folder)
-            await self._prepare_all(drafts, snapshot, ignored)
+            await self._prepare_all(drafts, snapshot)
         except BaseException:
             with trio.CancelScope(shield=True):
                 for folder in folders:
@@ -325,7 +319,7 @@ class TaskSubmitter:
             if snapshot is not None and not request.yes:
                 sent_files = SentFiles(context, request.node, request.cluster, snapshot.repository.top)
                 await check_new_untracked(snapshot.untracked, snapshot.local, sent_files.in_trees)
-            await self._prepare_all([draft], snapshot, first.ignored)
+            await self._prepare_all([draft], snapshot)
         except BaseException:
             with trio.CancelScope(shield=True):
                 await remove_folder(folder)
@@ -357,14 +351,13 @@ class TaskSubmitter:
             self._sent[snapshot.repository.top] = context.folder_of(drafts[0].key) / "sent"
         return submitted
 
-    async def _prepare_all(self, drafts: Sequence[Draft], snapshot: Snapshot | None, ignored: list[str] | None) -> None:
+    async def _prepare_all(self, drafts: Sequence[Draft], snapshot: Snapshot | None) -> None:
         for draft in drafts:
             draft.snapshot = snapshot
-            draft.ignored = ignored
             draft.task = await self._prepare(draft, snapshot)
         for draft in drafts:
-            if draft.task is not None and snapshot is not None and ignored is not None:
-                await self._find_unsent(draft, draft.task, snapshot.repository, ignored)
+            if draft.task is not None and snapshot is not None and (draft.request.compares or draft.request.may_offer):
+                await self._find_unsent(draft, draft.task, snapshot.repository, snapshot.ignored)
 
     async def sources_of(self, requests: Sequence[RunRequest]) -> tuple[Repository | None, list[str]]:
         """Find the work tree that such requests send, and the further paths from its top."""
@@ -378,17 +371,11 @@ class TaskSubmitter:
         names = checked_names(self._context, repository.top, cwd, paths)
         return repository, beyond_tree(self._context, repository, names)
 
-    async def _list_ignored(self, request: RunRequest, repository: Repository | None) -> list[str] | None:
-        if repository is None or not (request.compares or request.may_offer):
-            return None
-        try:
-            return await list_ignored(git_for(self._context, repository), self._context.own_git, repository.top)
-        except MeshError:  # The snapshot fails for the same cause, and names it.
-            return None
-
-    async def _find_unsent(self, draft: Draft, task: Task, repository: Repository, ignored: list[str]) -> None:
+    async def _find_unsent(self, draft: Draft, task: Task, repository: Repository, ignored: list[str] | None) -> None:
         """Add to a draft the ignored files that its task does not get; raises Refused if a person is to be asked."""
         context, extra = self._context, task.spec.extra_files
+        if ignored is None:
+            ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
         sent = beyond_tree(context, repository, extra.names) if extra else []
         draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
         if (

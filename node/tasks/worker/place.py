@@ -13,9 +13,9 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.messages.place import IN_EMPTY, IN_TOP, NO_FOLDER
-from node.tasks.environment.languages import LANGUAGES, find_versions, used_languages
+from node.tasks.environment.languages import find_versions, used_languages
 from node.tasks.environment.time_zone import zone_file, zone_name, zone_rule
-from node.tasks.launcher.bwrap import SHARED_FOLDERS, SYSTEM_FOLDERS, SandboxSpec
+from node.tasks.launcher.bwrap import SHARED_FOLDERS, SYSTEM_FOLDERS, SandboxSpec, is_system
 from node.tasks.launcher.mounts import Bind
 from node.tasks.state.builds import is_bare_folder
 from node.tasks.state.context import TaskContext
@@ -108,9 +108,7 @@ def zone_and_versions(context: TaskContext, task: Task) -> tuple[str, tuple[str,
     own = context.shell.variables() if spec.access.as_me else context.environment
     has_other_zone = _takes_zone(context, task) or re.search(rb"\bTZ=", b" ".join(spec.argv))
     zone = "" if has_other_zone else zone_name(own.get("TZ") or None)
-    languages = used_languages(spec) & {
-        key for key, known in zip(LANGUAGES, spec.place.versions, strict=False) if known
-    }
+    languages = used_languages(spec) if spec.place.versions else set()
     if not languages:
         return zone, ()
     project = load_environment(folder)
@@ -120,6 +118,9 @@ def zone_and_versions(context: TaskContext, task: Task) -> tuple[str, tuple[str,
     first = project_path(task, folder, str(folder / "tree"), str(folder / "home"), project)
     # A task can write in its own folders, so only those of the tree count, from which nothing is run.
     folders = [entry for entry in first if is_below(entry, str(folder / "tree"))]
+    folders += sorted(
+        (os.path.dirname(project.wrapped[key]) for key in languages & set(project.wrapped)), key=is_system
+    )
     folders += [entry for entry in path.split(":") if entry != str(folder / WRAPPERS)]
-    variables = {**(own if spec.access.as_me else project.env), "PATH": ":".join(folders)}
-    return zone, find_versions(context.shell, spec, languages, folder / "tree", variables, project.wrapped)
+    env = {**(own if spec.access.as_me else project.env), "PATH": ":".join(folders)}
+    return zone, find_versions(context.shell, spec, languages, folder / "tree", env)

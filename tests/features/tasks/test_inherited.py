@@ -251,8 +251,8 @@ def test_a_run_from_a_folder_that_is_not_sent_says_where_it_starts(fleet: Fleet)
         ran = fleet.sh(top / "build", "ls")
         assert "src" in ran.out.split()
         assert "build/ was not sent, so this starts in the project's top folder" in ran.err
-    advised = re.search(r"to send it, add (.*)", ran.err)[1]
-    ran = fleet.sh(top / "build", "ls", advised)
+    assert "--with" not in ran.err
+    ran = fleet.sh(top / "build", "ls", "--with .")
     assert (ran.out, "top folder" in ran.err) == ("Makefile\n", False)
     assert "top folder" not in fleet.sh(top / "src").err
 

@@ -6,6 +6,7 @@ were cleaned. Unchanged files keep their times. Written ones are newer than ever
 
 from __future__ import annotations
 
+import json
 import os
 import shutil
 import stat
@@ -15,17 +16,21 @@ from contextlib import suppress
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
+from posixpath import join
 
 import trio
 from trio.to_thread import run_sync
 
 from node.base.git.bare import make_bare
 from node.base.git.command import Git, GitFailed
+from node.base.git.empty_folders import find_ignored
 from node.base.git.index import mode_of, read_index
 from node.base.git.parallel import run_both
 from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import FILE_MODE, FOLDER_MODE, check_out
+from node.base.system.files import opened_folder
 from node.base.system.processes import LINUX
+from node.tasks.environment.tree_files import list_names
 from node.tasks.state.left_output import folders_of, parents
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.workspace import files
@@ -43,6 +48,8 @@ UNIGNORED_DEPTH_MAX = 64
 """Levels of new folders that git does not ignore; a workspace with more is not kept."""
 _FEW_FILES = 100
 """Git compares each named file with every entry of the index, so for more files a whole checkout is faster."""
+_SURVEY = "survey"
+"""File with what the cleaning of a large tree saw; it holds for each folder whose change time is older."""
 _LARGE_INDEX_BYTES = 128 << 10
 _REPORT_S = 0.03
 """Time for the report of a task's end to leave, which would wait for Python's lock while a large index is read."""
@@ -91,12 +98,33 @@ class KeptTree:
 
     async def unsent_paths(self) -> list[str] | None:
         """List the other files in the tree, and as ``NAME/`` the folders without sent files; None if git cannot."""
+        with suppress(OSError, ValueError, GitFailed):
+            cleaned_ns, folders, others = json.loads((self.repository / _SURVEY).read_bytes())
+            (self.repository / _SURVEY).unlink()  # Once a task has run, git must not read its objects.
+            top = f"{self.path}/"
+            touched = await run_sync(
+                lambda: {name for name in folders if os.lstat(top + name).st_ctime_ns >= cleaned_ns}
+            )
+            if len(touched) <= _FEW_FILES:
+                return await self._list_again(touched, others)
         args = ["ls-files", "-z", "--others", "--directory"]
         env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
         # Git opens HEAD in a folder that looks like a repository, and a task may have left a pipe there.
         with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):
             return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
         return None
+
+    async def _list_again(self, folders: set[str], others: list[str]) -> list[str]:
+        """Bring the unsent paths that :meth:`clean` saw up to date in some folders."""
+        env = {"GIT_DIR": str(self.repository), "GIT_OBJECT_DIRECTORY": str(self.folder / "repo" / "objects")}
+        args = ["ls-tree", "-t", "-z", "--name-only", self.commit, ".", *(f"./{name}/" for name in folders)]
+        sent = {".git", *_split(await self.git.run(args, cwd=self.repository, env=env))}
+        with opened_folder(self.path) as at:
+            paths = await run_sync(
+                lambda: {join(folder, name) for folder in folders for name in list_names(at, folder)}
+            )
+        states = await run_sync(find_states, self.path, paths.union(others) - sent)
+        return [f"{path}/" if stat.S_ISDIR(state.st_mode) else path for path, state in states.items()]
 
     async def check_out(self) -> None:
         """Write the files that are missing or differ from the commit, and remember the states of all."""
@@ -142,7 +170,7 @@ class KeptTree:
     async def ignored_by_task(self, paths: Collection[str]) -> set[str]:
         """Return the files that the rules in the tree ignore before it is cleaned, so that its result lacks them."""
         with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):  # A task's .gitignore may be a pipe.
-            return {path.removeprefix("./") for path in await self._ignored(paths)}
+            return await self._ignored(paths)
         return set(paths)
 
     def _drop(self, output: Collection[str], paths: Iterable[str]) -> None:
@@ -169,7 +197,12 @@ class KeptTree:
         if (self.repository / "index").stat().st_size > _LARGE_INDEX_BYTES:
             await trio.sleep(_REPORT_S)
         sent = await run_sync(self.sent_files)
+        cleaned_ns = self._disk_time_ns()
         altered, others = await run_sync(files.delete_altered, self.path, sent)
+        if len(sent) > _FEW_FILES * (len(others) + 1):
+            (self.repository / _SURVEY).write_text(
+                json.dumps((cleaned_ns, ["", *await run_sync(folders_of, sent)], others))
+            )
         if any(stat.S_ISLNK(mode_of(sent[path])) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.
@@ -202,6 +235,7 @@ class KeptTree:
         written = {path for path in (*changes, *altered) if changes.get(path) != "D"}
         await self._write(written, ended_ns, has_deletions=bool(deleted))
         if may_delete:
+            (self.repository / _SURVEY).unlink(missing_ok=True)
             link, sent = (self.path / ".git").read_bytes(), await run_sync(self.sent_files)
             near = None if deleted or has_new_rules else added
             missing, others = await run_sync(files.delete_altered, self.path, sent, near)
@@ -314,7 +348,7 @@ class KeptTree:
                 await run_sync(delete_empty_folders, self.path, set(seen).difference(deleted))
                 return deleted
             ignored = await self._ignored(paths)
-            unignored = [path for path in paths if f"./{path}" not in ignored]
+            unignored = [path for path in paths if path not in ignored]
             await run_sync(self._drop, output, unignored)
             gone, paths = await run_sync(files.delete_or_list, self.path, unignored, self.keep)
             deleted += gone
@@ -322,17 +356,8 @@ class KeptTree:
         raise UnusableWorkspace("its folders are too deep")
 
     async def _ignored(self, paths: Iterable[str]) -> set[str]:
-        args, feed = (
-            ["check-ignore", "--no-index", "--stdin", "-z"],
-            os.fsencode("".join(f"./{one}\0" for one in paths)),
-        )
-        env = {"GIT_DIR": str(self.repository), "GIT_WORK_TREE": str(self.path)}
-        try:
-            return set(_split(await self.git.run(args, cwd=self.path, env=env, feed=feed)))
-        except GitFailed as failed:
-            if failed.code != 1:
-                raise
-            return set()
+        git = self.git.for_folder(self.path, self.repository)
+        return set(map(os.fsdecode, await find_ignored(git, self.path, list(map(os.fsencode, paths)))))
 
 
 def _in_the_way(paths: Iterable[str], added: set[str]) -> list[str]:
