@@ -45,7 +45,7 @@ def command_programs(argv: Sequence[bytes]) -> list[str]:
     """List the programs that a command starts itself, also in ``sh -c``."""
     words = [os.fsdecode(word) for word in program_words(argv)]
     if len(words) > 2 and words[0].endswith("sh") and words[1].endswith("c"):
-        return re.findall(r"(?m)(?:^|[;&|(])[ \t]*+(?:exec |\w+=[^\s;&|(]* )*+([^\s;&|()]+)", words[2])
+        return re.findall(r"(?m)(?:^|[;&|(])[ \t]*+(?>exec |\w+=[^\s;&|(]* )*+([^\s;&|()]+)", words[2])
     return words[:1]
 
 
@@ -111,7 +111,7 @@ def _version_of(shell: UserShell, key: str, program: str, top: str, tree: int, s
         return decode(next(filter(None, contents), b""))
 
     real = os.path.realpath(program)
-    if any(is_below(os.path.realpath(path), top) for path in (real, *Path(program).parents)):
+    if any(is_below(os.path.realpath(path), top) for path in (Path(real), *Path(program).parents)):
         prefix = os.path.relpath(os.path.realpath(Path(program).parent.parent), top)
         packages = "\n".join(list_names(tree, f"{prefix}/conda-meta"))
         settings = nearest("pyvenv.cfg", prefix) if key == PYTHON else ""
@@ -124,7 +124,7 @@ def _version_of(shell: UserShell, key: str, program: str, top: str, tree: int, s
     version = _first('JAVA_VERSION="', decode(release or b""))
     version = version or _first(r"(?m)^\w* ?(?:version go|v)?(?<!\d)", shell.version_text(program))
     if key == "go" and version:  # It downloads a newer toolchain that the module asks for.
-        wanted = re.findall(rf"(?m)^(?:go |toolchain go){_VERSION}", nearest("go.mod"))
+        wanted: list[str] = re.findall(rf"(?m)^(?:go |toolchain go){_VERSION}", nearest("go.mod"))
         return max([version, *wanted], key=series)
     return version
 

@@ -211,7 +211,8 @@ def test_an_isolated_task_sees_no_further_settings(fleet: Fleet):
 )
 def test_another_version_is_named_once(fleet: Fleet, tmp_path: Path, name: str, output: str):
     if not shutil.which(name, path=PATH):
-        pytest.skip(f"needs {name}")
+        program(fleet.mini.user / "tools" / name, f"echo '{output.replace('1.2.3', '1.5.0')}'")
+        fleet.mini.run("config", "add", "tasks.sandbox_read", str(fleet.mini.user / "tools"))
     top = fleet.project(f"version-{name}", {})
     program(tmp_path / name, f"echo '{output}'")
     words = ("run", "mini", "--", name, "version" if name == "go" else "--version")

@@ -6,7 +6,7 @@ from collections.abc import Iterable
 from pathlib import Path
 
 from node.tasks.launcher.mounts import Bind, links_to, show, without_needless_links
-from node.tasks.launcher.system_links import linked_binds
+from node.tasks.launcher.system_links import linked_binds, own_binds
 
 
 def fill(top: Path, files: dict[str, str]) -> None:
@@ -87,3 +87,17 @@ def test_java_maven_and_certificates_get_their_settings_and_nothing_private(tmp_
         "etc/maven/m2.conf",
         "etc/ca-certificates",
     }
+
+
+def test_the_owners_commands_get_no_settings_of_servers_and_no_logins(tmp_path: Path):
+    logins = ("mysqli.default_pw = x", 'a="tcp://h?auth=x"', "'proxy_pass' => q[x],", "- https://a:b@h", "A_TOKEN=x\r")
+    fill(tmp_path, {f"etc/php/8/cli/{number}.ini": text for number, text in enumerate(logins)})
+    fill(tmp_path, dict.fromkeys(("etc/php/8/fpm/php.ini", "etc/php/7/cli/php.ini", "etc/perl/a", "etc/db/a"), ""))
+    plain = 'extension=tokenizer.so\n; password=example\nmysqli.default_pw =\r\nb.secret = ""\n'
+    fill(tmp_path, {"etc/php/8/cli/php.ini": plain, "etc/groff": "-> db"})
+    for private in ("etc/php/7", "etc/perl/a"):
+        (tmp_path / private).chmod(0o700)
+    assert named(own_binds(str(tmp_path)), tmp_path) == {"etc/php/8/cli/php.ini", "etc/groff (link)"}
+    with (tmp_path / "etc/php/8/cli/php.ini").open("a") as settings:
+        settings.write(logins[0])
+    assert named(own_binds(str(tmp_path)), tmp_path) == {"etc/groff (link)"}
