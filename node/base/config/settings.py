@@ -197,7 +197,7 @@ SETTINGS: tuple[Setting, ...] = (
         16 * _GIB,
         details="Values below 835,669 count as 835,669.",
     ),
-    Setting("tasks.keep_d", "number", 7, "Days that a finished task and its output are kept.", 1, 365),
+    Setting("tasks.keep_d", "number", 7, "Days that a finished task and its log are kept.", 1, 365),
     Setting(
         "tasks.sandbox",
         "choice",

@@ -102,9 +102,11 @@ async def _ignored_roots(context: TaskContext, task: Task, folder: Path) -> set[
         return None
     with opened_folder(folder) as at:
         roots = ignored_in(read_inner(at, f"repo/{STATUS}".encode(), STATUS_BYTES_MAX) or b"")
-    if roots is None or task.spec.agent:
+    if task.spec.agent:
         roots = {str(Path(path).relative_to(folder / "tree")) for path in await list_ignored(context, folder)}
-    return None if "." in roots else {path for path in roots if os.path.basename(path) not in TOOL_FOLDERS}
+    if roots is None or "." in roots:  # As after a commit. Then untracked files of the result are kept twice.
+        return None if context.is_mine(task.key.requester) else set()
+    return {path for path in roots if os.path.basename(path) not in TOOL_FOLDERS}
 
 
 def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None) -> tuple[Found, Found, list[str]]:

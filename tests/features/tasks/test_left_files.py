@@ -85,6 +85,8 @@ def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: 
     quiet = pair.laptop.run("-q", "run", "mini", "--", "sh", "-c", script, cwd=pair.top, code=3)
     assert (quiet.out, quiet.err) == ("1\n", "")
 
+    committed = pair.run("mkdir ckpt; echo 3 | tee b > ckpt/café; git add b; git switch -qc other")
+    assert [left["path"] for left in committed["left"]["paths"]] == ["ckpt/café"]
     late = pair.run("mkdir ckpt; echo 2 > ckpt/last; sleep 600", "--timeout", "5s", code=124)
     assert pair.fetch(late, "ckpt/last") == "2\n"
 

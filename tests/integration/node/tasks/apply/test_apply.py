@@ -143,7 +143,8 @@ async def test_conflicts_change_nothing_and_the_result_fits_on_a_branch(tmp_path
         assert (tree(p.shop), p.state()) == before
         results = p.asks.results
         assert over.result is not None
-        assert await results.branch(over, None, "theirs") == over.result.tip == git(p.shop, "rev-parse", "theirs")
+        assert await results.branch(over, None, "theirs") == (over.result.tip, "")
+        assert over.result.tip == git(p.shop, "rev-parse", "theirs")
         with pytest.raises(Refused, match="branch cannot be created"):
             await results.branch(over, None, "theirs")
         for invalid in ("..", "fix\u202egnp"):
