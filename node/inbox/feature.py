@@ -4,15 +4,18 @@ from __future__ import annotations
 
 from contextlib import AbstractAsyncContextManager
 
+from hive.redaction.redact import redact
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
 from node.hooks.undo.snapshots.background import BackgroundSnapshots
 from node.inbox.service import InboxService, open_inbox
+from node.inbox.sources.plans import Plans
 from node.inbox.sources.repeat_call import RepeatRequests
 from node.inbox.sources.served_prompts import ServedPrompts
 from node.inbox.sources.side_questions import SideQuestions
+from node.sessions.conversations import Conversations
 from node.sessions.feature import DELIVERY, SAY, WATCHER
 
 
@@ -43,7 +46,7 @@ INBOX: Feature[InboxService] = Feature(
 )
 
 
-def _open_without_hooks(node: Node, nursery: Supervisor) -> None:
+def _open_without_hooks(node: Node, nursery: Supervisor) -> Plans:
     items, watcher, delivery = node.get(INBOX).items, node.get(WATCHER), node.get(DELIVERY)
     items.before_yes = BackgroundSnapshots(node.home.undo_dir, nursery).renew_now
     node.get(INBOX).sessions.use_repeats(RepeatRequests(node.get(SAY).delivery))
@@ -56,6 +59,10 @@ def _open_without_hooks(node: Node, nursery: Supervisor) -> None:
         return await delivery.wake_directly(session, text)  # The terminals replace that function later.
 
     node.get(HOOKS).observe(SideQuestions(items, nursery, tell).observe)
+    conversations = Conversations(watcher.database, watcher, redact)
+    plans = Plans(items, watcher, conversations, node.live.current.agent_folders, tell)
+    nursery.keep_running("the inbox", plans.run)
+    return plans
 
 
-ANSWERS_WITHOUT_HOOKS: Feature[None] = Feature("the inbox", _open_without_hooks)
+ANSWERS_WITHOUT_HOOKS: Feature[Plans] = Feature("the inbox", _open_without_hooks)

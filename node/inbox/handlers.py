@@ -192,6 +192,7 @@ class InboxHandlers:
             "plain_why": plain_reason(more.why or item.body.what.partition(GATE_ASKS)[2]),
             "agent_reason": more.agent_reason,
             "starts": more.starts,
+            "effect": more.effect,
         }
         row = self.core.item_json(item) | {name: text or None for name, text in texts.items()}
         row |= {
@@ -200,6 +201,7 @@ class InboxHandlers:
             "questions": more.questions or None,
             "options": list(more.options) or None,
             "says": more.says,
+            "wakes": more.wakes,
         }
         row["covers"] = None
         if is_of_limit(item):
@@ -286,7 +288,7 @@ class InboxHandlers:
             return False
         return any(part.isdecimal() and len(part) == 1 for part in words.replace(",", " ").split())
 
-    async def _answer_covered(self, covered: list[InboxItem], *, allow: bool) -> list[str]:
+    async def _answer_covered(self, covered: list[InboxItem], *, allow: bool, may_wake: bool) -> list[str]:
         """Pass the answer to a limit's item on to the other machines; returns a note for each that still waits."""
         me, notes = self.replica.me.node, []
 
@@ -294,7 +296,7 @@ class InboxHandlers:
             name, why = self.core.item_json(twin)["name"], "it did not answer in time"
             with trio.move_on_after(FETCH_S):
                 try:
-                    await self.core.answer(twin, allow=allow)
+                    await self.core.answer(twin, allow=allow, may_wake=may_wake)
                     return
                 except Refused as refusal:
                     if not allow or may_allow(twin, me):
@@ -335,7 +337,8 @@ class InboxHandlers:
     async def answer(self, call: Call) -> object:
         """Answer an inbox item; ``secret`` confirms words that look like a secret.
 
-        With ``once_a_day`` it is a raise of a limit by a phone behind a relay.
+        With ``once_a_day`` it is a raise of a limit by a phone behind a relay. With ``no_wake`` the caller may not
+        write to agents.
         """
         if not call.flag("once_a_day"):
             return await self._answer(call)
@@ -363,7 +366,7 @@ class InboxHandlers:
             hint = (
                 f"the possible modes: {', '.join(modes)}"
                 if modes
-                else "leave it out; a machine with an older version takes none"
+                else "leave it out; a machine with an older version takes none, nor does Codex"
             )
             raise Usage("--mode is for approving a session's plan", hint=hint)
         also = call.optional_text("also", bytes_max=16) or ""
@@ -378,6 +381,7 @@ class InboxHandlers:
                 "model."
             )
             raise Refused(message, reason="needs_yes", hint="to send it anyway, add --yes")
+        may_wake = not call.flag("no_wake")
         literal = call.flag("literal") and allow and bool(words)
         covered = covered_by(item, self.core.items(), self.replica.me.node)
         self._causes.expect_closed(covered, self.replica.me.node, trio.current_time(), allow=allow)
@@ -393,14 +397,17 @@ class InboxHandlers:
                 picks=picks,
                 also=also,
                 is_limited=call.flag("limited"),
+                may_wake=may_wake,
             )
         except Unreachable as error:
             raise Unreachable(f"{name} has not confirmed the answer: {error.message}", hint=error.hint) from None
-        note = "; ".join(filter(None, (taken.note, *await self._answer_covered(covered, allow=allow))))
+        note = "; ".join(
+            filter(None, (taken.note, *await self._answer_covered(covered, allow=allow, may_wake=may_wake)))
+        )
         if literal and self._may_take_for_choice(item, words):
             older = f"{name} runs an older version, which may take a number for that choice"
             note = "; ".join(filter(None, (older, note)))
-        if allow and more is not None and not modes and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
+        if allow and more and not (modes or more.wakes) and item.body.what.startswith(f"{more.agent} {PLAN_ACTION}"):
             note = "; ".join(
                 filter(
                     None, (f"{name} runs an older version, so the session may now accept edits without asking", note)

@@ -228,6 +228,7 @@ class Inbox:
         picks: Picks = (),
         also: str = "",
         is_limited: bool = False,
+        may_wake: bool = False,
     ) -> Answered:
         """Give a person's answer to a request on any machine.
 
@@ -243,6 +244,7 @@ class Inbox:
             picks: The answer to each question, if the item has their positions.
             also: The name of the agent's lasting choice that a yes comes with, or empty.
             is_limited: The denial is by a phone or token that could not have said yes.
+            may_wake: The person may write to agents from where they answer.
 
         Returns:
             The confirmation of the request's machine.
@@ -266,6 +268,7 @@ class Inbox:
             literal,
             picks,
             also,
+            may_wake and item.body.of_session is not None and item.body.of_session.wakes,
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)

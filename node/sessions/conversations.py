@@ -191,6 +191,12 @@ class Conversations:
         )
         return await trio.to_thread.run_sync(build)
 
+    async def last_plan(self, agent: str, session: str) -> str:
+        """Return the plan that a session has proposed since its last prompt, not redacted; or an empty text."""
+        source = await self.source(agent, session)
+        rows = await trio.to_thread.run_sync(partial(_read_rows, agent, source.paths, 3, helper=False))
+        return next((row.plan for row in reversed(rows) if row.plan or row.kind is Kind.PROMPT), "")
+
     def _path(self, agent: str, session: str) -> str | None:
         return store.main_path(self.database.reader, agent, session)
 

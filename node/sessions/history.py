@@ -159,6 +159,7 @@ def _fields(state: SessionState) -> dict[str, Any]:
         "health": [code for code in body.health if code in _HEALTH],
         "pid": state.pid,
         "hooks_only": state.hooks_only,
+        **({"cut_short": body.cut_short} if body.cut_short else {}),
     }
 
 

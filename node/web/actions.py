@@ -6,12 +6,14 @@ from collections.abc import Collection, Mapping
 from typing import Any
 
 from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
+from node.base.agents.parts import prompts
 from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
 from node.inbox.daily_raise import USED_UP
+from node.inbox.items.call_text import ACCEPT_EDITS
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words, is_unused
 from node.tasks.state.task import FINAL
-from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, SPEND, START
+from node.web.tokens import ALLOW_ASKED, EDITS, ORDINARY_ONLY, SPEND, START
 
 Row = Mapping[str, Any]
 
@@ -20,11 +22,24 @@ _ANSWERS = {
     "always": "always",
     "mode": "always",
     "also": "always",
+    "edits": "edits",
     "deny": "deny",
     "answer": "answer",
 }
 """The actions of inbox items, each with the answer whose rights it needs; any other is refused."""
 _NO_SAY = "this device may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
+_NO_EDITS = "this phone may not accept edits; to let it, see on the machine: hivemesh dashboard phone set --help"
+
+
+def answer_kind(sent: Row) -> str:
+    """Name an answer by the rights that it needs, given the fields that are posted."""
+    mode = sent.get("mode") or "manual"
+    also = sent.get("also") or ""
+    if sent.get("always") or mode not in ("manual", ACCEPT_EDITS) or also not in ("", prompts.EDITS):
+        return "always"
+    if also or mode == ACCEPT_EDITS:
+        return "edits" if sent["answer"] == "allow" else "always"
+    return sent["answer"] if sent["answer"] in ("allow", "deny") else "answer"
 
 
 def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> dict[str, str | None]:
@@ -41,7 +56,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     Args:
         rights: The token's rights.
         item: The inbox item.
-        do: The name of one of its actions.
+        do: The name of one of its actions, or the result of :func:`answer_kind`.
         words: The answer, or the reason for a denial.
     """
     if "answer" not in rights:
@@ -68,8 +83,11 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
         return None if "say" in rights else _NO_SAY
     if item.get("raises_limit") and do == "allow" and not words and "always" not in rights:
         return _spend_refusal(rights, item)
+    accepts_edits = do == "edits" or (do == "allow" and item.get("wakes"))
+    if accepts_edits and item["kind"] == "permission" and "always" not in rights:
+        return _edits_refusal(rights, item)
     yes = {"permission": "answer", "task": "work"}.get(item["kind"], "always")
-    needed = {"always": "always", "allow": yes}.get(do, "answer")
+    needed = {"always": "always", "edits": "always", "allow": yes}.get(do, "answer")
     has_words = do == "answer" or bool(words)
     if do == "answer" and item["kind"] == "permission":
         needed = "always"  # The words name a choice of a terminal's dialog, which can be a lasting yes.
@@ -103,6 +121,12 @@ def _start_refusal(rights: Collection[str], item: Row) -> str | None:
     return None
 
 
+def _edits_refusal(rights: Collection[str], item: Row) -> str | None:
+    if item.get("wakes") and "say" not in rights:
+        return _NO_SAY
+    return None if EDITS in rights else _NO_EDITS
+
+
 def _spend_refusal(rights: Collection[str], item: Row) -> str | None:
     if SPEND not in rights:
         return "this phone may not raise a limit; to let it, see on the machine: hivemesh dashboard phone set --help"
@@ -126,15 +150,17 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
     actions = []
     for offered in row["actions"]:
         narrowed = dict(offered)
-        do = offered["do"]
+        do = answer_kind(offered["send"]) if offered["do"] in ("mode", "also") else offered["do"]
         if refusal := answer_refusal(rights, row, do):
             narrowed["refused"] = offered["refused"] or refusal
-            for right in ("say", ALLOW_ASKED, START, SPEND):
-                if not offered["refused"] and not answer_refusal({*rights, right}, row, do):
-                    narrowed["lacks"] = right
+            for more in (("say",), (ALLOW_ASKED,), (START,), (SPEND,), (EDITS,), ("say", EDITS)):
+                if not offered["refused"] and not answer_refusal({*rights, *more}, row, do):
+                    narrowed.setdefault("lacks", more[0])
         if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, do, "a reason"):
             narrowed["needs"] = None
         actions.append(narrowed)
+    if row.get("wakes") and row["kind"] == "proposal" and "say" not in rights:
+        row = {**row, "effect": "This device may not write to agents, so each stopped session then gets an item."}
     return {**row, "actions": actions}
 
 

@@ -14,6 +14,7 @@ from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.task_command import command_title
 from node.jobs.feature import JOBS
+from node.sessions.feature import FLEET
 from node.tasks.feature import TASKS
 from node.terminals.feature import COPIES, TERMINALS
 from node.terminals.orders import order_for
@@ -43,9 +44,13 @@ class ReadyHandlers:
             for task in candidates
             if tasks.results.waits(task) and task.key.attempt == tasks.task(task.text_id).key.attempt
         ]
-        for sender, copy in await self.node.get(COPIES).waiting():
+        copies = await self.node.get(COPIES).waiting()
+        sessions = self.node.get(FLEET).rows() if copies else []
+        unfinished = {session["session"] for session in sessions if session.get("cut_short")}
+        for sender, copy in copies:
+            changes = "Unfinished changes" if copy.session in unfinished else "Changes"
             place = {"node": base32(copy.node), "name": tasks.machine_name(copy.node), "project": copy.project}
-            row = _row("copy", copy.id, place, f"Changes in the copy of {copy.name}", rfc3339(copy.since_ms), None)
+            row = _row("copy", copy.id, place, f"{changes} in the copy of {copy.name}", rfc3339(copy.since_ms), None)
             results.append(row | {"is_run": False, "apply_on": sender.name})
         return sorted([*results, *map(_of_job, await self._jobs())], key=lambda row: str(row["since"]))
 

@@ -20,7 +20,7 @@ from node.base.agents.registry import all_agents
 from node.base.messages.inbox import EITHER
 from node.inbox.items.offers import read_picks
 from node.tasks.state.task import FINAL
-from node.web.actions import answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
+from node.web.actions import answer_kind, answer_refusal, with_item_actions, with_lesson_actions, with_task_actions
 from node.web.agent_output import agent_conversation
 from node.web.feed import TOPICS, WHOLE_BYTES, Feed
 from node.web.job_routes import job_routes
@@ -76,13 +76,7 @@ async def _inbox(request: Request) -> object:
 async def _answer(request: Request) -> object:
     args = request.args
     request.operations.check("answer", args, request.pids)
-    do = (
-        "always"
-        if args.get("always") or args.get("also") or args.get("mode") not in (None, "", "manual")
-        else "answer"
-        if args["answer"] not in ("allow", "deny")
-        else args["answer"]
-    )
+    do = answer_kind(args)
     rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
     if any(row.get("mode") == "screen" and not row["complete"] for row in rows):  # Its choices decide the right.
         rows = await request.call("inbox", {"id": args["id"], "whole_bytes": WHOLE_BYTES, "unseen": True})
@@ -103,7 +97,7 @@ async def _answer(request: Request) -> object:
         args = {**args, "once_a_day": True}
     if row["kind"] == "proposal" and do == "deny" and "always" not in request.rights:
         args = {**args, "limited": True}
-    return await request.call("answer", {**args, "id": row["id"]})
+    return await request.call("answer", {**args, "id": row["id"], "no_wake": "say" not in request.rights})
 
 
 async def _start_task(request: Request) -> object:

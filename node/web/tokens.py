@@ -43,7 +43,9 @@ START = "start"
 """The right to start an agent in a recent project, and to continue a session."""
 SPEND = "spend"
 """The right of a device to allow the further amount that a reached limit of its user proposes."""
-CONSENTS = ("say", "manage", ALLOW_ASKED, START, SPEND)
+EDITS = "edits"
+"""The right of a device to let an agent edit files without further prompts, for one session."""
+CONSENTS = ("say", "manage", ALLOW_ASKED, START, SPEND, EDITS)
 """Rights that a device has only if a person gave them to it, each by the option of the same name."""
 PERSONS_RIGHTS = frozenset({"say", "answer", "always", "teach", "terminal", "manage", START})
 """Rights that speak for the user; they are not in effect on a connection that others can read."""

@@ -1,6 +1,7 @@
 """Runs ``hivemesh`` with a wrong wall clock: ``shifted_clock.py FILE PROGRAM WORD...``.
 
 FILE holds the error in seconds, and is read at every look at the clock. PROGRAM is a module or the path of a script.
+A FILE named ``slept`` moves the clock since the boot too, as a sleep of the machine does.
 """
 
 from __future__ import annotations
@@ -13,6 +14,10 @@ SHIFT = """\
 import pathlib, time
 time.time_ns = lambda real=time.time_ns, file=pathlib.Path({file!r}): real() + int(file.read_text()) * 10**9
 time.time = lambda time=time: time.time_ns() / 1e9
+if {file!r}.endswith("/slept"):
+    time.clock_gettime = lambda clock, real=time.clock_gettime, file=pathlib.Path({file!r}): (
+        real(clock) + int(file.read_text())
+    )
 """
 
 if __name__ == "__main__":

@@ -70,6 +70,7 @@ class Reply:
     is_quarantined: bool = False
     lacks: str = ""
     is_outage: bool = False
+    is_refusal: bool = False
 
 
 def prompt_of(action) -> str:
@@ -336,6 +337,7 @@ class World:
             is_quarantined=reply.is_quarantined,
             lacks=reply.lacks,
             is_outage=reply.is_outage,
+            is_refusal=reply.is_refusal,
             diagnosis=reply.lacks and f"a remedy for {reply.lacks}",
         )
 

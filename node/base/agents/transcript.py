@@ -239,6 +239,7 @@ class Row(msgspec.Struct, gc=False):
         goal_set_ms: Time at which the goal was set that is active from this line on.
         cause: The kind of the error at which the agent gave up, if it states that.
         mid_turn: The prompt joined a running turn, and so says nothing about the session's state.
+        plan: The whole text of a plan that the reply proposes.
     """
 
     kind: Kind
@@ -284,6 +285,7 @@ class Row(msgspec.Struct, gc=False):
     goal_set_ms: int | None = None
     cause: Cause | None = None
     mid_turn: bool = False
+    plan: str = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -170,6 +170,8 @@ def _report(row: Any, console: Console) -> int:
         console.json(row)
     else:
         console.line(shown(row["status"]))
+        if row.get("cut_short"):
+            console.note(f"  its turn was cut short ({shown(row['cut_short'])}); see hivemesh inbox")
         for text in (", ".join(row["health"]), row["waiting_for"] or row["last_words"]):
             if text:
                 console.note(f"  {shown(text)}", quotes=True)

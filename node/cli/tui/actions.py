@@ -13,13 +13,14 @@ from mesh.base.errors import MeshError
 from mesh.base.quantities import read_usd
 from node.base.agents.registry import names_with
 from node.cli.console import counted
+from node.cli.shared.sessions.fleet_table import is_paused
 from node.cli.table import machine
 from node.cli.tui.calls import Host
 from node.cli.tui.dialogs import Alert, Confirmation, Field, Form
 from node.cli.tui.state import Row
 from node.cli.tui.stop_actions import StopActions
 from node.cli.tui.task_actions import TaskActions
-from node.cli.tui.tree import Entry, actions_of, halts_of, is_task
+from node.cli.tui.tree import Entry, actions_of, is_task
 from node.terminals.picture.input_box import find_input_box
 
 AGENTS = ("shell", *names_with("terminal"))
@@ -172,7 +173,7 @@ class Actions(TaskActions, StopActions):
 
         args = {key: entry.row[key] for key in ("node", "agent", "session")}
         args["typed"] = True
-        if halts_of(entry.row):
+        if is_paused(entry.row):
             args["resume"] = True
         fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
         about = ""

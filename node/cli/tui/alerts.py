@@ -35,7 +35,7 @@ class Alerts:
             if row["status"] == "needs_you" != before:
                 self._due.add("attention")
             elif (before, row["status"]) == ("working", "your_turn"):
-                self._due.add("done")
+                self._due.add("attention" if row.get("cut_short") else "done")
 
     def see_inbox(self, items: Sequence[Row]) -> None:
         """Take a list of ``inbox``."""

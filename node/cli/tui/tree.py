@@ -10,7 +10,7 @@ from typing import Any, Literal
 
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
-from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of
+from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of, unfinished
 from node.cli.shared.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
@@ -163,10 +163,10 @@ def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tu
 
 
 def halts_of(row: Mapping[str, Any]) -> list[str]:
-    """Return the word for a session that is stopping, stopped or paused, as a list of at most one."""
+    """Return the word for a session that is stopping, stopped, paused or cut short, as a list of at most one."""
     if row.get("stopping"):
         return [STOPPING]
-    return [word for word in ("stopped", "paused") if word in row.get("health", ())][:1]
+    return [word for word in ("stopped", "paused") if word in row.get("health", ())][:1] or unfinished(row)
 
 
 def status_words(row: Mapping[str, Any]) -> list[str]:

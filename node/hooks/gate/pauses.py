@@ -28,7 +28,7 @@ EVERY_SESSION = "*"
 """Key of the pauses in the gate of a sandbox, whose agent may give its session any id."""
 ACTS = ("ask", "pause", "stop", "end")
 """Values of a limit's ``then``, the mildest first."""
-_WAY_ON = " To go on, a person allows more in `hivemesh inbox` or raises the limit, and then sends a message."
+_WAY_ON = " To go on, a person answers in `hivemesh inbox`."
 END_TURN = "This session is paused: end your turn."
 
 

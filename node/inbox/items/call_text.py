@@ -24,7 +24,8 @@ PLAIN_FIELDS = {"command", "description", "timeout"}
 PLAN_TOOL = "ExitPlanMode"
 """Tool with which Claude Code asks for the approval of a plan."""
 PLAN_ACTION = "asks for the approval of a plan"
-PLAN_MODES = {"manual": "default", "accept-edits": "acceptEdits", "auto": "auto"}
+ACCEPT_EDITS = "accept-edits"
+PLAN_MODES = {"manual": "default", ACCEPT_EDITS: "acceptEdits", "auto": "auto"}
 """Modes after a plan, with Claude Code's names. The first one allows nothing more, so it is that of a plain yes."""
 PATCH_TOOL = "apply_patch"
 EDIT_TOOLS = frozenset({"Edit", "MultiEdit", "Write", "NotebookEdit", PATCH_TOOL})

@@ -63,8 +63,8 @@ class Item:
     def _cut(self, body: WaitingBody) -> WaitingBody:
         head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
         if head.of_session is not None and not _room(replace(head, asked=())):
-            # Without these two, the longest fields fit into a record.
-            body = replace(body, of_session=replace(head.of_session, lasting=(), agent_reason=""))
+            # Without these, the longest fields fit into a record.
+            body = replace(body, of_session=replace(head.of_session, lasting=(), agent_reason="", effect=""))
             head = replace(head, of_session=body.of_session)
         if body.complete and replace(head, command=truncate(body.command, _room(head))) == body:
             return body

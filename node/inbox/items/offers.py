@@ -22,7 +22,7 @@ from node.base.messages.inbox import (
     Lasting,
     Pick,
 )
-from node.inbox.items.call_text import PATCH_TOOL
+from node.inbox.items.call_text import ACCEPT_EDITS, PATCH_TOOL
 from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
 
 SUMMARY_CHARS_MAX = 200
@@ -174,15 +174,19 @@ def _actions(row: Row, may_deny: bool, yes_label: str) -> list[dict[str, Any]]:
         accept = _action("allow", yes_label or "Accept", "confirm", no_yes, usual=True)
         return [accept, _action("deny", "Deny", None, no_deny)]
     modes = [
-        _action("mode", f"Allow, then {mode} mode", "confirm", no_yes, send={"answer": "allow", "mode": mode})
+        _action("mode", _mode_label(mode), "confirm", no_yes, send={"answer": "allow", "mode": mode})
         for mode in (row.get("modes") or ())[1:]
     ]
     allow = _action("allow", "Allow", "confirm", no_yes, usual=True)
     return [allow, _always(row, no_yes), _action("deny", "Deny", "text", no_deny), *modes]
 
 
+def _mode_label(mode: str) -> str:
+    return "Approve, and accept its edits" if mode == ACCEPT_EDITS else f"Allow, then {mode} mode"
+
+
 def _always(row: Row, refused: str | None) -> dict[str, Any]:
-    if row.get("modes"):
+    if row.get("modes") or row.get("wakes"):
         refused = refused or "a plan is approved only once"
     elif row.get("why") or row.get("mode") == PASS:
         refused = refused or "a rule asks about this call, and no allow rule overrides that"

@@ -76,6 +76,7 @@ class OpenItem:
         folder: Folder of the call for which it was proposed.
         settle: Applies the answer to any other proposal.
         settle_remote: Applies it instead if it comes from another machine.
+        wake: See :class:`node.inbox.sources.questions.Proposal`.
         decide: Applies the answer to a decision, with its machine and its words.
         dismiss: Stores the dismissal of a problem.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
@@ -105,6 +106,7 @@ class OpenItem:
     settle: Callable[[bool], Awaitable[str]] | None = None
     settle_limited: Callable[[], Awaitable[str]] | None = None
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
+    wake: Callable[[bool], Awaitable[None]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
     dismiss: Callable[[], Awaitable[None]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None

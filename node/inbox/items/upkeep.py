@@ -83,6 +83,8 @@ class Upkeep:
             body, settled = sessions.get(one.session), now_ms - one.shown_ms >= SETTLE_MS
             if body is not None and body.status == "ended" and settled and not one.outlives_process:
                 self._items.expire(one, "session_ended")
+            elif one.is_aside:
+                continue
             elif one.mode == THERE and settled and (body is None or one.session not in needy or _asks_anew(one, body)):
                 self._items.expire(one, "dialog_closed")
             elif one.awaits_route and (now_ms - one.shown_ms >= ROUTE_MS or (settled and one.session not in needy)):

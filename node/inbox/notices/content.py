@@ -82,6 +82,8 @@ def headline(notice: Notice) -> str:
         return f"Test notification from {row['name']}"
     short_id = row["session"][: sessions_of(row["agent"]).id_chars]
     where = f"Session {short_id} of {row['project'] or row['agent']} on {row['name']}"
+    if event == "your_turn" and row.get("cut_short"):
+        return f"{where} has stopped before the end of its turn"
     if event == "your_turn" and row.get("background"):
         return f"{where} has finished its turn; a command still runs in the background"
     return f"{where} {_PHRASES[event]}" if event in _PHRASES else f"{where}: {event}"

@@ -100,6 +100,7 @@ class Proposal:
         introduces: See there too. Such a proposal gives a right.
         inherited: See there too.
         settle_limited: Takes the place of ``settle`` for a denial by somebody who may not say yes.
+        wake: Lets the stopped sessions go on after a yes that may do so, given whether it is from this machine.
     """
 
     key: str
@@ -117,6 +118,7 @@ class Proposal:
     introduces: bytes = b""
     inherited: tuple[str, ...] = ()
     settle_limited: Callable[[], Awaitable[str]] | None = None
+    wake: Callable[[bool], Awaitable[None]] | None = None
 
 
 def chosen(options: tuple[str, ...], allowed: bool, words: str) -> tuple[str, str]:
@@ -161,6 +163,9 @@ class NodeQuestions:
             one.settle, one.settle_remote = question.settle, question.settle_remote
             one.settle_limited = question.settle_limited
             one.change(raises_limit=question.raises_limit)
+            if question.wake is not None:
+                one.wake = question.wake
+                one.change(wakes=True, effect="A yes also lets the sessions go on that this limit has stopped.")
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -205,6 +210,11 @@ class NodeQuestions:
         try:
             with trio.CancelScope(shield=True):
                 note = await settle()
+                if allowed and one.wake is not None and answer.wakes:
+                    await one.wake(answerer.node == me.node)
+                    note += "; the sessions that it stopped go on"
+                elif allowed and one.wake is not None:
+                    note += "; each session that it stopped gets an item"
         finally:
             one.settling = False
         if not one.closed.is_set():

@@ -24,6 +24,7 @@ from node.limits.budgets.overspending import Overspending
 from node.limits.budgets.questions import Questions
 from node.limits.budgets.sandboxes import Sandboxes
 from node.limits.budgets.service import Budgets
+from node.limits.budgets.stopped_turns import StoppedTurns, wake_key
 from node.limits.budgets.stored_state import Memory
 from node.limits.checkpoints.feature import CHECKPOINTS
 from node.limits.everywhere.feature import EVERYWHERE
@@ -54,6 +55,13 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     async def share_allowance(standing: Standing) -> None:
         await everywhere.grant(standing.key, memory.allowed(standing.key))
 
+    async def wake_stopped(standing: Standing, is_shared: bool) -> None:
+        bound = memory.allowed(standing.key)
+        await memory.allow(wake_key(standing.key), bound)
+        if is_shared:  # The allowance can close another machine's item before the answer arrives there.
+            await everywhere.grant(wake_key(standing.key), bound)
+        node.get(WATCHER).announce()
+
     meter = Meter(ledger, node.get(QUOTA).used_pct, memory, read_clock)
     meter.names_of = ledger.names_of
     acts = Acts(
@@ -76,6 +84,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         everywhere.binds_others,
         share_allowance,
         context.me,
+        wake_stopped,
     )
     sandboxes = Sandboxes(context, node.get(TERMINALS), pauses, node.get(TASKS).agent_sessions)
     budgets: Budgets = Budgets(
@@ -91,6 +100,7 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
         read_clock,
         context.brakes.look_again,
         ledger.is_counted_in_sandbox,
+        StoppedTurns(gate_dir, node.get(WATCHER), memory),
     )
 
     def wait_of(task: Task) -> Wait | None:
@@ -138,6 +148,8 @@ def _open(node: Node, nursery: Supervisor) -> Budgets:
     nursery.start_soon(_end_pauses, node, budgets)
     node.live.write_on_reload(partial(_end_pauses, node, budgets))
     node.get(HOOKS).respond(COUNT, budgets.count)
+    node.get(HOOKS).observe(budgets.observe)
+    node.get(TURNS).waits_for_yes = lambda key: budgets.stopped.of(key) is not None
     context.brakes.at_start.append(wait_of)
     context.brakes.cause_of = budgets.cause_of
     context.brakes.session_left = session_left

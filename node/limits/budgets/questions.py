@@ -30,6 +30,7 @@ class Questions:
     """Keeps one item open for each cause. One that was denied comes back at the next call that it stops.
 
     ``binds_others`` tells whether a line binds other machines too, and ``share`` passes an allowance on to them.
+    ``wake`` lets the sessions go on that a limit has stopped, given whether those of the others are meant too.
     """
 
     def __init__(
@@ -41,7 +42,9 @@ class Questions:
         binds_others: Callable[[str], bool],
         share: Callable[[Standing], Awaitable[None]],
         me: NodeId,
+        wake: Callable[[Standing, bool], Awaitable[None]],
     ) -> None:
+        self._wake = wake
         self._binds_others, self._share, self._me = binds_others, share, me
         self._proposals, self._meter, self._pauses, self._changed = proposals, meter, pauses, changed
         self._open: set[str] = set()
@@ -107,7 +110,13 @@ class Questions:
             raises_limit=has_amount and any(line.id == other.id for other in own),
             # Another machine's yes is not shared, or it would borrow this machine's right to speak.
             settle_remote=partial(self._settle, _key(standing), partial(self._meter.go_on, standing)),
+            wake=partial(self._wake_stopped, standing)
+            if standing.is_reached and line.then in ("pause", "stop")
+            else None,
         )
+
+    async def _wake_stopped(self, standing: Standing, is_from_here: bool) -> None:
+        await self._wake(standing, is_from_here and self._is_common(standing))
 
     def cause(self, standing: Standing) -> bytes:
         """Hash a count; machines that have reached one limit by the same count get the same hash."""
@@ -148,7 +157,7 @@ class Questions:
 
     async def _resume(self, agent: str, session: str, source: str) -> str:
         await self._pauses.resume(agent, session, source)
-        return "calls go on"
+        return "calls go on; a session whose turn has ended needs a new prompt"
 
     async def _settle(self, key: str, go_on: Callable[[], Awaitable[str]], yes: bool) -> str:
         if not yes:
@@ -156,7 +165,7 @@ class Questions:
             return "it stays paused"
         note = await go_on()
         self._changed()
-        return f"{note}; a session whose turn has ended needs a new prompt"
+        return note
 
 
 def _key(standing: Standing) -> str:

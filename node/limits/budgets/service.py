@@ -37,6 +37,7 @@ from node.limits.budgets.overspending import Overspending
 from node.limits.budgets.polling import Polling
 from node.limits.budgets.questions import Questions, described
 from node.limits.budgets.sandboxes import Sandboxes, subject_of
+from node.limits.budgets.stopped_turns import StoppedTurns
 from node.limits.budgets.stored_state import Memory
 from node.limits.pauses import store_brakes
 from node.limits.spend.use import Ledger
@@ -91,8 +92,10 @@ class Budgets:
     clock: Callable[[], Now]
     look_at_queue: Callable[[], None]
     is_counted_in_sandbox: Callable[[str, str], bool]
+    stopped: StoppedTurns
     job_projects: Callable[[], set[str]] = set
     trouble: str = ""
+    has_looked: trio.Event = field(default_factory=trio.Event)
     _own: list[Line] = field(default_factory=list)
     _compiled: list[dict[str, Any]] = field(default_factory=list)
     _callers: dict[tuple[str, str], _Caller] = field(default_factory=dict)
@@ -147,12 +150,19 @@ class Budgets:
             del self._callers[next(iter(self._callers))]
         self.meter.begin()
         held = _holding(self.meter.standings(caller.lines, subject, doubt=doubt))
+        denying = [limit for limit in held if limit.is_reached and limit.line.then != "ask"]
+        if denying:
+            self.stopped.add(key, denying, self.clock().wall_ms, is_denied=True)
         self.questions.ask_again(held)
         self.wake()
         return HookReply(
             "deny" if held else "allow",
             tool_input={"reached": [one.for_hook() for one in held], "lines": [line.text for line in lines]},
         )
+
+    def observe(self, event: HookEvent) -> None:
+        """Take a hook's event."""
+        self.stopped.observe(event, self._halted)
 
     async def _catch_up_with(self, event: HookEvent) -> str:
         """Bring the ledger up to a session's transcript; returns the reason why the session is not counted, or an empty
@@ -314,12 +324,14 @@ class Budgets:
             counted, wait_s = self.ledger.changed(), PERIOD_S
             try:
                 wait_s = await self._look()
+                await self.stopped.save()
                 self.trouble = ""
             except MeshError as error:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.message}"
             except OSError as error:
                 self.trouble = f"the limits of the agents' hooks are not current: {error.strerror}"
             await self._follow_halted()  # After the look, whose file tells the agent's window why.
+            self.has_looked.set()
             await trio.sleep(PAUSE_S)
             with trio.move_on_after(wait_s):
                 async with trio.open_nursery() as nursery:
@@ -416,13 +428,26 @@ class Budgets:
         reached = [(subject[:2], one.line.then) for subject, one in found if one.is_reached]
         halted = {key: "paused" for key, then in reached if then == "pause"}
         halted |= {key: "stopped" for key, then in reached if then in ("stop", "end")}
+        for subject, limit in found:
+            if limit.is_reached and limit.line.then != "ask":
+                key = subject[:2]
+                if key not in self._halted and self._will_interrupt(key) and self.stopped.of(key) is None:
+                    self.stopped.add(key, [limit], self.clock().wall_ms, is_denied=False)
+                self.stopped.hold(key, limit)
         if halted != self._halted:
             self._halted = halted
             self.watcher.announce()
 
+    def _will_interrupt(self, key: tuple[str, str]) -> bool:
+        is_in_turn = any(session.key == key and session.in_turn for session in self.watcher.running())
+        return is_in_turn and self.acts.turns.can_interrupt(*key)
+
     def with_halt(self, state: SessionState) -> SessionState:
-        """Mark a running session whose calls a limit denies, since its ended turn looks like any other."""
-        word = self._halted.get((state.body.agent, state.body.session))
+        """Mark a session whose turn a limit has cut short, and a running one whose calls it denies."""
+        key = state.body.agent, state.body.session
+        if state.body.turn_status in ("your_turn", "ended") and self.stopped.of(key):
+            state = replace(state, body=replace(state.body, cut_short=state.body.cut_short or "limit"))
+        word = self._halted.get(key)
         if word is None or not state.alive:
             return state
         return replace(state, body=replace(state.body, health=(word, "at_limit", *state.body.health)[:HEALTH_MAX]))

@@ -1,1 +1,1 @@
-"""Sessions whose turn was cut short: by a failing model service, an expired login, or the agent's death."""
+"""Sessions whose turn was cut short: by a failing model service, a login, a limit, or the agent's death."""

@@ -6,11 +6,13 @@ import time
 from dataclasses import dataclass
 
 from node.base.agents.registry import title_of
-from node.base.agents.service_errors import cause_of
 from node.inbox.items.choices import Asked, Choice
 from node.limits.quota.question import DISMISS
 from node.sessions.status.fold import Evidence
+from node.sessions.status.status_rules import is_mid_turn
 from node.sessions.status.summary import NO_PROJECT, SessionBody
+from node.sessions.transcripts.transcript_state import TranscriptState
+from node.terminals.terminal import Terminal
 
 RETRY = "retry"
 CONTINUE = "continue"
@@ -20,6 +22,8 @@ _HEADLINES = {
     "refusal": "{agent} has stopped: its model's service refused the content",
     "other": "{agent} has stopped at an error of its model's service",
     "died": "{agent} died during a turn on {machine}",
+    "lost": "{agent} lost its terminal during a turn on {machine}",
+    "limit": "{agent} was stopped by a limit that no longer holds",
 }
 
 
@@ -42,6 +46,11 @@ class BrokenTurn:
         """The name of its item."""
         return key_of(self.body)
 
+    @property
+    def has_ended(self) -> bool:
+        """True if its session needs a new process."""
+        return self.body.status == "ended"
+
 
 def key_of(body: SessionBody) -> str:
     """Name the item of a session."""
@@ -52,13 +61,26 @@ def broken_turn(body: SessionBody, evidence: Evidence) -> BrokenTurn | None:
     """Return a session's last turn if it was cut short."""
     seen = evidence.seen
     at_ms = seen.turn_ms or body.since_ms or 0
-    if "died" in body.health:
+    cause = body.cut_short
+    if cause in ("died", "lost"):
         is_ended_by_script = seen.person is False and body.source == "hook"
-        return None if is_ended_by_script else BrokenTurn(body, "died", at_ms)
-    if "api_error" not in body.health or body.turn_status != "your_turn":
+        return None if is_ended_by_script else BrokenTurn(body, cause, at_ms)
+    if not cause or body.turn_status != "your_turn":
         return None
-    error = seen.failure or body.last_words or ""
-    return BrokenTurn(body, seen.failure_cause or cause_of(error, seen.failure_status), at_ms, error)
+    return BrokenTurn(body, cause, at_ms, "" if cause == "limit" else seen.failure or body.last_words or "")
+
+
+def was_lost(body: SessionBody, seen: TranscriptState, terminal: Terminal) -> bool:
+    """Tell whether the end of a terminal has taken an unfinished turn with it, though no process was seen to die."""
+    if not seen.turn_ms or seen.turn_ms > terminal.since_ms:
+        return False
+    # Of a sandbox's transcript, only the events that end a turn are known.
+    is_unfinished = not seen.event if terminal.sandboxed else is_mid_turn(seen)
+    if body.status != "ended":
+        return terminal.alive and body.status == "your_turn" and is_unfinished
+    if body.cut_short:
+        return terminal.state == "lost"
+    return terminal.sandboxed and is_unfinished and (terminal.state == "lost" or body.source != "hook")
 
 
 def headline(turn: BrokenTurn, machine: str) -> str:
@@ -78,8 +100,10 @@ def question_of(turn: BrokenTurn, machine: str) -> Asked:
         lines.append("This is not tried again. Write to the session, or start a new one.")
         return Asked("\n".join(lines), (dismiss,))
     lines.append("How should the work go on?")
-    if turn.cause == "died":
+    if turn.has_ended:
         go_on = Choice(CONTINUE, f"The session continues in a terminal on {machine}.")
+    elif turn.cause in ("limit", "lost"):
+        go_on = Choice(CONTINUE, "It goes on with its work, within your limits.")
     elif turn.cause == "outage":
         go_on = Choice(RETRY, "It tries again now, and then at growing intervals for up to a day.")
     else:

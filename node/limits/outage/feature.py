@@ -21,14 +21,24 @@ from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.inbox.items.choices import as_lines
 from node.inbox.sources.questions import Question, WithAnswerer
-from node.limits.outage.broken_turn import CONTINUE, RETRY, BrokenTurn, broken_turn, headline, key_of, question_of
+from node.limits.budgets.feature import BUDGETS
+from node.limits.outage.broken_turn import (
+    CONTINUE,
+    RETRY,
+    BrokenTurn,
+    broken_turn,
+    headline,
+    key_of,
+    question_of,
+    was_lost,
+)
 from node.limits.quota.feature import is_held
 from node.limits.quota.question import DISMISS
 from node.limits.quota.state_file import SETTLED_MAX
 from node.sessions.feature import SAY, WATCHER
 from node.sessions.status.hook_state import CLOSED
 from node.sessions.status.status_rules import is_mid_turn
-from node.sessions.status.summary import NO_PROJECT, SessionBody
+from node.sessions.status.summary import NO_PROJECT, SessionBody, SessionState
 from node.terminals.feature import TERMINALS
 from node.terminals.rights import TYPE
 from node.terminals.start.feature import START
@@ -43,6 +53,7 @@ WAKE_MS = 60_000
 LOOK_S = 2.0
 """Interval of the looks at a broken turn. Its item waits as long, since the transcript lags behind the hooks."""
 GO_ON = "Your last turn was cut short by an error. Check what is done, and go on with the work."
+GO_ON_AFTER_LIMIT = "The limit that paused this session no longer holds. Check what is done, and go on with the work."
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,10 +81,43 @@ class Outages:
     file: StateFile[dict[str, Answer]]
     _asked: set[str] = field(default_factory=set)
     _lock: trio.Lock = field(default_factory=trio.Lock)
+    _lost: dict[str, Terminal] = field(default_factory=dict)
+
+    async def follow_terminals(self) -> None:
+        """Keep the terminals that ended against everybody's will, by their sessions, until cancelled."""
+        terminals = self.node.get(TERMINALS)
+        while True:
+            changed = terminals.changed()
+            # A shutdown may end the agent before its terminal, which has then failed.
+            lost = {
+                terminal.session: terminal for terminal in terminals.local() if terminal.state in ("lost", "failed")
+            }
+            if (
+                self.node.live.current.terminals_after_boot == "resume"
+            ):  # They are back at once, but their turns are not.
+                lost |= {
+                    terminal.session: terminal
+                    for terminal in terminals.local()
+                    if terminal.alive and terminal.attempt > 1
+                }
+            if lost != self._lost:
+                self._lost = lost
+                self.node.get(WATCHER).announce()
+            await changed.wait()
+
+    def with_loss(self, state: SessionState) -> SessionState:
+        """Mark a session whose turn was lost with its terminal."""
+        body = state.body
+        terminal = self._lost.get(body.session)
+        evidence = self.node.get(WATCHER).evidence(body.agent, body.session) if terminal else None
+        if terminal is None or evidence is None or not was_lost(body, evidence.seen, terminal):
+            return state
+        return replace(state, body=replace(body, cut_short="lost"))
 
     async def run(self) -> None:
         """Look after each change of the sessions, until cancelled."""
         await self.node.ready.wait()
+        await self.node.get(BUDGETS).has_looked.wait()  # Until then, every limit seems to be over.
         with self.node.get(WATCHER).changes() as changes:
             while True:
                 await trio.sleep(LOOK_S)
@@ -96,17 +140,30 @@ class Outages:
             if turn is None:
                 if answer and answer.by and body.turn_status == "your_turn" and not is_mid_turn(evidence.seen):
                     await self._drop(key_of(body), answer.turn_ms)
-            elif turn.cause == "died" and evidence.hooks.end_reason == CLOSED:
+            elif turn.has_ended and evidence.hooks.end_reason == CLOSED:
                 await self._drop(turn.key, turn.at_ms)  # A restart forgets that HiveMesh ended it.
-            elif answer != Answer(turn.at_ms):
+            elif answer != Answer(turn.at_ms) and (turn.cause != "limit" or await self._is_released(turn)):
                 turns.append(turn)
         return turns
+
+    async def _is_released(self, turn: BrokenTurn) -> bool:
+        """Tell that nothing holds a turn that a limit has stopped, and take a yes to that limit as its answer."""
+        body = turn.body
+        if "at_limit" in body.health:
+            return False
+        say = self.node.get(SAY).delivery
+        is_free = not is_held(self.node, body) and not say.pending(body.agent, body.session)
+        with suppress(MeshError):  # On a full disk it gets its item.
+            stop = await self.node.get(BUDGETS).stopped.take_yes((body.agent, body.session))
+            if stop and is_free and (say.delivered_ms(body.agent, body.session) or 0) <= stop.at_ms:
+                await self._retry(turn, self.node.replica.me)
+        return is_free
 
     async def _look(self, turns: list[BrokenTurn]) -> None:
         now_ms = read_clock().wall_ms
         waiting = []
         for turn in turns:
-            if turn.cause == "died":
+            if turn.has_ended:
                 terminal = self._terminal(turn.body)
                 goes_on = terminal is not None and terminal.alive
             else:
@@ -127,6 +184,8 @@ class Outages:
         answer = self.file.state.get(turn.key)
         if answer is None or not answer.by or now_ms >= answer.until_ms:
             return False
+        if turn.cause in ("limit", "refusal") and answer.turn_ms != turn.at_ms:
+            return False  # The yes was about another turn.
         if answer.tries and answer.turn_ms == turn.at_ms:
             return now_ms < answer.tried_ms + WAKE_MS
         say = self.node.get(SAY).delivery
@@ -140,7 +199,7 @@ class Outages:
             return False
         try:
             await self._store(turn.key, replace(answer, turn_ms=turn.at_ms, tries=answer.tries + 1, tried_ms=now_ms))
-            await say.queue(body.agent, body.session, GO_ON)
+            await say.queue(body.agent, body.session, GO_ON_AFTER_LIMIT if turn.cause == "limit" else GO_ON)
         except MeshError:
             return False
         return True
@@ -158,7 +217,7 @@ class Outages:
         asked = question_of(turn, machine)
         text, spans = as_lines([asked])
         starts = ""
-        if turn.cause == "died":
+        if turn.has_ended:
             terminal = self._terminal(turn.body)
             starts = EITHER if terminal and self.node.get(TERMINALS).is_isolated(terminal) else OUTSIDE
         # An older machine does not know ``says``, and lets no phone say yes to such a problem.
@@ -182,9 +241,9 @@ class Outages:
             if option == DISMISS:
                 await self._store(turn.key, Answer(turn.at_ms))
                 return ""
-            if option == RETRY and not words:
+            if option in (RETRY, CONTINUE) and not turn.has_ended and not words:
                 return await self._retry(turn, answerer)
-            if option == CONTINUE and words in ("", IN_SANDBOX):
+            if option == CONTINUE and turn.has_ended and words in ("", IN_SANDBOX):
                 return await self._continue(turn.body, answerer, only_in_sandbox=words == IN_SANDBOX)
         raise Refused("choose one of the offered answers, without further words", reason="answers")
 
@@ -194,7 +253,10 @@ class Outages:
         if not is_halted and not self.node.get(SAY).delivery.can_reach((body.agent, body.session)):
             machine = self.node.replica.me.name
             raise Refused(f"no hook can wake this session; type a prompt into it on {machine}", reason="no_hooks")
-        await self._store(turn.key, Answer(turn.at_ms, base32(answerer.node), read_clock().wall_ms + RETRIES_MS))
+        until_ms = read_clock().wall_ms + (WAKE_MS if turn.cause == "limit" else RETRIES_MS)
+        await self._store(turn.key, Answer(turn.at_ms, base32(answerer.node), until_ms))
+        if turn.cause in ("limit", "lost") and not is_halted:
+            return "it goes on"
         return "it tries again once it is no longer stopped or at a limit" if is_halted else "it tries again"
 
     async def _continue(self, body: SessionBody, answerer: Member, *, only_in_sandbox: bool) -> str:
@@ -226,6 +288,8 @@ def _open(node: Node, nursery: Supervisor) -> Outages:
     )
     outages = Outages(node, file)
     nursery.keep_running("outages", outages.run)
+    nursery.keep_running("outages", outages.follow_terminals)
+    node.get(WATCHER).extensions.append(outages.with_loss)
     return outages
 
 

@@ -49,6 +49,8 @@ EVENTS = (
 """Events from which the items are made."""
 _TROUBLES = {
     "limited": "its quota is used up",
+    "limit": "a limit cut its turn short",
+    "lost": "its terminal was lost during a turn",
     "died": "its process died",
     "api_error": "the model's API failed",
     "stuck": "it seems stuck",
@@ -193,8 +195,10 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
     }.items():
         body, status = sources.sessions.get(session), row.fields.get("status")
         was_used = session in worked and (body is None or body.last_words or body.output)
+        cut_short = body.cut_short if body else row.fields.get("cut_short")
         if why := next(
-            (_TROUBLES[word] for word in (status, *(row.fields.get("health") or ())) if word in _TROUBLES), ""
+            (_TROUBLES[word] for word in (status, cut_short, *(row.fields.get("health") or ())) if word in _TROUBLES),
+            "",
         ):
             yield _session_item(row, sources, why, "")
         elif (

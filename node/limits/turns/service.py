@@ -33,6 +33,9 @@ class Turns:
 
     A session is interrupted when it becomes halted, and again at each denied call. In between, a person can still talk
     to it.
+
+    Attributes:
+        waits_for_yes: Tells that a limit has cut a session's last turn short; its goal then rests until the next turn.
     """
 
     def __init__(self, gate_dir: str, folders: AgentFolders, watcher: Watcher, pauses: Pauses) -> None:
@@ -48,6 +51,7 @@ class Turns:
         self._limited: frozenset[Key] | None = None
         self._interrupted: set[Key] = set()
         self._changed = Wakeup()
+        self.waits_for_yes: Callable[[Key], bool] = lambda key: False
 
     def wake(self) -> None:
         """Have the sessions looked at."""
@@ -63,6 +67,8 @@ class Turns:
         """Take a hook's event; after a call that a pause or limit has denied, the session is interrupted again."""
         if event.decision is not None and event.decision.get("ends_turn") is True:
             self._interrupted.discard((event.agent, event.session))
+            self.wake()
+        elif (event.agent, event.session) in self._paused_goals.state:
             self.wake()
 
     def halted(self) -> set[Key]:
@@ -115,7 +121,8 @@ class Turns:
             # After a start of the node, a session only seems free until the limits are counted.
             if self._limited is not None:
                 for key in self._paused_goals.state - self.halted():
-                    await _order(key, "resume the goal", partial(self._resume_goal, key))
+                    if not self.waits_for_yes(key):
+                        await _order(key, "resume the goal", partial(self._resume_goal, key))
             await self._changed.wait()
 
     async def _resume_goal(self, key: Key) -> None:

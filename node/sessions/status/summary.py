@@ -13,6 +13,7 @@ from typing import Annotated, Any, TypedDict
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
+from node.base.agents.service_errors import cause_of
 from node.base.agents.transcript import Kind, fit, one_line
 from node.sessions.status.health_checks import TEXT_BYTES_MAX, Finding
 from node.sessions.status.status_rules import STATUSES, Status, Subagent
@@ -136,6 +137,8 @@ class SessionBody:
         cut_off: The command in the ``background`` is one of the last turn, which was interrupted.
         turn_goes_on: A pause or limit denies its calls, but cannot end its turn.
         guarded_again: It is marked ``unguarded`` for an earlier call, and the hook has checked a later one.
+        cut_short: Why its last turn did not come to its end: a cause of :mod:`node.base.agents.service_errors`,
+            ``died``, ``lost`` with its terminal, or ``limit``; else empty.
     """
 
     session: Annotated[str, Size(1, 64)]
@@ -175,6 +178,7 @@ class SessionBody:
     cut_off: bool = field(default=False, metadata=LATER)
     turn_goes_on: bool = field(default=False, metadata=LATER)
     guarded_again: bool = field(default=False, metadata=LATER)
+    cut_short: Annotated[str, Size(0, 16)] = field(default="", metadata=LATER)
 
     @property
     def is_stopping(self) -> bool:
@@ -327,6 +331,7 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         opened=facts.opened,
         cut_off=facts.cut_off,
         guarded_again=facts.guarded_again,
+        cut_short=_cut_short(facts),
     )
     if subagents := [_subagent_body(sub, text) for sub in facts.status.subagents]:
         body = _with_subagents(body, subagents, SUBAGENTS_MAX)
@@ -341,6 +346,15 @@ def state_of(facts: SessionFacts, prices: PriceTable, redact: Redact) -> Session
         *local,
         turn_unfinished=facts.seen.event not in ("", Kind.ENDED.value, Kind.LIMIT.value),
     )
+
+
+def _cut_short(facts: SessionFacts) -> str:
+    seen = facts.seen
+    if "died" in facts.status.health:
+        return "died"
+    if "api_error" in facts.status.health:
+        return seen.failure_cause or cause_of(seen.failure or facts.last_words or "", seen.failure_status)
+    return ""
 
 
 def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:
@@ -528,6 +542,7 @@ def fleet_row(
         **({"opened": True} if body.opened else {}),
         **({"turn_goes_on": True} if body.turn_goes_on else {}),
         **({"guarded_again": True} if body.guarded_again else {}),
+        **({"cut_short": one_line(body.cut_short, 16)} if body.cut_short else {}),
         **({"role": one_line(body.role.name, 32)} if body.role else {}),
     }
 

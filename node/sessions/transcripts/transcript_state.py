@@ -177,6 +177,7 @@ class TranscriptState:
             may be too low.
         requested: The name by which the agent asked for ``model``.
         goal_ms: Time of the person's last prompt or new goal, if a goal has taken the work over since.
+        has_plan: A reply since the last prompt has proposed a plan.
     """
 
     session: Annotated[str, Size(0, 64)] | None = None
@@ -229,6 +230,7 @@ class TranscriptState:
     goal_ms: Annotated[int, TIME] | None = field(default=None, metadata=LATER)
     failure_status: Annotated[int, TOKENS] | None = field(default=None, metadata=LATER)
     failure_cause: Annotated[str, Size(0, 16)] | None = field(default=None, metadata=LATER)
+    has_plan: bool = field(default=False, metadata=LATER)
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
@@ -326,6 +328,7 @@ class TranscriptReducer:
         self.speed, self.spawned_ms = state.speed, state.spawned_ms
         self.total_tokens, self.blurred = state.total_tokens, state.blurred
         self.goal_ms = state.goal_ms
+        self.has_plan = state.has_plan
         self._stored = state
         self.edits = {edit.path: edit.at_ms for edit in state.edits}
         self.planned = deque(state.planned, EDITS_MAX)
@@ -620,6 +623,7 @@ class TranscriptReducer:
 
     def _note_message(self, row: Row) -> None:
         self.closed, self.failure = False, None
+        self.has_plan = row.kind is Kind.REPLY and (self.has_plan or bool(row.plan))
         if row.message_id is not None:
             self.turns += row.message_id != self.message_id
             self.message_id = row.message_id
@@ -700,6 +704,7 @@ class TranscriptReducer:
             role=self.role and redacted_name(self.role, redact),
             turn_ms=_time(self.turn_ms),
             goal_ms=_time(self.goal_ms),
+            has_plan=self.has_plan,
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),

@@ -7,7 +7,7 @@ from functools import partial
 from node.base.features import Feature, Node
 from node.base.messages.inbox import TAKES_CHOICE_REVISION
 from node.base.supervisor import Supervisor
-from node.inbox.feature import INBOX
+from node.inbox.feature import ANSWERS_WITHOUT_HOOKS, INBOX
 from node.sessions.feature import WATCHER
 from node.terminals.dialogs.watch import DialogWatch
 from node.terminals.feature import HOST, KEY_GUARD, TERMINALS
@@ -28,6 +28,7 @@ def _open(node: Node, nursery: Supervisor) -> DialogWatch:
         items,
         nursery,
         partial(_has_older_answerer, node),
+        node.get(ANSWERS_WITHOUT_HOOKS).read,
     )
     terminals.dialog = watch.headline
     items.own_terminal = watch.terminal_of

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection
+from collections.abc import Awaitable, Callable, Collection
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from functools import partial
@@ -19,6 +19,7 @@ from node.base.agents.catalog import agent_of_process
 from node.base.agents.hook_dialogs import escape_skips_hooks
 from node.base.agents.parts.prompts import Decision
 from node.base.agents.prompt_text import Author, prompt_for
+from node.base.agents.registry import get_agent
 from node.base.agents.transcript import one_line
 from node.base.messages.inbox import DIALOG, INSIDE, OUTSIDE, QUESTION, SCREEN, THERE, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered
@@ -76,6 +77,7 @@ class DialogWatch:
     supervisor: Supervisor
     has_older_answerer: Callable[[], bool]
     """Tells whether a machine may answer here that can send a choice only to an item with the text of the screen."""
+    read_plan: Callable[[SessionKey], Awaitable[OpenItem | None]]
     at_limit: Collection[SessionKey] = ()
     """Sessions whose used-up quota has an item, or has had its answer. Their own dialog about it gets no second one."""
     _outputs: OutputWatches = field(default_factory=OutputWatches)
@@ -135,11 +137,27 @@ class DialogWatch:
                 output = next_output()
                 async with watched.lock:
                     agent = await self._agent_in(id_)
-                    settled = self._update(id_, watched, agent, await read_dialog(pane) if agent else None)
+                    dialog = await read_dialog(pane) if agent else None
+                    if dialog is not None and dialog == watched.dialog:
+                        await self._add_plan(id_, watched, agent, dialog)
+                    settled = self._update(id_, watched, agent, dialog)
                 if settled:
                     polls = watched.dialog or watched.hooked or output is None
                     with trio.move_on_after(POLL_S if polls else REST_S):
                         await (trio.Event() if output is None else output).wait()
+
+    async def _add_plan(self, id_: str, watched: _Watched, agent: str, dialog: Dialog) -> None:
+        """Open the item of the plan that a dialog asks about, as a hook does for a call."""
+        terminal = self.terminals.get(id_)
+        part = get_agent(agent).prompts
+        if terminal is None or part is None or not part.asks_about_plan(dialog.choices):
+            return
+        key = agent, terminal.session
+        if self.has_older_answerer() or any(item.call for item in self.items.of(key, DIALOG, THERE)):
+            return
+        plan = await self.read_plan(key)
+        if plan is not None and self.items.add(plan):
+            self._close(id_, watched)  # The dialog may have been seen before the transcript.
 
     async def _agent_in(self, id_: str) -> str:
         """Name the agent that runs in a terminal, also one that was started in its shell; empty if there is none."""

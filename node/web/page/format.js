@@ -67,4 +67,5 @@ export const isPaused = (row) => row.health.some((word) => PAUSES.includes(word)
 /** The status that people are shown. A command in the background keeps a session `working` after its turn. */
 export const statusOf = (row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && (row.background || isPaused(row)) ? "your_turn" : row.status);
 /** The words of a session's health, without the pause while "stopping" stands for it. */
-export const healthOf = (row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)));
+export const healthOf = (row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)))
+  .concat(["limit", "lost"].includes(row.cut_short) && !isPaused(row) ? ["cut short"] : []);

@@ -49,7 +49,7 @@ export function notifyOfChanges() {
   for (const [id, notification] of known ?? []) if (!items.has(id)) notification?.close();
   known = items;
   for (const row of wish === "finished" ? state.sessions : []) {
-    if ((row.status === "your_turn" || row.background) && working.has(row.session)) show(`An agent on ${machineName(row)} has finished`, sessionTitle(row), sessionLink(row), `${row.session} ${row.since}`);
+    if ((row.status === "your_turn" || row.background) && working.has(row.session)) show(`An agent on ${machineName(row)} has ${row.cut_short ? "stopped" : "finished"}`, sessionTitle(row), sessionLink(row), `${row.session} ${row.since}`);
   }
   working = new Set(state.sessions.filter((row) => row.session && !row.background && ["working", "needs_you", "stuck"].includes(row.status)).map((row) => row.session));
 }

@@ -34,7 +34,9 @@ class ItemAction(Action):
     usual: Annotated[bool, "The action is the item's plain yes."]
     warning: Annotated[str | None, "A question that the user should confirm first."]
     lacks: NotRequired[
-        Annotated[str, "`say`, `allow_asked`, `start` or `spend` if a phone lacks only that right for the action."]
+        Annotated[
+            str, "`say`, `allow_asked`, `start`, `spend` or `edits`: a right that the phone lacks for the action."
+        ]
     ]
 
 
@@ -98,6 +100,8 @@ class InboxItem(TypedDict):
         "answer asks. Null for other items.",
     ]
     says: Annotated[bool, "A yes only tells a running session to go on, so a phone needs `--say` for it."]
+    wakes: Annotated[bool, "A yes sets idle sessions to work: those that a limit stopped, or Codex with its plan."]
+    effect: Annotated[str | None, "What a yes does beyond the item's text."]
     raises_limit: Annotated[bool, "A yes allows a stated amount under your own limit; a phone needs `--spend` for it."]
     raised_today: Annotated[bool, "For such an item: a phone of this machine has raised a limit through a relay today."]
     summary: Annotated[str | None, "One line for a list. Agents always get null."]

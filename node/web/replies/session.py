@@ -117,6 +117,11 @@ class Session(TypedDict):
     stopping: NotRequired[
         Annotated[bool, "The session is paused, but its turn or its command has not been seen to end yet."]
     ]
+    cut_short: NotRequired[
+        Annotated[
+            str, "Why the last turn is unfinished: `limit`, `lost`, `died`, `outage`, `login`, `refusal` or `other`."
+        ]
+    ]
     turn_goes_on: NotRequired[Annotated[bool, "A pause or limit denies the session's calls, but cannot end its turn."]]
     guarded_again: NotRequired[
         Annotated[bool, "The session is `unguarded` for an earlier call, and the hook has checked a later one."]

@@ -5,6 +5,7 @@ The README's limit is on, with a ``deny`` and an ``ask`` rule. The phone gives o
 
 from __future__ import annotations
 
+import shutil
 import signal
 from collections.abc import Iterator
 from contextlib import contextmanager
@@ -14,14 +15,18 @@ from typing import Any
 
 import pytest
 
+from node.limits.outage.feature import GO_ON_AFTER_LIMIT
 from node.web.actions import answer_refusal
-from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY
+from node.web.tokens import ALLOW_ASKED, ORDINARY_ONLY, SPEND, START
 from tests.effort import soak_only
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.fakes.phones import Authority, Visitor
 from tests.fakes.ports import free_port
-from tests.process.nodes import Node, open_network, repository, until
+from tests.process import shifted_clock
+from tests.process.budgets import rules
+from tests.process.nodes import Node, repository, until
 from tests.process.prompts import verb
+from tests.process.terminals import open_terminal_network, power_off, row_of
 
 pytestmark = needs("claude", "codex", "tmux")
 
@@ -31,6 +36,9 @@ MODEL_FAULTS = {
     "529": "service or the network failed",
     "429": "service or the network failed",
     "401": "needs a new login on laptop",
+    "stall": "service or the network failed",
+    "login page": "service or the network failed",
+    "revoked": "needs a new login on laptop",
 }
 FAULTS = (*NODE_FAULTS, *MODEL_FAULTS)
 CELLS = [
@@ -43,6 +51,8 @@ IN_FULL = [
     ("claude", "prompt", "kill"),
     ("codex", "work", "freeze"),
     ("codex", "prompt", "529"),
+    ("codex", "work", "stall"),
+    ("claude", "work", "login page"),
 ]
 FIRST_STEPS = {
     "work": "DO mkdir made",
@@ -50,7 +60,7 @@ FIRST_STEPS = {
     "rule": "DO cp /dev/null made",
     "question": "ASK Which? / This / That",
 }
-RELAY_RIGHTS = {"read", "answer", "say", ALLOW_ASKED, ORDINARY_ONLY}
+RELAY_RIGHTS = {"read", "answer", "say", ALLOW_ASKED, SPEND, START, ORDINARY_ONLY}
 
 
 @dataclass
@@ -58,6 +68,17 @@ class Site:
     laptop: Node
     agents: Agents
     phone: Visitor
+
+    def cut_short(self, project: str) -> list[str | None]:
+        return [
+            row.get("cut_short")
+            for row in verb(self.laptop, "fleet", all=True)
+            if row["project"] == project and row["session"]
+        ]
+
+    def is_called_done(self, project: str) -> bool:
+        report = self.laptop.ask("fleet", "report", "--since", "3d")
+        return any(item["project"] == project for item in report["done"])
 
     @contextmanager
     def node_fault(self, fault: str) -> Iterator[None]:
@@ -103,7 +124,13 @@ class Run:
 
 @pytest.fixture(scope="module")
 def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
-    with open_network(tmp_path_factory.mktemp("faults")) as network:
+    with open_site(tmp_path_factory.mktemp("faults")) as opened:
+        yield opened
+
+
+@contextmanager
+def open_site(folder: Path) -> Iterator[Site]:
+    with open_terminal_network(folder) as network:
         laptop = network.node("laptop")
         authority = Authority(network.folder)
         authority.issue("127.0.0.1")
@@ -111,10 +138,13 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             agents.skip_offer_of_auto_mode()
             # The agents' own retries would take minutes.
             agents.environ["CLAUDE_CODE_MAX_RETRIES"] = "0"
+            agents.environ["CLAUDE_BYTE_STREAM_IDLE_TIMEOUT_MS"] = "1000"
+            laptop.environ |= agents.environ
+            laptop.environ |= {"OPENAI_BASE_URL": f"http://{agents.models.address}/v1", "OPENAI_API_KEY": "key"}
             with (laptop.user / ".codex/config.toml").open("a") as config:
-                config.write("request_max_retries = 0\nstream_max_retries = 0\n")
+                config.write("request_max_retries = 0\nstream_max_retries = 0\nstream_idle_timeout_ms = 3000\n")
             laptop.environ["SSL_CERT_FILE"] = str(authority.file)
-            laptop.settings += (
+            laptop.settings = (
                 f'[phone]\ninterface = "lo"\nport = {free_port()}\ncertificate = "{authority.certificate_file}"\n'
                 f'key = "{authority.key_file}"\n'
             )
@@ -122,7 +152,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
             agents.trust_hooks()
             laptop.run("rule", "add", 'deny command="npm publish"', 'ask command="cp"')
             laptop.run("spend", "limit", "20", "--per", "day")
-            yield Site(laptop, agents, Visitor(verb(laptop, "phone", say=True)["url"], authority).login())
+            url = verb(laptop, "phone", say=True, spend=True, start=True)["url"]
+            yield Site(laptop, agents, Visitor(url, authority).login())
 
 
 def pass_node_fault(run: Run, state: str, fault: str, steps: list[str]) -> None:
@@ -151,14 +182,14 @@ def pass_node_fault(run: Run, state: str, fault: str, steps: list[str]) -> None:
 
 def pass_model_fault(run: Run, state: str, fault: str) -> None:
     models = run.site.agents.models
-    models.error = int(fault)
+    models.error, models.fault = (int(fault), "") if fault.isdigit() else (0, fault)
     if state == "work":
         models.release(run.folder.name)
     else:
         run.say_yes(run.item())
     item = run.item()
     assert MODEL_FAULTS[fault] in item["what"]
-    models.error = 0
+    models.error, models.fault = 0, ""
     run.say_yes(item)
 
 
@@ -190,5 +221,95 @@ def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: s
         run.window.wait_said("finished")
         run.window.until("nothing waits", lambda: not run.items())
     finally:
-        models.error = 0
+        models.error, models.fault = 0, ""
+        run.window.close()
+
+
+def run_into_limit(site: Site, agent: str, name: str) -> Run:
+    """Start a session whose third reply passes 2,500 tokens; told to go on, it needs two more."""
+    folder = repository(site.laptop, name)
+    options = ("--allowedTools", "Bash(mkdir:*)") if agent == "claude" else ()
+    run = Run(site, folder, site.agents.terminal(agent, folder, *options))
+    site.agents.models.scripts[GO_ON_AFTER_LIMIT] = "DO mkdir made\nSAY finished"
+    run.window.prompt(*(f"DO mkdir step{number}" for number in range(9)))
+    run.window.until("the limit has ended its turn", lambda: site.cut_short(name) == ["limit"])
+    assert not site.is_called_done(name)
+    return run
+
+
+def finish(run: Run) -> None:
+    run.window.until("the work is done", (run.folder / "made").exists)
+    run.window.until("the report says so", lambda: run.site.is_called_done(run.folder.name))
+    assert (run.items(), run.site.cut_short(run.folder.name)) == ([], [None])
+    run.window.close()
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_a_raised_limit_needs_one_tap(site: Site, agent: str) -> None:
+    with rules(site.laptop, "limit tokens=2500 per=session then=pause"):
+        run = run_into_limit(site, agent, f"{agent}-raised")
+        item = run.item()
+        assert "lets the sessions go on" in item["effect"]
+        run.say_yes(item)
+        finish(run)
+
+
+@pytest.mark.parametrize("agent", ["codex", *soak_only("claude")])
+def test_after_midnight_a_session_waits_for_its_own_yes(tmp_path: Path, agent: str) -> None:
+    with open_site(tmp_path) as site:
+        site.laptop.run("rule", "add", "limit tokens=2500 per=day then=pause")
+        run = run_into_limit(site, agent, "night")
+        site.laptop.end()
+        (tmp_path / "slept").write_text("86400")
+        site.laptop.up(through=(shifted_clock.__file__, str(tmp_path / "slept"), "node.cli.entry"))
+        until("the phone is served", site.phone.is_served)
+        item = run.item()
+        assert "a limit that no longer holds" in item["what"]
+        assert (site.is_called_done("night"), site.agents.models.heard(GO_ON_AFTER_LIMIT)) == (False, False)
+        assert "[cut short]" in site.laptop.run("fleet").out
+        run.say_yes(item)
+        finish(run)
+
+
+@pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")
+@pytest.mark.parametrize(
+    ("agent", "after_boot"),
+    [("claude", "wait"), ("codex", "resume"), *soak_only(("codex", "wait"), ("claude", "resume"))],
+)
+def test_a_sandboxed_session_goes_on_after_a_reboot(site: Site, agent: str, after_boot: str) -> None:
+    laptop, models = site.laptop, site.agents.models
+    name = f"{agent}-reboot-{after_boot}"
+    laptop.run("config", "set", "terminals.after_boot", after_boot)
+    verb(laptop, "terminal.new", agent="shell", cwd=str(repository(laptop, name)))
+    [key] = [project["key"] for project in site.phone.ask("/api/start")[1]["projects"] if project["project"] == name]
+    wanted = {"project": key, "agent": agent, "sandbox": True}
+    idle = verb(laptop, "session.start", prompt="Rest.\nSAY rested", **wanted)["terminal"]
+    busy = verb(laptop, "session.start", prompt=f"Work.\nDO ls\nHOLD {name}\nSAY finished", **wanted)["terminal"]
+    until("one works", lambda: name in models.holding and row_of(laptop, busy)["status"] == "working")
+    until("one rests", lambda: row_of(laptop, idle)["status"] == "your_turn" and row_of(laptop, idle)["last_words"])
+    with site.node_fault("kill"):
+        power_off(laptop)
+    [item] = until("it asks", lambda: [item for item in site.phone.ask("/api/inbox")[1] if item["project"] == name], 25)
+    assert "lost its terminal" in item["what"]
+    assert [row_of(laptop, terminal).get("cut_short") for terminal in (idle, busy)] == [None, "lost"]
+    assert "its terminal was lost" in laptop.run("fleet", "report", "--since", "1d").out
+    models.release(name)
+    assert answer_refusal(RELAY_RIGHTS, item, "allow") is None
+    assert site.phone.ask(f"/api/inbox/{item['id']}", {"answer": "allow", "digest": item["digest"]})[0] == 200
+    until("the work is done", lambda: row_of(laptop, busy)["last_words"] == "finished")
+    verb(laptop, "terminal.close_all")
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_a_refusal_of_the_content_offers_no_retry(site: Site, agent: str) -> None:
+    folder = repository(site.laptop, f"{agent}-refusal")
+    run = Run(site, folder, site.agents.terminal(agent, folder))
+    site.agents.models.fault = "refusal"
+    try:
+        run.window.prompt("SAY anything")
+        item = run.item()
+        assert (item["options"], site.cut_short(folder.name)) == (["dismiss"], ["refusal"])
+        site.laptop.run("inbox", "answer", item["id"], "retry", code=5)
+    finally:
+        site.agents.models.fault = ""
         run.window.close()

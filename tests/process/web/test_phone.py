@@ -252,9 +252,7 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
     with Terminal(world.laptop.words(*command), world.laptop.environ, columns=80) as terminal:
         terminal.until("Replace it?")
         terminal.say("y\n")
-        terminal.until("May this phone also")
-        terminal.say("n\n")
-        terminal.until("raise a spending limit")
+        terminal.until("Pair a phone this way?")
         terminal.say("\n")
         terminal.until("Ctrl-C")
         assert old.ask("/api/me")[0] == 200
@@ -262,7 +260,7 @@ def test_a_phone_is_replaced_only_after_a_yes_and_the_new_login(world: World) ->
         assert terminal.end() == 0
     assert (old.ask("/api/me")[0], new.ask("/api/me")[0]) == (401, 200)
     assert [(phone["name"], phone["start"]) for phone in verb(world.laptop, "phone.list")] == [("pixel", False)]
-    assert "spend" not in new.ask("/api/me")[1]["rights"], "the default is no"
+    assert sorted(new.ask("/api/me")[1]["rights"]) == ["answer", "read"], "the default is no"
 
 
 def test_on_a_terminal_phone_draws_the_code_and_says_who_used_it(world: World) -> None:

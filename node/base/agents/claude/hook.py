@@ -47,7 +47,7 @@ class _Hook(HookPart):
             encoded |= {"continue": False, "stopReason": reply.text}
         if (reply.event, reply.act) == ("PermissionRequest", "allow"):
             decision = encoded["hookSpecificOutput"]["decision"]
-            if reply.tool_input:
+            if reply.tool_input is not None:  # That of a plan without a file is empty.
                 decision["updatedInput"] = reply.tool_input
             if reply.mode:
                 decision["updatedPermissions"] = [{"type": "setMode", "mode": reply.mode, "destination": "session"}]

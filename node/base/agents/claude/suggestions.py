@@ -40,7 +40,9 @@ def _read(suggestion: Json, cwd: str) -> LastingChoice | None:
     scope = _SCOPES[suggestion["destination"]]
     update = {"type": kind, "destination": suggestion["destination"]}
     if kind == "setMode" and suggestion["mode"] == "acceptEdits":
-        return LastingChoice(EDITS, f"accept edits {scope}", [update | {"mode": "acceptEdits"}])
+        # A phone may give this choice, so it never outlasts the session.
+        update |= {"destination": "session", "mode": "acceptEdits"}
+        return LastingChoice(EDITS, "accept edits in this session", [update])
     if kind == "addRules" and suggestion["behavior"] == "allow" and suggestion["rules"]:
         rules = [_rule(rule) for rule in suggestion["rules"]]
         label = f"do not ask again for {', '.join(map(_rule_text, rules))} {scope}"

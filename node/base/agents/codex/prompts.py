@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Any
 
 from node.base.agents.calls import edited_paths
+from node.base.agents.codex.plan import carry_out_plan
 from node.base.agents.codex.server_dialogs import follow_dialogs
 from node.base.agents.parts.prompts import EDITS, RULE, SESSION, LastingChoice, OnScreen, PromptListener, PromptsPart
 
@@ -26,6 +27,8 @@ class _Prompts(PromptsPart):
         await follow_dialogs(folder, listener)
 
     def on_screen(self, text: str, choices: Sequence[str], tool: str, given: Mapping[str, Any]) -> OnScreen | None:
+        if tool == "ExitPlanMode" and self.asks_about_plan(choices):
+            return OnScreen(0, is_whole=True, no_ends_turn=False)
         first = choices[0] if choices else ""
         if first.startswith("Allow: ") and (asked := _MCP_TOOL.search(" ".join(text.split()))):
             is_same = f"mcp__{asked[1]}__{asked[2]}".replace("-", "_") == tool.replace("-", "_")
@@ -46,6 +49,12 @@ class _Prompts(PromptsPart):
             if any(named) and (is_cut or all(named)):
                 return OnScreen(0, is_whole=False, no_ends_turn=True, lasting=_lasting(choices))
         return None
+
+    def asks_about_plan(self, choices: Sequence[str]) -> bool:
+        return bool(choices) and choices[0].startswith("Yes, implement this plan")
+
+    async def carry_out_plan(self, folder: Path, session: str) -> None:
+        await carry_out_plan(folder, session)
 
     def side_questions(self, tool: str, given: Mapping[str, Any]) -> Mapping[str, Any] | None:
         if tool != "request_user_input_async":

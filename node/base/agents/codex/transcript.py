@@ -408,6 +408,9 @@ def _item_done(payload: dict[str, Any], at_ms: int | None) -> Row | None:
             at_ms,
             text=text_of(item.get("content"), PROSE_CHARS_MAX),
         )
+    if kind == "Plan":
+        plan = word(item.get("text"), LINE_BYTES_MAX) or ""
+        return Row(Kind.REPLY, at_ms, text=plan[:PROSE_CHARS_MAX], plan=plan)
     if kind == "HookPrompt" and type(outputs := item.get("fragments")) is list:
         texts = (labelled_part(word(mapping(one).get("text"), PROSE_CHARS_MAX) or "") for one in outputs[:CALLS_MAX])
         return next((Row(Kind.PROMPT, at_ms, text=text) for text in texts if text), None)

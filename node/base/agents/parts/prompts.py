@@ -110,5 +110,11 @@ class PromptsPart(Protocol):
     def on_screen(self, text: str, choices: Sequence[str], tool: str, given: Mapping[str, Any]) -> OnScreen | None:
         """Recognise a dialog as the prompt for a call; None if it asks for something else, or for more."""
 
+    def asks_about_plan(self, choices: Sequence[str]) -> bool:
+        """Recognise the dialog that follows a turn which has proposed a plan."""
+
+    async def carry_out_plan(self, folder: Path, session: str) -> None:
+        """Have a session in the agent's server leave its mode for planning, and begin the work; raises Refused."""
+
     def side_questions(self, tool: str, given: Mapping[str, Any]) -> Mapping[str, Any] | None:
         """Return the questions of a call that does not wait for the answers, as ``AskUserQuestion`` has them."""

@@ -26,6 +26,7 @@ _HEADS = (
     Column("FROM", 1),
     Column("UNTIL", 2),
     Column("SPEND"),  # Last, because scripts count the columns.
+    Column("EDITS"),
 )
 _CONSENTS = {
     "say": "answer questions and write to agents",
@@ -33,7 +34,17 @@ _CONSENTS = {
     "allow_asked": "allow what only your own ask rules ask about, also through a relay",
     "start": "start agents and continue sessions",
     "spend": "raise a reached limit by its amount (through a relay, once a day)",
+    "edits": "let an agent edit without asking, for one session",
 }
+_CHOICES = {
+    "say": "write to agents",
+    "edits": "accept all edits",
+    "spend": "raise a spending limit",
+    "start": "start agents",
+    "manage": "cancel and resume",
+    "allow_asked": "allow what your rules ask about",
+}
+_LAST = ("spend", "edits")
 
 
 def _option(right: str) -> str:
@@ -142,27 +153,46 @@ def _agree(console: Console, way: Mapping[str, str], *, may_ask: bool, given: Co
     """Describe a way, by default the best, and ask for consents that were not given; returns the arguments for
     ``phone``.
     """
-    may_say = "say" in given
     offer: Any = call(console.home, "phone.way", way, timeout_s=None)
     for paragraph in offer["text"]:
         console.warn(shown(paragraph))
         console.warn("")
-    if may_ask and not offer["text"]:
-        may_say = may_say or console.ask("May this phone also answer questions and write to agents?")
-    elif may_ask:
-        choices = "[y/N]" if may_say else "[y/N, or w to let it also write to agents]"
-        answer = console.ask_word(f"Pair a phone this way? {choices}", "write")
-        if answer == "no":
+    chosen = _ask_consents(console, offer, given) if may_ask else []
+    return {**offer["args"], **dict.fromkeys(chosen, True)}
+
+
+def _ask_consents(console: Console, offer: Mapping[str, Any], given: Collection[str]) -> list[str]:
+    """Ask the one question of a pairing; returns the further consents.
+
+    Raises:
+        Refused: The user answered no.
+    """
+    offered = {
+        str(number): right
+        for number, right in enumerate(_CHOICES, 1)
+        if right not in given and (right != "allow_asked" or offer["way"] == "relay")
+    }
+    cells = [f"  {number} {_CHOICES[right]:<18}" for number, right in offered.items()]
+    console.warn("The phone may look, deny, allow once and pause." + (" By number, it may also:" if cells else ""))
+    for start in range(0, len(cells), 3):
+        console.warn("".join(cells[start : start + 3]).rstrip())
+    default = "n" if offer["text"] else "y"  # Only a way with a risk has a text.
+    choices = "y/n".replace(default, default.upper())
+    if offered:
+        choices += f", or numbers such as {' '.join(list(offered)[:2])}"
+    while True:
+        line = console.read_answer(f"Pair a phone this way? [{choices}]") or "n"
+        answer = line.strip().lower() or default
+        if answer in ("y", "yes"):
+            return []
+        if answer in ("w", "write"):
+            return ["say"]
+        if answer in ("n", "no"):
             raise Refused("no phone was paired", reason="declined", hint="for the other ways: hivemesh help phone")
-        may_say = may_say or answer == "write"
-    agreed = {**offer["args"], "say": may_say}
-    if may_ask and offer["way"] == "relay" and "allow_asked" not in given:
-        console.warn('A rule of yours, such as `ask command="git commit"`, makes an agent wait.')
-        agreed["allow_asked"] = console.ask("May this phone allow what only your own rules ask about?")
-    if may_ask and "spend" not in given:
-        how_often = ", once a day" if offer["way"] == "relay" else ""
-        agreed["spend"] = console.ask(f"May this phone raise a spending limit that is reached{how_often}?")
-    return agreed
+        numbers = set(answer) - set("y, ")
+        if numbers and numbers <= offered.keys():
+            return [offered[number] for number in numbers]
+        console.warn("Please type y, n, or numbers from the list.")
 
 
 def _pair(console: Console, asked: Mapping[str, Any], *, waits: bool) -> int:
@@ -263,12 +293,12 @@ def _print_devices(console: Console, found: Any) -> None:
         (
             one["id"],
             one["name"],
-            *("yes" if one.get(right) else "no" for right in _CONSENTS if right != "spend"),
+            *("yes" if one.get(right) else "no" for right in _CONSENTS if right not in _LAST),
             one.get("way"),
             local_time(one["last_seen"]),
             one["address"],
             local_time(one["expires_at"])[:10],
-            "yes" if one.get("spend") else "no",
+            *("yes" if one.get(right) else "no" for right in _LAST),
         )
         for one in found
     ]

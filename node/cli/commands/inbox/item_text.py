@@ -55,6 +55,8 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
     lines = []
     if names := sorted({one["name"] for one in row.get("covers") or ()} - {row.get("name")}):
         lines.append(f"agents wait for this on {', '.join(names)} too")
+    if row.get("effect"):
+        lines.append(row["effect"])
     if row.get("agent_reason"):
         lines.append(f"the agent says: {row['agent_reason']}")
     if row.get("why"):

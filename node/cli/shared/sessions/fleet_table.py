@@ -191,6 +191,11 @@ def is_paused(row: FleetRow) -> bool:
     return not set(_PAUSES).isdisjoint(row.get("health", ()))
 
 
+def unfinished(row: FleetRow) -> list[str]:
+    """Return the mark of a turn that was cut short, unless the session's health tells that; a list of at most one."""
+    return ["cut short"] if row.get("cut_short") in ("limit", "lost") and not is_paused(row) else []
+
+
 def states_of(row: FleetRow) -> list[str]:
     """Return the values of ``--state`` that select a row."""
     marks = {"stale": row["stale"], "shared": "shared_by" in row}
@@ -293,7 +298,7 @@ def _notes(row: FleetRow) -> str:
 
 
 def _flags(row: FleetRow, without: Sequence[str] = ()) -> str:
-    words = [word for word in row["health"] if word not in without]
+    words = [word for word in row["health"] if word not in without] + unfinished(row)
     if row.get("guarded_again"):
         words = ["was unguarded" if word == "unguarded" else word for word in words]
     return f"[{', '.join(words)}] " if words else ""

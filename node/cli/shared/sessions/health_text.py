@@ -5,12 +5,14 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any
 
+from node.cli.shared.sessions.fleet_table import unfinished
+
 
 def health_fields(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
     """Yield the heading and the text of each line: the words and the score, then each of its parts with its
     evidence.
     """
-    words, findings = ", ".join(row["health"]).replace("_", " "), row.get("findings") or ()
+    words, findings = ", ".join([*row["health"], *unfinished(row)]).replace("_", " "), row.get("findings") or ()
     score = f"score {min(100, sum(one['score'] for one in findings))} of 100 (0 is best)" if findings else ""
     yield "health" if words or not findings else "hint", "; ".join(part for part in (words, score) if part)
     for one in findings:

@@ -98,11 +98,11 @@ function advice({ form, advice: { advice: word, because } }) {
   return h("div", h("span.dim", isAboutFile ? "For edits of this file, lessons advise " : "Lessons advise "), badge(word), reasons);
 }
 
-function whyNot(item) {
-  const { lacks, refused } = item.actions[0] ?? {};
+function whyNot(item, { lacks, refused } = item.actions[0] ?? {}) {
   if (!lacks) return refused ?? item.how;
-  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this device" }[lacks] ?? "To answer from this device";
-  return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes`;
+  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this device", edits: "To accept edits from this device" }[lacks] ?? "To answer from this device";
+  const alsoEdits = item.wakes && lacks === "say" && !may("edits") ? " --edits yes" : "";
+  return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes${alsoEdits}`;
 }
 
 /** The text of a docked request, if its end has not been in sight. No yes is offered until then. */
@@ -137,6 +137,7 @@ function controls(item, over, answering) {
   const secret = answering.error?.reason === "needs_yes";
   return [
     !yes && h("p.hint", whyNot(item)),
+    yes && item.modes && item.actions.filter((one) => one.lacks === "edits").map((one) => h("p.hint", whyNot(item, one))),
     h("div.tools.answers",
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
@@ -145,7 +146,7 @@ function controls(item, over, answering) {
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", key: "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && button(deny.label, () => off || perform(deny, { reason: draft(reason) || undefined }),
         { "aria-disabled": String(off), "data-answer": "N" }),
-      further.map((one) => guardedButton(one.label, () => perform(one), { class: "quiet" })),
+      further.map((one) => guardedButton(one.label, () => perform(one), { class: one.send.mode === "accept-edits" ? "edits" : "quiet" })),
       deny?.needs === "text" && !answer && field("input.reason", reason, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
     problem(secret ? { message: answering.error.message } : answering.error),
     secret && h("div", guardedButton("Send it anyway", () => send({ ...answering.sent.body, secret: true }, answering.sent.done), {})),
@@ -178,6 +179,7 @@ export function request({ item, overAt }, level = "h3", isDocked = false) {
     h("header", dot(item.actionable ? "needs_you" : ""), h(level, isDocked ? requestTitle(item).replace(` in ${item.project}`, "") : requestTitle(item)), h("span.dim.number", age(item.since))),
     !isDocked && source(item),
     h("div.asked", isDocked && { key: item.digest, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, text(item)),
+    item.effect && h("p", item.effect),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
     item.advice && advice(item),

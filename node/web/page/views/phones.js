@@ -7,7 +7,7 @@ import { resource } from "../resource.js";
 import { redraw } from "../state.js";
 import { action, button, loading, meta, panel, problem } from "../widgets.js";
 
-const CONSENTS = { say: "answer questions and write to agents", manage: "end commands, cancel tasks and resume paused work", start: "start agents and continue sessions", spend: "raise a spending limit that is reached (through a relay, once a day)" };
+const CONSENTS = { say: "answer questions and write to agents", manage: "end commands, cancel tasks and resume paused work", start: "start agents and continue sessions", spend: "raise a spending limit that is reached (through a relay, once a day)", edits: "let an agent edit without asking, for one session" };
 const ASKED = ["allow_asked", "allow what only your own rules ask about, such as a commit"];
 const WAYS = { direct: "VPN or own certificate", relay: "through the relay", lan: "home network" };
 /** The pairing under way, with the consents that are ticked; its number names its requests. */
@@ -68,7 +68,7 @@ function row(phone) {
   const revoking = action(`phone revoke ${phone.id}`);
   const revoke = () => revoking.run(() => post(path("phones", phone.id, "revoke")).then(() => ((pairing = null), changes++)));
   return h("div.tools", { key: phone.id },
-    h("b", phone.name), meta(WAYS[phone.way], phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
+    h("b", phone.name), meta(WAYS[phone.way], phone.say && "may write", phone.manage && "may cancel and resume", phone.start && "may start agents", phone.edits && "may accept edits", phone.spend && "may raise limits", phone.allow_asked && "may allow what your rules ask about"),
     button("Revoke", () => confirm(`End the access of ${phone.name}?`) && revoke(), { class: "danger", disabled: revoking.blocked }),
     problem(revoking.error));
 }

@@ -21,8 +21,10 @@ import pytest
 from node.hooks.mcp.tools import TASK_TOOLS
 from node.jobs.plan.grammar import parse_plan_untrusted
 from node.jobs.plan.profile import Profile
+from node.limits.outage.feature import GO_ON_AFTER_LIMIT
 from tests.fakes.agents import needs
 from tests.features.machines.test_introductions import add
+from tests.process.budgets import rules
 from tests.process.nodes import ROOT, until
 from tests.process.terminals import ask, picture, row_of
 from tests.process.web.rights.call_all import call_all
@@ -172,6 +174,68 @@ def test_each_answer_to_an_agent(scene: Scene, agent: str, step: str):
                 break
     scene.answer("home-none", item, {"answer": "deny"})
     scene.check()
+
+
+def first_to_answer(scene: Scene, way: str, item: Any, answer: dict[str, object]) -> str:
+    """Give an answer from one phone after another; returns the consent of the one whose answer is taken."""
+    return next((name for name in PHONES if "error" not in scene.answer(f"{way}-{name}", item, answer)), "")
+
+
+@pytest.mark.parametrize(("way", "edits"), [("relay", {"mode": "accept-edits"}), ("home", {"also": "edits"})])
+def test_only_the_consent_for_edits_accepts_them(scene: Scene, way: str, edits: dict[str, str]):
+    steps = [f"WRITE {scene.shop / name} new" for name in (f"{way}-1", f"{way}-2", ".env")]
+    if "mode" in edits:
+        steps = ["TOOL EnterPlanMode {}", "TOOL ExitPlanMode {}", *steps]
+    prompt = "\n".join(["Edit.", *steps, f"DO {DENIED_COMMAND}", "DO mkdir asked"])
+    ask(
+        scene.laptop,
+        "terminal.new",
+        agent="claude",
+        prompt=prompt,
+        cwd=str(scene.shop),
+        options=["--permission-mode=default"],
+    )
+    item = scene.item(kind="permission", mode="dialog")
+    for more in ({"mode": "auto"}, {"mode": "bypassPermissions"}, {"always": True}, {"also": "rule"}):
+        assert not first_to_answer(scene, way, item, {"answer": "allow", **edits, **more})
+    assert first_to_answer(scene, way, item, {"answer": "allow", **edits}) == "edits"
+    scene.answer("home-none", scene.item(command="mkdir asked"), {"answer": "deny"})
+    assert "new" not in (scene.shop / ".env").read_text()
+    for name in (f"{way}-1", f"{way}-2"):
+        (scene.shop / name).unlink()
+
+
+def test_codex_carries_out_a_plan_only_for_both_consents(scene: Scene):
+    terminal = scene.open("codex", "Begin.", "mini")
+    session = scene.session(terminal)
+    scene.agents["mini"].models.scripts |= {
+        "Think.": "SAY PLAN Long way",
+        "Shorter.": "SAY PLAN Short way",
+        "Implement the plan.": f"DO {DENIED_COMMAND}\nSAY carried out",
+    }
+    ask(
+        scene.laptop, "session.say", node=scene.mini.id, agent="codex", session=session, text="/plan Think.", typed=True
+    )
+    item = scene.item(command="Long way", mode="dialog")
+    assert first_to_answer(scene, "relay", item, {"answer": "deny", "reason": "Shorter."}) == "say"
+    item = scene.item(command="Short way", mode="dialog")
+    assert not first_to_answer(scene, "home", item, {"answer": "1"})
+    assert first_to_answer(scene, "relay", item, {"answer": "allow"}) == "all"
+    scene.wait("it is carried out", lambda: row_of(scene.laptop, terminal)["last_words"] == "carried out")
+
+
+@pytest.mark.parametrize("agent", AGENTS)
+def test_the_consent_to_spend_wakes_no_agent(scene: Scene, agent: str):
+    with rules(scene.mini, "limit tokens=1500 per=session then=pause"):
+        scene.settings = scene.read_settings()
+        terminal = scene.open(agent, "Look.\nDO ls\nDO ls -a\nDO ls -l", "mini")
+        scene.wait("it has stopped", lambda: row_of(scene.laptop, terminal).get("cut_short"))
+        assert first_to_answer(scene, "home", scene.item(raises_limit=True), {"answer": "allow"}) == "spend"
+        item = scene.item(says=True, session=scene.session(terminal))
+        assert "error" in scene.answer("home-spend", item, {"answer": "allow"})
+        assert not scene.heard(GO_ON_AFTER_LIMIT)
+        assert first_to_answer(scene, "relay", item, {"answer": "allow"}) == "say"
+        scene.wait_heard(GO_ON_AFTER_LIMIT)
 
 
 def test_a_relays_phone_continues_no_copy_with_secrets(scene: Scene):

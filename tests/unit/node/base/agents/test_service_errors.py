@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.base.agents.codex.errors import stated_cause
 from node.base.agents.service_errors import cause_of, names_used_up_quota, pause_s
 
 
@@ -38,3 +39,21 @@ def test_a_throttle_is_no_used_up_quota():
 
 def test_pauses_double_up_to_half_an_hour():
     assert [pause_s(tries) // 60 for tries in range(1, 8)] == [1, 2, 4, 8, 16, 30, 30]
+
+
+@pytest.mark.parametrize(
+    ("message", "info", "cause"),
+    [
+        ("words of tomorrow", "server_overloaded", "outage"),
+        ("words of tomorrow", "unauthorized", "login"),
+        ("words of tomorrow", {"response_stream_disconnected": {"http_status_code": None}}, "outage"),
+        ("stream disconnected", "cyber_policy", "refusal"),
+        (
+            "stream disconnected before completion: Incomplete response returned, reason: max_output_tokens",
+            "other",
+            "other",
+        ),
+    ],
+)
+def test_codex_states_the_cause(message: str, info: object, cause: str):
+    assert stated_cause(message, info) == cause

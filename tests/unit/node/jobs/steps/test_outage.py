@@ -63,3 +63,13 @@ def test_after_a_day_only_a_person_lets_it_go_on(stage: str):
     assert (world.answer("pause").run().job.state, len(world.of(stage))) == ("held", tries)
     assert world.order("resume").run().job.state == "waiting"
     assert world.answer("retry").run().job.state == "ready"
+
+
+@pytest.mark.parametrize("stage", ["plan", "write", "review"])
+def test_a_refusal_of_the_content_is_not_repeated(stage: str):
+    world = goal(approves=True, budget_usd=20)
+    world.agents[f"/{stage}"] = lambda call: replace(DOWN, is_outage=False, is_refusal=True)
+    world.run()
+    steps = [action.step for action in world.of(stage)]
+    assert len(steps) == len(set(steps)) > 0
+    assert (engine.needs_person(world.job), world.of("lead")) == (True, [])

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.base.agents.claude.output import read_line
 from node.base.agents.pricing import PRICES
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, Event, ModelReply
 from node.base.messages.agents import MESSAGE_BYTES_MAX, AgentReport
@@ -117,3 +118,22 @@ def test_a_used_up_budget_is_reported_with_the_cost_and_the_way_to_continue():
             account(ending).final_state(1)[2]
             == "the agent's budget is used up after $0.06; `hivemesh say` lets it continue with the same budget again. "
         )
+
+
+@pytest.mark.parametrize(
+    ("error", "stop_reason", "found"),
+    [
+        ("server_error", None, (True, False, "agent")),
+        ("authentication_failed", None, (False, False, "login_over")),
+        ("invalid_request", "refusal", (False, True, "agent")),
+        ("billing_error", None, (False, False, "agent")),
+    ],
+)
+@pytest.mark.parametrize("words", ["Your computer went to sleep mid-response.", "The connection failed."])
+def test_claudes_typed_error_counts_although_its_result_has_only_words(
+    error: str, stop_reason: str | None, found: object, words: str
+):
+    message = {"id": "a", "model": "<synthetic>", "content": [], "stop_reason": stop_reason}
+    reply = read_line({"type": "assistant", "error": error, "message": message})
+    ended = account(*reply, *read_line({"type": "result", "subtype": "success", "is_error": True, "result": words}))
+    assert (bool(ended.report.outage), ended.report.is_refusal, ended.final_state(1)[1]) == found
