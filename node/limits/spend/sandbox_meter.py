@@ -27,6 +27,8 @@ from node.terminals.host.sandbox_hooks import SandboxHooks
 from node.terminals.service import Terminals
 from node.terminals.terminal import Terminal
 
+RESUME_MS = 10_000
+"""Time in which a restarted agent begins its turn, if it has got a prompt."""
 PERIOD_S = 1.0
 """Seconds between two looks while such a terminal runs."""
 
@@ -104,10 +106,21 @@ class SandboxMeter:
                     self._positions[one.id] = positions
                     if readings or self._shown.get(one.id) != one.session:
                         self._show(one)
+                    self._recall_resumed(one)
                 self._ledger.troubles.pop("sandboxes", None)
             except MeshError as error:
                 if self._terminals.get(one.id) is not None:  # Else it was removed meanwhile.
                     self._ledger.troubles["sandboxes"] = f"the use of a terminal is not counted: {error.message}"
+
+    def _recall_resumed(self, terminal: Terminal) -> None:
+        """Take a session for idle that has written nothing since its restart; Codex fires no hook before a prompt."""
+        last_ms = max((position.last_ms for position in self._positions[terminal.id].values()), default=0)
+        if (
+            terminal.alive
+            and terminal.session
+            and 0 < last_ms < terminal.since_ms < self._ledger.clock().wall_ms - RESUME_MS
+        ):
+            self._hooks.recall_idle(terminal, terminal.since_ms)
 
     def _show(self, terminal: Terminal) -> None:
         tree = f"{INSIDE_TREE}/{project_folder(self._terminals.task(terminal.id))}"
