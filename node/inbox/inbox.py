@@ -269,6 +269,7 @@ class Inbox:
             picks,
             also,
             may_wake and item.body.of_session is not None and item.body.of_session.wakes,
+            is_limited,
         )
         if item.node == self._directory.me.node:
             return await self.take(body, self._directory.me)

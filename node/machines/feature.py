@@ -19,6 +19,7 @@ from node.machines.absences import Absences
 from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
+from node.machines.joint_introductions import JointIntroductions
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
 from node.machines.trust import TrustHandlers
@@ -103,6 +104,7 @@ def _open_introductions(node: Node, nursery: Supervisor) -> Introductions:
     introductions = Introductions(node, node.get(MACHINE_TRUST), node.get(INBOX).questions)
     node.live.on_reload(partial(node.replica.wake, {INTRODUCTION}))
     nursery.keep_running(INTRODUCTIONS.name, introductions.run)
+    nursery.keep_running(INTRODUCTIONS.name, JointIntroductions(node.replica, node.get(INBOX)).run)
     return introductions
 
 

@@ -45,7 +45,7 @@ def test_with_the_default_answers_the_second_machine_replaces_the_first(life: Fl
     assert len(life.answers) == 3, life.answers
 
 
-@pytest.mark.parametrize(("seed", "steps"), [(0, 4), *soak_only(*((seed, 10) for seed in range(1, 5)))])
+@pytest.mark.parametrize(("seed", "steps"), [(1008, 4), *soak_only(*((seed, 10) for seed in range(1, 5)))])
 def test_a_seeded_life(life: FleetLife, seed: int, steps: int) -> None:
     random = Random(seed)
     for _ in range(steps):

@@ -135,6 +135,8 @@ class SessionRequest:
         starts: If a yes starts an agent or lets it begin: where that runs; OUTSIDE, INSIDE or EITHER.
         says: A yes only tells a running session to go on, as a message could.
         raises_limit: A yes only allows a stated further amount under a limit of the machine's user.
+        introduces: The new machine that a yes gives the right ``sessions``, or empty.
+        inherited: The rights that this new machine has already, and that a no ends.
         wakes: A yes sets idle sessions to work, if the answer says that it may.
         effect: A sentence about what a yes does beyond the item's text, or empty.
     """
@@ -165,6 +167,8 @@ class SessionRequest:
     starts: _Word = field(default="", metadata=LATER)
     says: bool = field(default=False, metadata=LATER)
     raises_limit: bool = field(default=False, metadata=LATER)
+    introduces: Annotated[bytes, Size(0, 16)] = field(default=b"", metadata=LATER)
+    inherited: Annotated[tuple[_Word, ...], Count(8)] = field(default=(), metadata=LATER)
     wakes: bool = field(default=False, metadata=LATER)
     effect: _Field = field(default="", metadata=LATER)
 

@@ -162,10 +162,10 @@ class NodeQuestions:
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
             one.settle_limited = question.settle_limited
-            one.change(raises_limit=question.raises_limit)
             if question.wake is not None:
                 one.wake = question.wake
                 one.change(wakes=True, effect="A yes also lets the sessions go on that this limit has stopped.")
+            one.change(raises_limit=question.raises_limit, introduces=question.introduces, inherited=question.inherited)
             if (one.published, one.item.body.advice) != (question.published, question.advice):
                 one.advise(question.advice)
                 one.published = question.published
@@ -201,7 +201,7 @@ class NodeQuestions:
             if (
                 one.settle_limited
                 and not allowed
-                and (lasting_refusal(me, answerer, self._rights))
+                and (answer.is_limited or lasting_refusal(me, answerer, self._rights))
             ):
                 settle = partial(one.settle_limited)
         else:

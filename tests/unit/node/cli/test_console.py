@@ -68,7 +68,14 @@ ASK = "from node.cli.console import Console; print('said', Console('h', {}).ask(
 
 @pytest.mark.parametrize(
     ("typed", "default", "said"),
-    [("y", False, True), ("no", True, False), ("", True, True), ("", False, False), ("x", True, False)],
+    [
+        ("y", False, True),
+        ("no", True, False),
+        ("", True, True),
+        ("", False, False),
+        ("x\nn", True, False),
+        ("x\ny", False, True),
+    ],
 )
 def test_a_person_at_a_terminal_is_asked(typed, default, said):
     ours, theirs = pty.openpty()

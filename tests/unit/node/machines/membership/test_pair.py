@@ -96,7 +96,10 @@ def world(tmp_path: Path, monkeypatch: pytest.MonkeyPatch):
         discovery=FakeDiscovery(sighting()),
         obstacles=lambda: made.obstacles,
         replica=SimpleNamespace(
-            members=lambda: made.members, me=SimpleNamespace(state="live"), describe_admins=lambda: "an admin machine"
+            members=lambda: made.members,
+            me=SimpleNamespace(state="live"),
+            describe_admins=lambda: "an admin machine",
+            advise_without_admin=str,
         ),
         dial_join=None,
     )
