@@ -15,14 +15,14 @@ from tests.bench.bench_ignored import nodes_s, own_s
 from tests.process.nodes import Node, open_network, repository, until
 from tests.released.installation import V0_6_0, Installation, build
 
-ROUNDS = 11
+ROUNDS = 21
 BUILDS = {
     "only writes": "open(name, 'w').write(text)",
-    "compiles 100 lines for each file": "marshal.dump(compile(text, name, 'exec'), open(name, 'wb'))",
+    "compiles 20 lines for each file": "marshal.dump(compile(text, name, 'exec'), open(name, 'wb'))",
 }
 PROGRAM = """
 import marshal, os
-text = "price = amount * 2 + tax\\n" * 100
+text = "price = amount * 2 + tax\\n" * 20
 for number in range(5000):
     os.makedirs(f"dist/part{number // 50}", exist_ok=True)
     name = f"dist/part{number // 50}/module{number}.js"

@@ -225,7 +225,7 @@ def run_scripted_build(laptop: Node, top: Path, unit_bytes: int) -> None:
     script = f"mkdir dist reports; head -c {10 * unit_bytes} /dev/zero > dist/app"
     script += "; seq 5000 | tee reports/junit.xml reports/$HIVEMESH_TASK.html $(mktemp) > ~/coverage.txt"
     task = laptop.ask("run", "mini", "--", "sh", "-ec", script, cwd=top)
-    assert (task["state"], task["workspace"]) == ("done", None), task
+    assert (task["state"], task["workspace"]) == ("done", "fresh"), task
 
 
 def _play(folder: Path, amounts: Play, patch: pytest.MonkeyPatch) -> dict[str, Any]:

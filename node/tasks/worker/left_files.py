@@ -130,8 +130,11 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
     def written(found: Found) -> Found:
         # In the clock's tick of the start, a quick command may have written, and the node its own hidden files.
         own = ("home/.", *context.settings.carry)
-        names = sizes_since(found, started_ns - 1)
-        return {name: found[name] for name in names if found[name].st_ctime_ns > started_ns or not name.startswith(own)}
+        return {
+            name: state
+            for name, state in found.items()
+            if stat.S_ISREG(state.st_mode) and state.st_ctime_ns >= started_ns + name.startswith(own)
+        }
 
     return written(inside), written(outside), unreadable
 

@@ -85,9 +85,10 @@ def find_output(tree: Path, sent: Container[str], within: set[str] | None = None
         within: The files and folders to search; None stands for all.
     """
     on_the_way = folders_of(within) | within if within else set()
+    above = {path for path in ("", *on_the_way) if within is not None and within.isdisjoint((path, *parents(path)))}
 
     def is_skipped(path: str, name: str) -> bool:
-        if within is not None and path not in on_the_way and within.isdisjoint(parents(path)):
+        if above and path.rpartition("/")[0] in above and path not in on_the_way:
             return True
         if name == ".git":
             # A repository in an ignored folder may have commits of its own. Those of sent submodules have this file.
