@@ -18,6 +18,10 @@ NOT_SERVED = "nobody serves that here"
 """Reason with which every version closes a channel whose purpose it does not know."""
 CHANNEL_MESSAGE_BYTES_MAX = 60 * 1024
 """The largest message that one ``Channel.send`` accepts."""
+GAP_S = 300.0
+"""Time without a sign of the peer that a kept channel outlasts."""
+KEPT_S_MAX = GAP_S + 130.0
+"""The same, if the peer is linked anew meanwhile: TCP may take two more minutes to try the old connection again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -200,6 +204,14 @@ class Channel(Protocol):
 
     def close_nowait(self, reason: str) -> None:
         """Close the channel as ``aclose`` does, for callers that cannot wait."""
+        ...
+
+    def keep(self) -> None:
+        """Let the channel outlast a gap of GAP_S, if every machine on its way can; a call at one end is enough."""
+        ...
+
+    def note_typing(self) -> None:
+        """Report a person's key on this channel, so that this machine's bulk data gives way for a while."""
         ...
 
 

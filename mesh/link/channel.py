@@ -37,6 +37,18 @@ class Carrier(Protocol):
         """Close this side of a channel."""
         ...
 
+    def keep_channel(self, number: int) -> None:
+        """Let a channel outlast gaps."""
+        ...
+
+    def is_kept(self, number: int) -> bool:
+        """Return whether a channel outlasts gaps."""
+        ...
+
+    def note_typing(self) -> None:
+        """Hold bulk data back for a while."""
+        ...
+
 
 class ReceiveQueue:
     """Queue of received messages that nobody has taken yet; wakes the task that waits for one."""
@@ -191,6 +203,19 @@ class LinkChannel:
             self._arrivals.clear()
             self.end("this channel was closed here")
             self._carrier.close_channel(self._number, reason)
+
+    def keep(self) -> None:
+        """Let the channel outlast gaps."""
+        self._carrier.keep_channel(self._number)
+
+    @property
+    def is_kept(self) -> bool:
+        """True if both ends have agreed that the channel outlasts gaps."""
+        return self._carrier.is_kept(self._number)
+
+    def note_typing(self) -> None:
+        """Report a person's key on this channel."""
+        self._carrier.note_typing()
 
     def put(self, message: bytes, cost: int) -> None:
         """Store a message that the link received for this channel."""

@@ -1,23 +1,23 @@
-"""Measures speed, round trip and data in flight of a circuit, for ``mesh.link.send_window``.
+"""Measures a link's speed, usual round trip and data in flight, from end to end.
 
-A socket reports only on the way to the first relay, while data may queue at any of them. So payloads end with a
-numbered PING, which every version answers. Its PONG acknowledges all that was sent up to it.
+A socket reports only on the way to the first relay, proxy or ssh, while data may queue behind any of them. So payloads
+end with a numbered PING, which every version answers. Its PONG acknowledges all that was sent up to it.
 """
 
 from __future__ import annotations
 
-import math
+import statistics
 from collections import deque
 from dataclasses import dataclass
 
-from mesh.link.send_window import IN_FLIGHT_BYTES_MIN, SocketState
-
-PROBE_BYTES = 4 * 1024
-"""Data after which a PING is due; far less than may always be in flight, so that a full window gets an answer."""
 PROBES_MAX = 1024
 """Maximum number of unanswered PINGs that are remembered; beyond that the oldest is forgotten."""
-ROUND_TRIP_KEPT_S = 10.0
-"""Age at which the shortest round trip gives way to one measured with little in flight: the route may have slowed."""
+UNLOADED_BYTES_MAX = 10 * 1024
+"""With more data in flight in either direction, a round trip includes this link's own queue, and is no usual one."""
+ROUND_TRIPS = 5
+"""The usual round trip is the median of so many."""
+RATE_S = 2.0
+"""The speed of a line is the best one measured within this time."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -28,32 +28,64 @@ class _Probe:
     at_s: float
     sent_bytes: int
     acknowledged_bytes: int
-    held_back: bool
+    received_bytes: int
+    acknowledged_s: float
+    is_busy: bool
+
+
+@dataclass(frozen=True, slots=True)
+class _Rate:
+    at_s: float
+    bytes_a_s: float
 
 
 class DeliveryMeter:
-    """Computes from PINGs and PONGs what the system reports of a socket. Pure."""
+    """Computes the state of a line from PINGs and PONGs. Pure.
+
+    Attributes:
+        bytes_a_s: The speed; 0 until it is measured.
+        round_trip_s: The usual round trip; 0 until it is measured.
+        samples: How often it was measured.
+        unprobed_bytes: Data that was sent since the last PING.
+        probed_s: Time of the last PING.
+    """
 
     def __init__(self) -> None:
+        self.bytes_a_s = 0.0
+        self.round_trip_s = 0.0
+        self.samples = 0
+        self.unprobed_bytes = 0
+        self.probed_s = 0.0
         self._probes: deque[_Probe] = deque(maxlen=PROBES_MAX)
-        self._sent_bytes = self._probed_bytes = self._acknowledged_bytes = 0
-        self._round_trip_s, self._round_trip_at_s = 0.0, -math.inf
-        self._bytes_a_s, self._held_back = 0.0, True
+        self._round_trips_s: deque[float] = deque(maxlen=ROUND_TRIPS)
+        self._falling_rates: deque[_Rate] = deque(maxlen=PROBES_MAX)
+        self._sent_bytes = 0
+        self._acknowledged_bytes = 0
+        self._acknowledged_s = 0.0
+        self._received_bytes = 0
 
-    def state(self) -> SocketState:
-        """Return the newest measurements."""
-        in_flight_bytes = self._sent_bytes - self._acknowledged_bytes
-        return SocketState(in_flight_bytes, 0, self._round_trip_s, self._bytes_a_s, self._held_back)
+    @property
+    def in_flight_bytes(self) -> int:
+        """Data that was sent, and that no PONG has acknowledged."""
+        return self._sent_bytes - self._acknowledged_bytes
 
-    def sent(self, payload_bytes: int) -> bool:
-        """Count a payload; returns whether it should end with a PING."""
+    def sent(self, payload_bytes: int) -> None:
+        """Count a payload."""
         self._sent_bytes += payload_bytes
-        return self._sent_bytes - self._probed_bytes >= PROBE_BYTES
+        self.unprobed_bytes += payload_bytes
 
-    def pinged(self, number: int, now_s: float, *, held_back: bool) -> None:
-        """Record the PING at the end of the last payload; ``held_back`` if nothing more waits to be sent."""
-        self._probed_bytes = self._sent_bytes
-        self._probes.append(_Probe(number, now_s, self._sent_bytes, self._acknowledged_bytes, held_back))
+    def received(self, payload_bytes: int) -> None:
+        """Count a payload of the peer."""
+        self._received_bytes += payload_bytes
+
+    def pinged(self, number: int, now_s: float, *, is_busy: bool) -> None:
+        """Record a PING behind the last payload; ``is_busy`` if more data waits to be sent."""
+        self.unprobed_bytes = 0
+        self.probed_s = now_s
+        if not self._probes:
+            self._acknowledged_s = now_s
+        totals = (self._sent_bytes, self._acknowledged_bytes, self._received_bytes)
+        self._probes.append(_Probe(number, now_s, *totals, self._acknowledged_s, is_busy))
 
     def ponged(self, number: int, now_s: float) -> None:
         """Record a PONG. It counts for earlier PINGs too, since a peer answers only the newest."""
@@ -62,9 +94,24 @@ class DeliveryMeter:
             probe = self._probes.popleft()
         if probe is None:
             return
-        took_s, in_flight_bytes = max(now_s - probe.at_s, 1e-6), probe.sent_bytes - probe.acknowledged_bytes
         self._acknowledged_bytes = probe.sent_bytes
-        self._bytes_a_s, self._held_back = in_flight_bytes / took_s, probe.held_back
-        is_outdated = now_s - self._round_trip_at_s > ROUND_TRIP_KEPT_S and in_flight_bytes <= IN_FLIGHT_BYTES_MIN
-        if is_outdated or not 0 < self._round_trip_s < took_s:
-            self._round_trip_s, self._round_trip_at_s = took_s, now_s
+        self._acknowledged_s = now_s
+        delivered_bytes = probe.sent_bytes - probe.acknowledged_bytes
+        if max(delivered_bytes, self._received_bytes - probe.received_bytes) <= UNLOADED_BYTES_MAX:
+            self._round_trips_s.append(now_s - probe.at_s)
+            self.samples += 1
+            self.round_trip_s = statistics.median_low(self._round_trips_s)
+        # From PONG to PONG, since those that follow a lost packet arrive in a burst.
+        rate = _Rate(now_s, delivered_bytes / max(now_s - probe.acknowledged_s, 1e-6))
+        # A link that has little to send must not forget what its line can carry.
+        if probe.is_busy or rate.bytes_a_s > self.bytes_a_s:
+            self._add_rate(rate)
+
+    def _add_rate(self, rate: _Rate) -> None:
+        rates = self._falling_rates
+        while rates and rates[-1].bytes_a_s <= rate.bytes_a_s:
+            rates.pop()
+        rates.append(rate)
+        while rates[0].at_s < rate.at_s - RATE_S:
+            rates.popleft()
+        self.bytes_a_s = rates[0].bytes_a_s

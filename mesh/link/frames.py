@@ -13,6 +13,11 @@ header of eight bytes, big-endian, and a body::
     5 PING    flow 0            body: 8 bytes, returned in a PONG
     6 PONG    flow 0            body: the 8 bytes of the PING
     7 BYE     flow 0            body: the reason, as in CLOSE; the link ends
+    8 KEEP                      no body: this channel is to outlast a gap; answered by a KEEP
+    9 SUSPEND flow 0            no body: only the kept channels go on
+   10 SWITCH  flow 0            no body: a link over a faster path may follow, and this one still works
+
+The last three are *extensions*, which are sent only to a peer whose first PING was EXTENDED.
 
 A flow is a numbered stream of messages. Flow 0 is the control stream and flow 1 the gossip stream; both exist
 from the start and are never closed. All others are channels: odd numbers from 3 are opened by the side that
@@ -44,6 +49,8 @@ FLOW_MAX = 0xFFFFFFFF
 """The largest channel number (32 bits). A link that has used them all refuses further channels; a new link starts
 again."""
 PING_BYTES = 8
+EXTENDED = bytes(PING_BYTES)
+"""The first PING of a machine that knows the extensions: number 0. Versions before 0.7.0 count from 1."""
 
 CONTROL_STREAM, GOSSIP_STREAM = 0, 1
 _HEADER = struct.Struct("!BBHI")
@@ -64,12 +71,16 @@ class Kind(IntEnum):
     PING = 5
     PONG = 6
     BYE = 7
+    KEEP = 8
+    SUSPEND = 9
+    SWITCH = 10
 
 
 _KINDS = {int(kind): kind for kind in Kind}
 _FLAGGED = (Kind.DATA, Kind.OPEN)
-_LINKWIDE = (Kind.PING, Kind.PONG, Kind.BYE)
+_LINKWIDE = (Kind.PING, Kind.PONG, Kind.BYE, Kind.SUSPEND, Kind.SWITCH)
 _BODY_BYTES = {Kind.OPEN: 2, Kind.CREDIT: 4, Kind.PING: PING_BYTES, Kind.PONG: PING_BYTES}
+_BODY_BYTES |= {Kind.KEEP: 0, Kind.SUSPEND: 0, Kind.SWITCH: 0}
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +137,18 @@ class PeerLeft:
     reason: str
 
 
-Event = MessageArrived | ChannelOpened | ChannelMessage | ChannelEnded | Pong | PeerLeft
+@dataclass(frozen=True, slots=True)
+class PeerSuspended:
+    """The peer uses the link only for its kept channels from now on."""
+
+
+@dataclass(frozen=True, slots=True)
+class PeerSwitches:
+    """The peer tries a faster path."""
+
+
+ChannelEvent = ChannelOpened | ChannelMessage | ChannelEnded
+Event = MessageArrived | ChannelEvent | Pong | PeerLeft | PeerSuspended | PeerSwitches
 
 
 def data_header(flow: int, size: int, *, more: bool) -> bytes:
@@ -147,6 +169,11 @@ def credit_frame(flow: int, amount_bytes: int) -> bytes:
 def small_frame(kind: Kind, body: bytes) -> bytes:
     """Encode a PING or PONG."""
     return _HEADER.pack(kind, 0, len(body), 0) + body
+
+
+def empty_frame(kind: Kind, flow: int = 0) -> bytes:
+    """Encode a KEEP, SUSPEND or SWITCH."""
+    return _HEADER.pack(kind, 0, 0, flow)
 
 
 def end_frame(kind: Kind, reason: str, flow: int = 0) -> bytes:

@@ -4,11 +4,15 @@ The reader never waits for the link's users: a user that is slow gives no credit
 The writer packs all waiting messages into one payload, so that small messages are sent together. However the connection
 fails, the result is one event, ``closed``, with the first reason.
 
+If the peer stops answering while channels are kept, the link is *suspended*: it counts as closed, but those channels
+stay on its connection until they end, or the peer has been silent for GAP_S.
+
 The peer's identity comes only from the handshake, never from an address.
 """
 
 from __future__ import annotations
 
+import math
 from collections.abc import Callable
 from typing import Protocol
 
@@ -17,7 +21,7 @@ import trio
 from mesh.base.clock import Now, read_clock
 from mesh.base.crypto import BadSeal, StreamOpener, StreamSealer
 from mesh.base.errors import PeerFault, Refused, Unreachable
-from mesh.base.ports import Channel, Incoming
+from mesh.base.ports import GAP_S, KEPT_S_MAX, Channel, Incoming
 from mesh.link.channel import LinkChannel, ReceiveQueue, RecordStream
 from mesh.link.delivery_meter import DeliveryMeter
 from mesh.link.frames import (
@@ -25,19 +29,23 @@ from mesh.link.frames import (
     GOSSIP_STREAM,
     PING_BYTES,
     ChannelEnded,
+    ChannelEvent,
     ChannelMessage,
     ChannelOpened,
     Event,
     Kind,
     MessageArrived,
     PeerLeft,
+    PeerSuspended,
+    PeerSwitches,
     Pong,
     small_frame,
 )
 from mesh.link.handshake import Session
 from mesh.link.keepalive import BUDGET_BYTES_MIN, SILENT_S, TICK_S, Liveness, LivenessAction, PayloadBudget
-from mesh.link.mux import Mux
-from mesh.link.send_window import ROOM_BYTES_MIN, SendWindow, SocketState
+from mesh.link.lease import Lease
+from mesh.link.mux import WINDOW_BYTES, Mux
+from mesh.link.send_window import SendWindow
 from mesh.link.ticks import next_tick
 from mesh.link.transport import CLOSE_S, Pipe
 
@@ -50,8 +58,8 @@ PROBE_S = 1.5
 PROBE_STEP_S = 0.05
 RTT_KEPT_S = 60.0
 """Age at which the round trip is measured again: a busy link, and the side that accepted, need no ping otherwise."""
-ROOM_S = 0.002
-"""Interval for checking whether waiting bulk data may be sent."""
+SWITCH_S = 15.0
+"""Time after a SWITCH in which a new link does not mean that this one is dead."""
 
 
 class MessagePipe(Protocol):
@@ -74,8 +82,12 @@ class MessagePipe(Protocol):
         """Number of bytes that have arrived so far, those of incomplete messages included."""
         ...
 
-    def socket_state(self) -> SocketState | None:
-        """Return the state of the socket's send queue; None if the system does not report it."""
+    def limit_unsent(self, bytes_max: int) -> None:
+        """Bound the data that waits unsent below the link."""
+        ...
+
+    def keep(self) -> None:
+        """Let the connection outlast gaps from now on."""
         ...
 
     async def send(self, message: bytes) -> None:
@@ -109,7 +121,8 @@ class Link:
         rtt_ms: The last measured round trip in milliseconds, or None.
         messages: The peer's record messages; at most one flow-control window of each stream waits.
         incoming: Channels the peer opened; at most INCOMING_MAX wait.
-        closed: Set once the connection has ended and is cleaned up.
+        closed: Set once the link has ended or is suspended.
+        ended: Set once the connection has ended and is cleaned up.
         close_reason: The reason, as shown to the user; empty while the link is open.
     """
 
@@ -123,14 +136,15 @@ class Link:
         self.opened_at = clock()
         self.rtt_ms: float | None = None
         self.closed = trio.Event()
+        self.ended = trio.Event()
         self.close_reason = ""
         self._pipe = pipe
         self._clock = clock
         self._mux = Mux(initiator=pipe.is_client)
         self._sealer = StreamSealer(session.send_key)
         self._opener = StreamOpener(session.receive_key)
-        self._send_window = SendWindow()
-        self._meter = DeliveryMeter() if relayed else None
+        self._meter = DeliveryMeter()
+        self._send_window = SendWindow(self._meter, is_relayed=relayed)
         self._budget = PayloadBudget()
         self._records = ReceiveQueue(self)
         self.messages = RecordStream(self._records)
@@ -144,9 +158,20 @@ class Link:
         self._received_s: float | None = None
         self._sent_s = self.opened_at.steady_s
         self._writing_since: float | None = None
-        self._pinged: tuple[bytes, float] = (b"", 0.0)
-        self._pings = 0
+        self._next_ping = 0
+        self._timed_ping: int | None = None
+        self._pinged_s = 0.0
         self._ponged = trio.Event()
+        self._heard_s = self.opened_at.steady_s
+        self._gap_s = GAP_S
+        self._end_reason = ""
+        self._lease: Lease | None = None
+        self._unproved: list[ChannelEvent] = []
+        """Events that wait for the lease; flow control bounds them."""
+        self._failing: list[LinkChannel] = []
+        """Channels that a suspension has closed. Their users learn of it when the peer's lease is over."""
+        self._failing_at_s = math.inf
+        self._switch_until_s = -math.inf
 
     def __repr__(self) -> str:
         return f"<Link to {self.peer.hex()[:8]} at {self.remote}>"
@@ -155,6 +180,25 @@ class Link:
     def busy(self) -> bool:
         """True if channels are open on this link."""
         return bool(self._channels)
+
+    @property
+    def round_trip_s(self) -> float:
+        """The usual round trip, without this link's own queue; 0 until it is measured."""
+        return self._meter.round_trip_s
+
+    @property
+    def is_switching(self) -> bool:
+        """True if either side has just announced that it tries a faster path."""
+        return trio.current_time() < self._switch_until_s
+
+    @property
+    def is_ending(self) -> bool:
+        """True once the connection is being closed, with its kept channels."""
+        return self._ending.is_set()
+
+    @property
+    def _is_closing(self) -> bool:
+        return self._ending.is_set() or self.closed.is_set()
 
     def send_message_nowait(self, data: bytes, *, control: bool = False, piggyback: bool = False) -> bool:
         """Queue a record message.
@@ -168,7 +212,7 @@ class Link:
         Returns:
             False, with nothing queued, where the queue is full (the peer is too slow) or the link has ended.
         """
-        if self._ending.is_set() or not self._mux.send_message(data, control=control):
+        if self._is_closing or not self._mux.send_message(data, control=control):
             return False
         if not piggyback:
             self._wake()
@@ -188,7 +232,7 @@ class Link:
         """
         await trio.lowlevel.checkpoint_if_cancelled()
         while not self.send_message_nowait(data, control=control):
-            if self._ending.is_set():
+            if self._is_closing:
                 raise Unreachable(f"the link ended: {self.close_reason}")
             if self._stream_room.is_set():
                 self._stream_room = trio.Event()
@@ -206,7 +250,7 @@ class Link:
             Unreachable: The link ended, or too many channels are open on it.
         """
         await trio.lowlevel.checkpoint()
-        if self._ending.is_set():
+        if self._is_closing:
             raise Unreachable(f"the link ended: {self.close_reason}")
         try:
             number = self._mux.open_channel(purpose, request, bulk=bulk)
@@ -222,26 +266,59 @@ class Link:
         Args:
             within_s: Time limit in seconds.
         """
-        self._ponged = trio.Event()
+        if self._ponged.is_set():
+            self._ponged = trio.Event()
+        ponged = self._ponged
         self._ping()
         with trio.move_on_after(within_s):
-            await self._ponged.wait()
-        return self._ponged.is_set() and not self.closed.is_set()
+            await ponged.wait()
+        return ponged.is_set() and not self.closed.is_set()
+
+    async def announce_switch(self) -> bool:
+        """Tell the peer that a link over a faster path may follow; returns whether it will let this one drain."""
+        if not self._mux.is_extended or self._is_closing:
+            return False
+        self._switch_until_s = trio.current_time() + SWITCH_S
+        self._mux.announce_switch()
+        return await self.answers(SILENT_S)
 
     async def probe(self, reason: str) -> bool:
-        """Ping the peer, and abort the link with this reason if no byte arrives soon; returns whether it lives."""
+        """Ping the peer, and give the link up with this reason if no byte arrives soon; returns whether it lives."""
         before = self._pipe.received_bytes
         self._ping()
         # Steps are counted, so that a delay of this process does not count against the peer.
         for _ in range(int((PROBE_S + (self.rtt_ms or 0) / 1000) / PROBE_STEP_S)):
             await trio.sleep(PROBE_STEP_S)
-            if self._ending.is_set():
+            if self._is_closing:
                 break
             if self._pipe.received_bytes > before:
                 return True
-        self.abort(reason)
+        self.give_up(reason)
         await self.closed.wait()
         return False
+
+    def give_up(self, reason: str) -> None:
+        """Suspend a link whose peer does not answer, or abort it if no channel is kept."""
+        if not self.suspend(reason):
+            self.abort(reason)
+
+    def suspend(self, reason: str) -> bool:
+        """Close everything but the kept channels; returns False, and does nothing, if there are none."""
+        if self._ending.is_set() or not self._mux.has_kept_channels():
+            return False
+        if not self.closed.is_set():
+            self.close_reason = reason
+            self._mux.suspend("the link was suspended")
+            self._failing = [self._channels.pop(number) for number in list(self._channels) if not self.is_kept(number)]
+            self._failing_at_s = self._heard_s + SILENT_S
+            self._close_streams()
+            self._check_suspended()
+            self._wake()
+        return True
+
+    def expect_peer(self) -> None:
+        """Wait longer for the old connection, because the peer has been reached over a new one."""
+        self._gap_s = KEPT_S_MAX
 
     def abort(self, reason: str) -> None:
         """End a dead link without waiting for its peer."""
@@ -250,7 +327,7 @@ class Link:
 
     async def wait_drained(self) -> None:
         """Wait until all channels have ended on both sides, or the link has."""
-        while not self._ending.is_set():
+        while not self._is_closing:
             await trio.sleep_until(next_tick(TICK_S))
             # A channel that the peer has just opened arrives no later than the answer.
             if not self._mux.has_channels() and await self.answers(SILENT_S) and not self._mux.has_channels():
@@ -262,7 +339,10 @@ class Link:
         Args:
             reason: One line for the user; at most 200 bytes are sent.
         """
-        self._fail(reason, notify_peer=True)
+        if self.closed.is_set():
+            self.abort(reason)  # What the kernel still holds from a gap must not arrive.
+        else:
+            self._fail(reason, notify_peer=True)
 
     # Called by the channels.
 
@@ -274,12 +354,13 @@ class Link:
         this link.
         """
         self._mux.consume(flow, cost)
+        self._mux.tune_window(flow, trio.current_time(), (self.rtt_ms or 0) / 1000)
         if self._mux.has_output():
             self._wake()
 
     def send_on(self, number: int, message: bytes) -> bool:
         """Queue a message on a channel; called by the channels of this link."""
-        queued = self._mux.send_on(number, message)
+        queued = number in self._channels and self._mux.send_on(number, message)
         if queued:
             self._wake()
         return queued
@@ -289,38 +370,78 @@ class Link:
         self._channels.pop(number, None)
         self._mux.close_channel(number, reason)
         self._wake()
+        self._check_suspended()
+
+    def keep_channel(self, number: int) -> None:
+        """Let a channel outlast gaps; called by the channels of this link."""
+        self._mux.keep(number)
+        self._begin_lease()
+        self._wake()
+
+    def is_kept(self, number: int) -> bool:
+        """Return whether a channel outlasts gaps; called by the channels of this link."""
+        return self._mux.is_kept(number)
+
+    def note_typing(self) -> None:
+        """Hold bulk data back for a while; called by the channels of this link."""
+        self._send_window.note_typing(trio.current_time())
+
+    # Gaps.
+
+    def _begin_lease(self) -> None:
+        if self._lease is None and self._mux.keep_sent:
+            self._lease = Lease(self._clock().steady_s)
+            self._pipe.keep()
+
+    def _check_suspended(self) -> None:
+        """End the channels of a suspended link, and the link itself, when their time has come."""
+        if not self.closed.is_set():
+            return
+        now_s = self._clock().steady_s
+        if now_s >= self._failing_at_s:
+            while self._failing:
+                self._failing.pop().end(f"the link ended: {self.close_reason}")
+        if now_s - self._heard_s >= self._gap_s:
+            self.abort("the other side has been silent for five minutes")
+        elif not self._channels and not self._mux.has_kept_channels():
+            self.abort(self.close_reason)
 
     # The three tasks of a running link.
 
     def _fail(self, reason: str, *, notify_peer: bool = False) -> None:
         """Start closing the link. ``notify_peer`` if the peer is still there and should get the reason."""
         if not self._ending.is_set():
-            self.close_reason = reason
+            self._end_reason = reason
+            self.close_reason = self.close_reason or reason
             self._notify_peer = notify_peer
             self._ending.set()
             self._wake()
             self._stream_room.set()
 
     def _ping(self) -> None:
-        self._pings += 1
-        self._pinged = (self._pings.to_bytes(PING_BYTES, "big"), trio.current_time())
-        self._mux.ping(self._pinged[0])
+        self._timed_ping = self._next_ping
+        self._pinged_s = trio.current_time()
+        self._mux.ping(self._count_ping(is_busy=False))
         self._wake()
+
+    def _count_ping(self, *, is_busy: bool) -> bytes:
+        """Return the body of the next PING."""
+        number = self._next_ping
+        self._next_ping += 1
+        self._meter.pinged(number, trio.current_time(), is_busy=is_busy)
+        if self._lease is not None:
+            self._lease.pinged(number, self._clock().steady_s)
+        return number.to_bytes(PING_BYTES, "big")
 
     async def _write(self) -> None:
         """Send queued messages until the link ends; then send the reason, if the peer should get it."""
         try:
             while not self._ending.is_set():
-                room_bytes = self._room_bytes()
-                bytes_max = min(self._budget.bytes_max, max(room_bytes, BUDGET_BYTES_MIN))
-                payload = self._mux.next_payload(bytes_max, bulk=room_bytes >= ROOM_BYTES_MIN)
-                if payload is None:
-                    self._something_to_send = trio.Event()
-                    bulk_waits = room_bytes < ROOM_BYTES_MIN and self._mux.has_output()
-                    with trio.move_on_after(ROOM_S if bulk_waits else float("inf")):
-                        await self._something_to_send.wait()
-                else:
+                if payload := self._next_payload():
                     await self._send_payload(payload)
+                else:
+                    self._something_to_send = trio.Event()
+                    await self._something_to_send.wait()
             if self._notify_peer:
                 await self._pipe.send(self._sealer.push(self._mux.farewell(self.close_reason), final=True))
         except Unreachable as lost:
@@ -328,24 +449,25 @@ class Link:
         finally:
             self._written.set()
 
-    def _room_bytes(self) -> int:
+    def _next_payload(self) -> bytes:
+        """Pack what may be sent now. If bulk data has to wait, the PONG that makes room wakes the writer."""
         now_s = trio.current_time()
-        if self._send_window.is_due(now_s):
-            self._send_window.learn(self._meter.state() if self._meter else self._pipe.socket_state(), now_s)
-        return self._send_window.room_bytes
+        room_bytes = self._send_window.room_bytes(now_s)
+        bytes_max = min(self._budget.bytes_max, max(room_bytes, BUDGET_BYTES_MIN))
+        payload = self._mux.next_payload(bytes_max, bulk=room_bytes > 0) or b""
+        self._meter.sent(len(payload))
+        if self._send_window.needs_probe(now_s):
+            payload += small_frame(Kind.PING, self._count_ping(is_busy=self._mux.has_output()))
+            self._pipe.limit_unsent(self._send_window.unsent_bytes_max())
+        return payload
 
     async def _send_payload(self, payload: bytes) -> None:
         for number in self._mux.take_writable():
             self._give_room(number)
         self._sent_s = self._clock().steady_s
         started = self._writing_since = trio.current_time()
-        if self._meter and self._meter.sent(len(payload)):
-            self._pings += 1
-            self._meter.pinged(self._pings, started, held_back=not self._mux.has_output())
-            payload += small_frame(Kind.PING, self._pings.to_bytes(PING_BYTES, "big"))
         await self._pipe.send(self._sealer.push(payload))
         self._writing_since = None
-        self._send_window.sent(len(payload))
         self._budget.sent(len(payload), trio.current_time() - started)
 
     def _give_room(self, number: int) -> None:
@@ -380,16 +502,40 @@ class Link:
 
     def _take_untrusted(self, payload: bytes) -> None:
         """Process one authenticated payload. The peer is a member, but the content is still untrusted."""
-        self._received_s = self._clock().steady_s
+        now_s = self._received_s = self._heard_s = self._clock().steady_s
+        self._meter.received(len(payload))
         for event in self._mux.receive_untrusted(payload):
             self._dispatch(event)
+        self._begin_lease()
+        if self._lease is None or (self._lease.holds(now_s) and not self._ending.is_set()):
+            for event in self._unproved:
+                self._deliver(event)
+            self._unproved.clear()
+        elif self._lease.needs_ping(now_s):
+            self._ping()
         if self._mux.has_output():
             self._wake()
 
     def _dispatch(self, event: Event) -> None:
         match event:
             case MessageArrived(stream, message, cost):
-                self._records.put(stream, message, cost)
+                if not self.closed.is_set():
+                    self._records.put(stream, message, cost)
+            case Pong(token):
+                self._take_pong(int.from_bytes(token, "big"))
+            case PeerLeft(reason):
+                self._fail(f"the other side ended the link: {reason}")
+            case PeerSuspended():
+                self.give_up("the other side has lost this link for a while")
+                self._failing_at_s = -math.inf
+                self._check_suspended()
+            case PeerSwitches():
+                self._switch_until_s = trio.current_time() + SWITCH_S
+            case _:
+                self._unproved.append(event)
+
+    def _deliver(self, event: ChannelEvent) -> None:
+        match event:
             case ChannelMessage(number, message, cost):
                 if number in self._channels:
                     self._channels[number].put(message, cost)
@@ -398,19 +544,21 @@ class Link:
             case ChannelEnded(number, reason):
                 if number in self._channels:
                     self._channels.pop(number).end(reason)
-            case Pong(token):
-                self._take_pong(token)
-            case PeerLeft(reason):
-                self._fail(f"the other side ended the link: {reason}")
 
-    def _take_pong(self, token: bytes) -> None:
-        self._ponged.set()
-        if self._meter:
-            self._meter.ponged(int.from_bytes(token, "big"), trio.current_time())
-        if token == self._pinged[0]:
-            self.rtt_ms = (trio.current_time() - self._pinged[1]) * 1000
+    def _take_pong(self, number: int) -> None:
+        now_s = trio.current_time()
+        self._meter.ponged(number, now_s)
+        if self._lease is not None:
+            self._lease.ponged(number)
+        if self._timed_ping is not None and number >= self._timed_ping:
+            self._ponged.set()
+            self._timed_ping = None
+            self.rtt_ms = (now_s - self._pinged_s) * 1000
 
     def _offer(self, opened: ChannelOpened) -> None:
+        if self.closed.is_set():
+            self._mux.close_channel(opened.channel, "the link was suspended")
+            return
         channel = LinkChannel(self, opened.channel)
         self.consume(opened.channel, opened.cost)
         try:
@@ -436,20 +584,32 @@ class Link:
                 writing_s=0.0 if self._writing_since is None else trio.current_time() - self._writing_since,
             )
             self._received_s = None
-            if verdict not in (LivenessAction.PING, LivenessAction.REST):
-                self._fail(f"the other side is {verdict.value}")
-            elif verdict is LivenessAction.PING or trio.current_time() - self._pinged[1] >= RTT_KEPT_S:
+            if self._lease is not None and self._lease.needs_ping(now.steady_s):
                 self._ping()
+            if self.closed.is_set():
+                liveness = Liveness(now)  # Its verdicts no longer count, and an overdue one would hurry the ticks.
+                self._check_suspended()
+            elif verdict not in (LivenessAction.PING, LivenessAction.REST):
+                self.give_up(f"the other side is {verdict.value}")
+            elif verdict is LivenessAction.PING or trio.current_time() - self._pinged_s >= RTT_KEPT_S:
+                self._ping()
+            elif received_bytes - before > WINDOW_BYTES and self._timed_ping is None:
+                self._ping()  # Windows grow by the present round trip.
+
+    def _close_streams(self) -> None:
+        self._records.end(self.close_reason)
+        self._to_incoming.close()
+        self.closed.set()
+        self._ponged.set()
+        self._stream_room.set()
 
     def _end(self) -> None:
         self._fail("this machine stopped the link")
-        self._records.end(self.close_reason)
-        self._to_incoming.close()
-        for channel in self._channels.values():
-            channel.end(f"the link ended: {self.close_reason}")
+        self._close_streams()
+        for channel in (*self._channels.values(), *self._failing):
+            channel.end(f"the link ended: {self._end_reason}")
         self._channels.clear()
-        self.closed.set()
-        self._ponged.set()
+        self.ended.set()
 
 
 async def confirm_link(
@@ -461,7 +621,7 @@ async def confirm_link(
         pipe: The connection used for the handshake; nothing was sent or received since.
         session: The result of the handshake.
         clock: Reads both clocks.
-        relayed: True inside a circuit, where the link itself measures its data in flight.
+        relayed: True inside a circuit, where the link itself bounds the data that waits at relays.
 
     Raises:
         PeerFault: The peer does not hold the session's keys.
@@ -473,7 +633,7 @@ async def confirm_link(
 
 
 async def run_link(link: Link) -> None:
-    """Run a link until it ends, for whatever reason. It then returns with ``link.closed`` set.
+    """Run a link until it ends, for whatever reason. It then returns with ``link.ended`` set.
 
     Closing takes at most twice CLOSE_S, whatever the peer does.
 

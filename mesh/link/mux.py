@@ -23,6 +23,7 @@ from mesh.base.errors import PeerFault, Refused
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from mesh.link.frames import (
     CONTROL_STREAM,
+    EXTENDED,
     FLOW_MAX,
     FRAME_COST_BYTES,
     GOSSIP_STREAM,
@@ -38,8 +39,11 @@ from mesh.link.frames import (
     Kind,
     MessageArrived,
     PeerLeft,
+    PeerSuspended,
+    PeerSwitches,
     Pong,
     credit_frame,
+    empty_frame,
     end_frame,
     open_frame,
     read_u16,
@@ -54,6 +58,8 @@ WINDOW_BYTES = 256 * 1024
 BULK_WINDOW_BYTES = 1024 * 1024
 WINDOWS_BYTES_MAX = 32 * 1024 * 1024
 """Limit for the flow-control windows of all open channels of a link together; a channel beyond it is refused."""
+GROWTH_BYTES_MAX = 16 * 1024 * 1024
+"""By how much the windows of a link's bulk channels may grow on a long line, all together."""
 CHANNELS_EACH_MAX = 128
 """Maximum number of channels each side may have open at a time: 256 per link."""
 STREAM_QUEUE_BYTES_MAX = 2 * 1024 * 1024
@@ -66,9 +72,17 @@ class Mux:
 
     Args:
         initiator: True if this side opened the connection.
+
+    Attributes:
+        is_extended: True if the peer knows the extensions.
+        keep_sent: True once the peer may count on any channel being kept.
     """
 
     def __init__(self, *, initiator: bool) -> None:
+        self.is_extended = False
+        self.keep_sent = False
+        self._growth_bytes = 0
+        self._notices = b""
         self._next_own = 3 if initiator else 2
         self._last_peer = 0 if initiator else 1
         self._peer_parity = 0 if initiator else 1
@@ -160,10 +174,57 @@ class Mux:
         if flow is None or flow.closing is not None:
             return
         flow.unread -= cost
+        flow.taken += cost
         assert flow.unread >= 0, "more was consumed than arrived"
         self._owe(flow, cost)
         if flow.ended and flow.unread == 0:
             self._close(flow, "")
+
+    def tune_window(self, flow_number: int, now_s: float, round_trip_s: float) -> None:
+        """Double a bulk channel's window if half of it was taken out within a round trip or two.
+
+        A slow reader thus gets no more memory. Source: the receive window auto-tuning of Chromium's QUIC.
+        """
+        flow = self._flows.get(flow_number)
+        if flow is None or flow.rank != BULK_RANK or not self.is_extended:
+            return
+        window = flow.window + flow.growth
+        if flow.taken < window // 2:
+            return
+        if now_s - flow.taken_since_s < 2 * round_trip_s:
+            growth = min(window, GROWTH_BYTES_MAX - self._growth_bytes)
+            flow.growth += growth
+            self._growth_bytes += growth
+            self._owe(flow, growth)
+        flow.taken = 0
+        flow.taken_since_s = now_s
+
+    def keep(self, channel: int) -> None:
+        """Ask the peer to let a channel outlast gaps, unless it is too old for that."""
+        flow = self._flows.get(channel)
+        if flow is not None and self.is_extended and not flow.keep_sent:
+            flow.keep_sent = self.keep_sent = True
+            self._urgent.append(empty_frame(Kind.KEEP, channel))
+
+    def is_kept(self, channel: int) -> bool:
+        """Return whether both sides keep a channel. One that was closed in order may still have data on its way."""
+        flow = self._flows.get(channel)
+        return flow is not None and flow.kept and not flow.closing
+
+    def has_kept_channels(self) -> bool:
+        """Return whether any channel is kept."""
+        return any(map(self.is_kept, self._flows))
+
+    def suspend(self, reason: str) -> None:
+        """Close all channels that are not kept, drop their unsent messages, and tell the peer."""
+        self._notices += empty_frame(Kind.SUSPEND)
+        for flow in self._flows.values():
+            if flow.number > GOSSIP_STREAM and not flow.kept and not flow.close_sent:
+                self._close(flow, reason)
+
+    def announce_switch(self) -> None:
+        """Queue a SWITCH, for a peer that knows the extensions."""
+        self._notices += empty_frame(Kind.SWITCH)
 
     def close_channel(self, channel: int, reason: str = "") -> None:
         """Close a channel; does nothing if it is already closed.
@@ -193,7 +254,7 @@ class Mux:
 
     def has_output(self) -> bool:
         """Return whether frames may be waiting to be sent."""
-        return bool(self._urgent or self._grants or self._ping or self._pong or self._turns.waiting())
+        return bool(self._notices or self._urgent or self._grants or self._ping or self._pong or self._turns.waiting())
 
     def next_payload(self, bytes_max: int, *, bulk: bool = True) -> bytes | None:
         """Pack as many queued frames as fit into one payload.
@@ -230,11 +291,12 @@ class Mux:
 
     def _pack_urgent(self, parts: list[bytes], room: int) -> int:
         used = 0
-        for small in (self._pong, self._ping):
+        # A SUSPEND goes before any later PONG, which renews the peer's lease.
+        for small in (self._notices, self._pong, self._ping):
             if small:
                 parts.append(small)
                 used += len(small)
-        self._ping = self._pong = b""
+        self._notices = self._ping = self._pong = b""
         while self._grants and used + HEADER_BYTES + 4 <= room:
             number, amount = self._grants.popitem()
             parts.append(credit_frame(number, amount))
@@ -276,6 +338,13 @@ class Mux:
                 self._on_close(number, reason_untrusted(body), events)
             elif kind is Kind.PING:
                 self._pong = small_frame(Kind.PONG, body)
+                self.is_extended |= body == EXTENDED
+            elif kind is Kind.KEEP:
+                self._on_keep(number)
+            elif kind is Kind.SUSPEND:
+                events.append(PeerSuspended())
+            elif kind is Kind.SWITCH:
+                events.append(PeerSwitches())
             elif kind is Kind.PONG:
                 events.append(Pong(body))
             else:
@@ -335,9 +404,17 @@ class Mux:
                 raise PeerFault("the peer gave credit for a channel that never existed")
             return
         flow.credit += amount_bytes
-        if flow.credit > flow.window:
+        may_grow = self.is_extended and flow.rank == BULK_RANK
+        if flow.credit > flow.window + (GROWTH_BYTES_MAX if may_grow else 0):
             raise PeerFault("the peer gave more credit than the window allows")
         self._turns.touch(flow)
+
+    def _on_keep(self, number: int) -> None:
+        if number <= GOSSIP_STREAM or not self._was_used(number) or not self.is_extended:
+            raise PeerFault("the peer asked to keep a channel that cannot be kept")
+        if number in self._flows:
+            self._flows[number].kept = True
+            self.keep(number)
 
     def _on_close(self, number: int, reason: str, events: list[Event]) -> None:
         flow = self._flows.get(number)
@@ -399,6 +476,7 @@ class Mux:
         del self._flows[flow.number]
         self._grants.pop(flow.number, None)
         self._windows_bytes -= flow.window
+        self._growth_bytes -= flow.growth
         if flow.number % 2 == self._peer_parity:
             self._peer_open -= 1
         else:

@@ -39,6 +39,9 @@ class Flow:
         opening: On a channel opened by the peer, its purpose until the request is complete.
         closing: The reason why this side closes the channel; None while it does not.
         ended: True if the peer's CLOSE has arrived.
+        growth: Credit that this side has granted beyond the window.
+        taken: Cost of the messages that were taken out since ``taken_since_s``.
+        kept: True if the peer's KEEP has arrived.
     """
 
     number: int
@@ -60,6 +63,11 @@ class Flow:
     closing: str | None = None
     close_sent: bool = False
     ended: bool = False
+    growth: int = 0
+    taken: int = 0
+    taken_since_s: float = 0.0
+    keep_sent: bool = False
+    kept: bool = False
 
     def sendable(self) -> bool:
         """Return whether this flow can send a frame now."""

@@ -1,118 +1,84 @@
-"""Limits the bulk data in flight on a connection to about what the line carries in one round trip.
+"""Bounds the bulk data that a link passes on, since no urgent message can overtake it afterwards.
 
-If bulk data fills the queue in front of a slow line, every other message waits behind it, whatever its priority. The
-system reports how fast the peer acknowledges data, and how long a round trip takes with an empty queue. Their product
-is sent; further bulk data waits in this process, where control messages can overtake it.
+Congestion is left to the kernel: normally only the data that waits unsent is bounded, in the socket and at relays.
+While somebody types, the queue in front of the line is kept short too, by a limit on the data in flight.
 
-Source: the bandwidth-delay product as a limit, as in BBR (Cardwell and others, 2016).
+Source: docs/internals/decisions/0018-link-speed.md.
 """
 
 from __future__ import annotations
 
-from collections import deque
-from dataclasses import dataclass
+import math
 
-QUEUE_S = 0.010
-"""Bulk data that may queue in front of the line, as seconds of its speed; the rest waits here, where
-control messages overtake it."""
-QUEUE_ROUND_TRIPS = 1 / 8
-"""Bulk data that may queue in front of the line, as a share of the round trip; the greater of QUEUE_S and this
-applies. With less queued, the line would seem slower than it is, and an increase of its speed would go unnoticed."""
-FLAT_MAX = 3
-"""A new connection may have twice as much data in flight, so that a long line is filled quickly. This ends after so
-many round trips in a row in which the measured speed did not grow by a quarter."""
-IN_FLIGHT_BYTES_MIN = 16 * 1024
-"""This much data may always be in flight, so that the speed of a new connection can be measured."""
-UNSENT_S = 0.004
-"""Data that may wait unsent in the system, as seconds of the line's speed."""
-UNSENT_BYTES_MIN = 5 * 1024
-"""This much data may always wait unsent in the system, which sends less for a moment while
-it measures the round trip."""
-RATE_S = 2.0
-"""The speed of a line is the best one measured within this time."""
-LOOK_S = 0.005
-"""Interval at which the operating system is queried for the state of the connection; it is queried earlier if nothing
-may be sent."""
-ROOM_BYTES_MIN = 4 * 1024
-"""If the limit for data in flight leaves room for fewer bytes than this, bulk data waits."""
-UNBOUNDED = 1 << 40
+from mesh.link.delivery_meter import ROUND_TRIPS, DeliveryMeter
 
-
-@dataclass(frozen=True, slots=True)
-class SocketState:
-    """The state of a connection as the operating system reports it.
-
-    Attributes:
-        unacknowledged_bytes: Bytes passed to the system that the peer has not acknowledged.
-        unsent_bytes: Those of them that were not sent yet.
-        round_trip_s: The shortest round trip.
-        bytes_a_s: Speed at which the peer last acknowledged data.
-        held_back: True if the sender had too little data to fill the line; the speed is then only a lower limit.
-    """
-
-    unacknowledged_bytes: int
-    unsent_bytes: int
-    round_trip_s: float
-    bytes_a_s: float
-    held_back: bool
+TYPING_S = 10.0
+"""Time after a key for which somebody counts as typing."""
+TYPING_GAIN = 1.125
+"""Round trips of data in flight while somebody types. With just one, a line that became faster would go unnoticed."""
+TYPING_QUEUE_S = 0.012
+"""Data that may queue in front of the line besides, as seconds of its speed."""
+TYPING_BYTES_MIN = 5 * 1024
+"""This much may always be in flight. It is so little that the usual round trip is measured anew."""
+DRAIN_S = 3.0
+"""Longest time after a first key in which only that much is in flight, to measure the round trip as it is now."""
+RELAY_QUEUE_S = 0.5
+"""Data that may wait at the relays of a circuit, as seconds of its speed. Each relay ends a TCP connection, so the
+kernel here never learns of a slow line behind it."""
+RELAY_BYTES_MIN = 64 * 1024
+UNSENT_S = 0.1
+"""Data that may wait unsent in the socket, as seconds of the line's speed; it feeds the line while the node is busy."""
+UNSENT_BYTES_MIN = 16 * 1024
+UNSENT_BYTES_MAX = 4 * 1024 * 1024
+PROBE_S = 0.05
+"""Interval of the PINGs that measure a link with much data."""
+PROBE_BYTES_MIN = 2 * 1024
+"""Less data, such as a key, costs no PING."""
+_STEPS = 16
+_UNBOUNDED = 1 << 40
 
 
 class SendWindow:
-    """Computes how much bulk data may be passed to the system now.
+    """Computes how much bulk data may be sent, from a link's meter. Pure."""
 
-    Attributes:
-        room_bytes: That amount; below ROOM_BYTES_MIN nothing may be sent.
-    """
+    def __init__(self, meter: DeliveryMeter, *, is_relayed: bool) -> None:
+        self._meter = meter
+        self._is_relayed = is_relayed
+        self._typing_until_s = -math.inf
+        self._drain_until_s = -math.inf
+        self._drain_until_samples = 0
 
-    def __init__(self) -> None:
-        self.room_bytes = UNBOUNDED
-        self._rates: deque[tuple[float, float]] = deque()
-        self._look_at_s = 0.0
-        self._flat = 0
-        self._round = (0.0, 0.0)
-        self._was_short = False
+    def note_typing(self, now_s: float) -> None:
+        """Record that a key has crossed the link."""
+        if now_s >= self._typing_until_s:
+            self._drain_until_s = now_s + DRAIN_S
+            self._drain_until_samples = self._meter.samples + ROUND_TRIPS // 2 + 1
+        self._typing_until_s = now_s + TYPING_S
 
-    def is_due(self, now_s: float) -> bool:
-        """Return whether to query the system before sending more."""
-        return now_s >= self._look_at_s or self.room_bytes < ROOM_BYTES_MIN
+    def room_bytes(self, now_s: float) -> int:
+        """Return how much bulk data the next payload should have; with 0, it waits for a PONG."""
+        limit_bytes = self._limit_bytes(now_s)
+        free_bytes = max(0, limit_bytes - self._meter.in_flight_bytes)
+        return min(free_bytes, limit_bytes // _STEPS)
 
-    def learn(self, seen: SocketState | None, now_s: float) -> None:
-        """Update the limit for bulk data in flight from the connection's state; None, if the system does not report it,
-        removes the limit.
+    def needs_probe(self, now_s: float) -> bool:
+        """Return whether a PING is due. A full window always has one on its way, whose PONG makes room."""
+        meter = self._meter
+        if meter.unprobed_bytes < PROBE_BYTES_MIN:
+            return False
+        return now_s - meter.probed_s >= PROBE_S or meter.unprobed_bytes >= self._limit_bytes(now_s) // _STEPS
 
-        A speed measured while the sender was idle counts only if it is the best one; else a link that sends
-        little would forget what its line can carry. A line that became slower is still noticed, since it then
-        carries less than it is given.
-        """
-        self._look_at_s = now_s + LOOK_S
-        if seen is None:
-            self.room_bytes = UNBOUNDED
-            return
-        rates = self._rates
-        if not seen.held_back or not rates or seen.bytes_a_s >= rates[0][1]:
-            while rates and rates[-1][1] <= seen.bytes_a_s:
-                rates.pop()
-            rates.append((now_s, seen.bytes_a_s))
-            while rates[0][0] < now_s - RATE_S:
-                rates.popleft()
-        best, trip_s = rates[0][1], seen.round_trip_s
-        self._note_growth(best, trip_s, now_s)
-        gain = 2 if self._flat < FLAT_MAX else 1
-        most = ROOM_BYTES_MIN + int(gain * best * (trip_s + max(QUEUE_S, trip_s * QUEUE_ROUND_TRIPS)))
-        standing = max(IN_FLIGHT_BYTES_MIN, most) - seen.unacknowledged_bytes
-        unsent = max(UNSENT_BYTES_MIN, int(best * UNSENT_S)) - seen.unsent_bytes
-        self.room_bytes = min(standing, unsent)
-        self._was_short = self._was_short or self.room_bytes < ROOM_BYTES_MIN
+    def unsent_bytes_max(self) -> int:
+        """Return how much may wait unsent in the socket."""
+        wanted_bytes = int(self._meter.bytes_a_s * UNSENT_S)
+        return min(UNSENT_BYTES_MAX, max(UNSENT_BYTES_MIN, wanted_bytes))
 
-    def _note_growth(self, best: float, trip_s: float, now_s: float) -> None:
-        """Count the round trips in which this limit held data back although the line's speed no longer grew."""
-        ends_s, before = self._round
-        if now_s < ends_s or not self._was_short:
-            return
-        self._flat = 0 if best >= 1.25 * before and self._flat < FLAT_MAX else self._flat + 1
-        self._round = (now_s + max(trip_s, LOOK_S), max(best, before))
-        self._was_short = False
-
-    def sent(self, payload_bytes: int) -> None:
-        """Subtract a payload that was passed to the system."""
-        self.room_bytes -= payload_bytes
+    def _limit_bytes(self, now_s: float) -> int:
+        meter = self._meter
+        if now_s < self._drain_until_s and meter.samples < self._drain_until_samples:
+            return TYPING_BYTES_MIN
+        if now_s < self._typing_until_s:
+            return max(TYPING_BYTES_MIN, int(meter.bytes_a_s * (TYPING_GAIN * meter.round_trip_s + TYPING_QUEUE_S)))
+        if self._is_relayed:
+            return max(RELAY_BYTES_MIN, int(meter.bytes_a_s * (2 * meter.round_trip_s + RELAY_QUEUE_S)))
+        return _UNBOUNDED

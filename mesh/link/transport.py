@@ -33,9 +33,10 @@ from wsproto.utilities import ProtocolError
 
 from mesh.base.crypto import STREAM_OVERHEAD_BYTES
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
+from mesh.base.ports import KEPT_S_MAX
 from mesh.base.printable import one_line
 from mesh.link.frames import PAYLOAD_BYTES_MAX
-from mesh.link.send_window import SocketState
+from mesh.link.send_window import UNSENT_BYTES_MIN
 from mesh.link.upgrade import NOT_FOUND, read_notice_untrusted
 from mesh.link.websocket import BINARY, CLOSE, NORMAL_CLOSURE, PING, PONG, TEXT, FrameBuffer, frame_head
 
@@ -58,7 +59,10 @@ KEPT_BYTES = 4 * 1024 * 1024
 FRAMES_A_TURN_MAX = 8
 """Maximum number of frames of one read that are returned before other tasks may run."""
 USER_TIMEOUT_MS = 30_000
-"""The system ends a connection if sent data is not acknowledged for this long."""
+"""The system ends a connection if sent data is not acknowledged for this long, unless it has kept channels."""
+RETRANSMIT_MS_MAX = 4_000
+"""Longest pause between two retransmissions on a connection with kept channels. Linux takes it since 6.15; elsewhere
+the pause doubles during a gap, up to two minutes."""
 KEEPALIVE_S = 15
 """After this long without data the system probes the connection."""
 REFUSAL_CHARS_MAX = 200
@@ -124,9 +128,10 @@ class PipeLost(Unreachable):
         super().__init__(message)
 
 
-_TCP_INFO_BYTES = 168
-_TCP_NOTSENT_LOWAT = 25
-_UNSENT_BYTES_MAX = 16 * 1024
+# The builds of Python by conda-forge and uv lack these names.
+_TCP_NOTSENT_LOWAT = 0x201 if sys.platform == "darwin" else 25
+_TCP_USER_TIMEOUT = 18
+_TCP_RTO_MAX_MS = 44
 
 
 def _below_tls(stream: Stream) -> trio.SocketStream:
@@ -192,26 +197,10 @@ class _Wire(trio.abc.Stream):
     async def aclose(self) -> None:
         await self._stream.aclose()
 
-    def socket_state(self) -> SocketState | None:
-        """Query the connection's state; None except on Linux (``struct tcp_info`` of linux/tcp.h, since 4.9)."""
-        if sys.platform != "linux":
-            return None
-        try:
-            info = self._socket.getsockopt(socket.IPPROTO_TCP, socket.TCP_INFO, _TCP_INFO_BYTES)
-        except OSError:
-            return None
-        if len(info) < _TCP_INFO_BYTES:
-            return None
-        segment_bytes, unacknowledged = struct.unpack_from("=I4xI", info, 16)
-        unsent_bytes, round_trip_us = struct.unpack_from("=II", info, 144)
-        (bytes_a_s,) = struct.unpack_from("=Q", info, 160)
-        return SocketState(
-            unacknowledged * segment_bytes + unsent_bytes,
-            unsent_bytes,
-            round_trip_us / 1e6,
-            float(bytes_a_s),
-            bool(info[7] & 1),
-        )
+    def set_tcp_option(self, option: int, value: int) -> None:
+        """Set an option, unless the kernel or the kind of socket lacks it."""
+        with suppress(OSError):
+            self._socket.setsockopt(socket.IPPROTO_TCP, option, value)
 
     def has_web_server(self) -> bool:
         """Return whether the answer to the upgrade has passed a web server: a node sends neither of these headers."""
@@ -286,9 +275,15 @@ class Pipe:
         """Number of bytes that have arrived so far, those of incomplete messages included."""
         return self._wire.received_bytes
 
-    def socket_state(self) -> SocketState | None:
-        """Return the state of the socket's send queue; None if the system does not report it."""
-        return self._wire.socket_state()
+    def limit_unsent(self, bytes_max: int) -> None:
+        """Bound the data that waits unsent in the socket."""
+        self._wire.set_tcp_option(_TCP_NOTSENT_LOWAT, bytes_max)
+
+    def keep(self) -> None:
+        """Make the kernel hold on to the connection during a gap, and go on soon after it."""
+        if sys.platform == "linux":
+            self._wire.set_tcp_option(_TCP_USER_TIMEOUT, int(KEPT_S_MAX * 1000))
+            self._wire.set_tcp_option(_TCP_RTO_MAX_MS, RETRANSMIT_MS_MAX)
 
     async def send(self, message: bytes) -> None:
         """Send one message; waits while the connection is congested.
@@ -399,10 +394,8 @@ def tune(stream: trio.SocketStream) -> None:
         if hasattr(socket, option):
             with suppress(OSError):
                 stream.setsockopt(level, getattr(socket, option), value)
-    if sys.platform == "linux":
-        # trio sets this too, but only where Python knows the name, which conda-forge's and uv's builds do not.
-        with suppress(OSError):
-            stream.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, _UNSENT_BYTES_MAX)
+    with suppress(OSError):
+        stream.setsockopt(socket.IPPROTO_TCP, _TCP_NOTSENT_LOWAT, UNSENT_BYTES_MIN)
 
 
 def remote_of(stream: trio.SocketStream) -> str:

@@ -40,6 +40,7 @@ from mesh.overlay.dial_policy import (
     TokenBucket,
     dialable,
 )
+from mesh.overlay.faster_path import TimedInitiator, time_to_beat_s
 from mesh.overlay.peer_selection import (
     Neighbour,
     OtherMember,
@@ -295,6 +296,30 @@ class DialScheduler:
             raise wanted.fault
         assert wanted.link is not None
         return wanted.link
+
+    async def try_local_path(self, nursery: trio.Nursery, present: Link) -> None:
+        """Dial the local addresses of a machine that is linked by another way, and keep a clearly faster link."""
+        peer = present.peer
+        known = self._addresses_of(peer, self._read_clock().steady_s)
+        local = [address for address in known if dialable(address, loopback=False, public=False)]
+        others = [address for address in local if address != present.remote]
+        # The announcement also measures the round trip, which is another one on this network.
+        if not others or not await present.announce_switch():
+            return
+        to_beat_s = time_to_beat_s((present.rtt_ms or 0) / 1000)
+        if to_beat_s <= 0:
+            return
+
+        def initiator() -> TimedInitiator:
+            return TimedInitiator(self._initiators(peer, 0), 2 * to_beat_s)  # TCP takes one round trip before.
+
+        dial = partial(run_dial, others, initiator, clock=self._read_clock, policy=self._policy_for(peer))
+        try:
+            link = await nursery.start(dial)
+        except MeshError as fault:
+            log.debug("no faster path at %s: %s", ", ".join(others), fault.message)
+        else:
+            nursery.start_soon(self._keep, link)
 
     async def _run_wanted(self, nursery: trio.Nursery) -> None:
         async for wanted in self._wanted:

@@ -41,6 +41,10 @@ from mesh.replica.sync import PeerSync, RecordSync
 INCOMING_WAITING_MAX = 64
 """Maximum number of channels opened by peers that may wait per range of purposes, over all
 links; a further one is refused."""
+OLD_LINKS_MAX = 4
+"""Maximum number of earlier links to one machine that stay for their channels; beyond it the oldest ends."""
+LOCAL_PAUSES_S = (0.0, 5.0, 25.0)
+"""Pauses before the trials of a local path after a change of network; a new network may not carry data at once."""
 MEMBERSHIP_CHECK_S = 10.0
 """Interval at which the certificates of both ends of every link are checked, in addition to checks
 after each change of records."""
@@ -48,7 +52,7 @@ after each change of records."""
 log = logging.getLogger(__name__)
 
 
-@dataclass(slots=True)
+@dataclass(slots=True, eq=False)
 class HeldLink:
     """A link that this node keeps.
 
@@ -64,6 +68,9 @@ class HeldLink:
     """Why the link carried control records only at the last check; empty if it carried everything."""
     probed: trio.Event | None = None
     """Set once it is known whether the link has survived the last change of network."""
+    local_host: str = ""
+    """This machine's IP address on the link, or on the one to its first relay."""
+    lost_address: bool = False
 
     @property
     def is_direct(self) -> bool:
@@ -141,8 +148,9 @@ class Overlay:
         self._refusal = refusal
         self.links = links
         self.other_dialler: OtherDialler | None = None
-        self._draining: dict[NodeId, HeldLink] = {}
-        """Circuits that a direct link has replaced; they stay until their channels have ended."""
+        self._running: list[HeldLink] = []
+        """All links, the oldest first. Besides those in ``links``, some stay until their channels have ended: suspended
+        ones, and those that a faster path has replaced."""
         self._routes: dict[range, tuple[trio.MemorySendChannel[Incoming], trio.MemoryReceiveChannel[Incoming]]] = {}
         self._arrivals = InboundLimit()
         self._moved = trio.Event()
@@ -226,13 +234,13 @@ class Overlay:
         """After a change of network or a wake: end dead links, reconnect without pauses, and publish the addresses.
 
         Args:
-            gone: Addresses that this machine no longer has. Their links end at once; all others are probed.
+            gone: Addresses that this machine no longer has. Their links are given up at once; all others are probed.
         """
         self._replica.outage.doubt(self._read_clock())
-        for held in (*self.links.values(), *self._draining.values()):
-            carrier = self.links.get(held.via[0], held) if held.via else held
-            if carrier.link.local_host in gone:
-                held.link.abort(MOVED)
+        for held in self._running:
+            if held.local_host in gone:
+                held.lost_address = True
+                held.link.give_up(MOVED)
         self._moved.set()
         self.relaying.network_changed()
         self._scheduler.network_changed()
@@ -281,16 +289,22 @@ class Overlay:
             probed = held.probed = trio.Event()
             await held.link.probe(MOVED)
             probed.set()
+            for pause_s in LOCAL_PAUSES_S:
+                await trio.sleep(pause_s)
+                if not held.is_direct or self.links.get(held.link.peer) is not held or held.probed is not probed:
+                    return
+                await self._scheduler.try_local_path(nursery, held.link)
 
         while True:
             await self._moved.wait()
             self._moved = trio.Event()
-            for held in (*self.links.values(), *self._draining.values()):
-                nursery.start_soon(probe, held)
+            for held in self._running:
+                if not held.link.closed.is_set():
+                    nursery.start_soon(probe, held)
 
     def close_nowait(self, reason: str) -> None:
         """Close every link, and send the reason to each peer."""
-        for held in (*self.links.values(), *self._draining.values()):
+        for held in self._running:
             held.link.close_nowait(reason)
 
     def _refusal_for(self, link: Link, via: Route) -> str | None:
@@ -317,7 +331,11 @@ class Overlay:
         if not await self._takes_place(fresh):
             return
         fresh.reduced = fresh.exchange.reduced
+        carrier = self.links.get(via[0], fresh) if via else fresh
+        fresh.local_host = carrier.link.local_host
         self.links[peer] = fresh
+        self._review_old_links(fresh)
+        self._running.append(fresh)
         self._scheduler.failures.pop(peer, None)
         if fresh.is_direct and self._scheduler.regained(peer):
             self.relaying.network_changed()
@@ -329,23 +347,50 @@ class Overlay:
         if unwanted is not None:
             link.close_nowait(unwanted)
         try:
-            await self._run_link(fresh)
+            try:
+                await self._run_link(fresh)
+            finally:
+                self._note_closed(fresh)
+            if peer not in self.links:
+                await self._replica.save_records_of(peer)
+            await link.ended.wait()
         finally:
-            if self._draining.get(peer) is fresh:
-                del self._draining[peer]
-            if self.links.get(peer) is fresh:
-                del self.links[peer]
-                if peer in self._draining:
-                    self.links[peer] = self._draining.pop(peer)
-                self.duplicates.ended(link)
-                if fresh.is_direct:
-                    self._publisher.ended(peer)
-            if fresh.is_direct:
-                self._scheduler.lived(peer, self._read_clock().steady_s - now.steady_s, link.close_reason)
-            if fresh.address and peer not in self.links:
-                self._scheduler.lost(peer, link.close_reason)
-            log.info("link to %s is down: %s", suffix(peer), link.close_reason)
-            self._links_changed()
+            self._running.remove(fresh)
+
+    def _note_closed(self, held: HeldLink) -> None:
+        link = held.link
+        peer = link.peer
+        if self.links.get(peer) is held:
+            del self.links[peer]
+            if draining := self._draining(peer, held):
+                self.links[peer] = draining[-1]
+            self.duplicates.ended(link)
+            if held.is_direct:
+                self._publisher.ended(peer)
+        if held.is_direct:
+            self._scheduler.lived(peer, self._read_clock().steady_s - held.since.steady_s, link.close_reason)
+        if held.address and peer not in self.links:
+            self._scheduler.lost(peer, link.close_reason)
+        log.info("link to %s is down: %s", suffix(peer), link.close_reason)
+        self._links_changed()
+
+    def _draining(self, peer: NodeId, newest: HeldLink | None) -> list[HeldLink]:
+        """List the earlier links to a machine that still work."""
+        earlier = [held for held in self._running if held.link.peer == peer and held is not newest]
+        return [held for held in earlier if not held.link.close_reason]
+
+    def _review_old_links(self, fresh: HeldLink) -> None:
+        """End the earlier links to a machine whose channels cannot go on, as its new link shows."""
+        earlier = [held for held in self._running if held.link.peer == fresh.link.peer and not held.link.is_ending]
+        for held in earlier[:-OLD_LINKS_MAX]:
+            held.link.close_nowait("replaced")
+        for held in earlier:
+            if held.link.session.peer_boot != fresh.link.session.peer_boot:
+                held.link.close_nowait("the other machine has restarted")
+            elif held.lost_address and held.local_host != fresh.local_host:
+                held.link.abort(MOVED)
+            else:
+                held.link.expect_peer()
 
     async def _takes_place(self, fresh: HeldLink) -> bool:
         """Decide whether a new link becomes the only one to its machine, in place of an existing one.
@@ -361,8 +406,8 @@ class Overlay:
                     await self.duplicates.keep_second(old, link)
                     return False
                 old.close_nowait("replaced")
-                if circuit := self._draining.pop(peer, None):
-                    circuit.link.close_nowait("replaced")
+                for earlier in self._draining(peer, held):
+                    earlier.link.close_nowait("replaced")
                 if self.links.get(peer) is held or peer not in self.links:
                     return True
                 continue
@@ -378,15 +423,14 @@ class Overlay:
                     link.close_nowait("replaced")
                     return False
                 self._retire(held, fresh)
-            elif circuit := self._draining.pop(peer, None):
-                self.links[peer] = circuit  # The direct link has just ended.
+            elif draining := self._draining(peer, held):
+                self.links[peer] = draining[-1]  # The newest link has just ended.
                 continue
             return True
 
     def _retire(self, held: HeldLink, fresh: HeldLink) -> None:
-        if fresh.is_direct and not held.is_direct:
-            self._draining[held.link.peer] = held
-        else:
+        still_works = held.link.is_switching or (fresh.is_direct and not held.is_direct)
+        if not still_works and not held.link.suspend("replaced"):
             held.link.close_nowait("replaced")
 
     async def _run_link(self, held: HeldLink) -> None:
@@ -394,18 +438,19 @@ class Overlay:
             nursery.start_soon(held.exchange.run)
             nursery.start_soon(self._route, held)
             nursery.start_soon(self._run_clone_notices, held)
-            if circuit := self._draining.get(held.link.peer):
-                nursery.start_soon(self._drain, circuit, held)
+            for earlier in self._draining(held.link.peer, held):
+                nursery.start_soon(self._drain, earlier, held)
             if held.address is not None and held.address != PIPED and not held.link.is_punched:
                 nursery.start_soon(self._scheduler.remember, held.link.peer, held.address)
             await held.link.closed.wait()
             nursery.cancel_scope.cancel()
 
-    async def _drain(self, circuit: HeldLink, direct: HeldLink) -> None:
-        """Close a replaced circuit once the peer uses the direct link too, and no channel is left."""
-        await direct.wait_settled()
-        await circuit.link.wait_drained()
-        circuit.link.close_nowait("replaced")
+    async def _drain(self, earlier: HeldLink, newer: HeldLink) -> None:
+        """Close a replaced link once the peer uses the newer one too, and no channel is left."""
+        await newer.wait_settled()
+        await earlier.link.wait_drained()
+        if not earlier.link.closed.is_set():
+            earlier.link.close_nowait("replaced")
 
     async def _run_clone_notices(self, held: HeldLink) -> None:
         async for statement in held.exchange.copied:
@@ -470,10 +515,10 @@ class Overlay:
         """
         changes = self._replica.changes({CERTIFICATE, EXPULSION, LEAVING, ROTATION})
         while True:
-            for peer, held in (*self.links.items(), *self._draining.items()):
+            for held in list(self._running):
                 before, now = held.reduced, held.exchange.reduced
                 held.reduced = now
-                unwanted = self._unwanted(peer)
+                unwanted = self._unwanted(held.link.peer)
                 if unwanted is not None:
                     held.link.close_nowait(unwanted)
                 elif now and not before:

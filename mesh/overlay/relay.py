@@ -8,6 +8,7 @@ two channels it connects, forwards data within its bandwidth limits, and knows o
 from __future__ import annotations
 
 import logging
+import math
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import replace
 from functools import partial
@@ -19,12 +20,14 @@ from mesh.base.clock import Now
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId, suffix
 from mesh.base.ports import Channel, Incoming
+from mesh.link.channel import LinkChannel
 from mesh.link.dial import HandshakeInitiator
 from mesh.link.handshake import Session
 from mesh.link.link import Link, confirm_link, run_link
 from mesh.link.messages import CIRCUIT_MESSAGES, CIRCUIT_PURPOSE, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.link.ticks import next_tick
 from mesh.overlay.dial_policy import MOVED
+from mesh.overlay.faster_path import AGAIN_S, LostTrial, TimedInitiator, time_to_beat_s
 from mesh.overlay.peer_selection import DEGREE_MAX
 from mesh.overlay.relay_routes import (
     ASKED_S,
@@ -58,6 +61,8 @@ HURRY_LOOK_S = 0.1
 WATCH_S = 10.0
 """Interval at which this machine checks which circuits must be closed, unless a change of
 records triggers it earlier."""
+TRIAL_S = 20.0
+"""Interval at which one route is tried that may be faster than that of an open circuit."""
 OPEN_S = 10.0
 """Time limit for opening a circuit over one route, handshake included."""
 OPENING_MAX = 4
@@ -173,6 +178,7 @@ class RelayService:
         """Open, accept and forward circuits until cancelled."""
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._run_openings, nursery)
+            nursery.start_soon(self._run_trials, nursery)
             nursery.start_soon(self._run_watch)
             nursery.start_soon(self._run_news)
             async for incoming, direct in self._asking:
@@ -266,7 +272,7 @@ class RelayService:
         relays = [m.node for m in members if "relay" in m.roles and m.state not in ("expelled", "expired")]
         heard, false = self._replica.heard, self._openings.disbelieved(now_s)
         direct = self._direct()
-        routes = choose_routes(self._me, target, heard, direct, relays, now_s, false)
+        routes = choose_routes(self._me, target, heard, direct, relays, now_s, false, self._round_trip_s)
         if routes or not self._openings.asked(target, now_s):
             return routes
         # After a relay's restart the target lists that link only once it is stable, so an own relay's word is enough.
@@ -278,6 +284,42 @@ class RelayService:
             ):
                 routes.append((self._me, relay, target))
         return routes[:ROUTES_MAX]
+
+    def _round_trip_s(self, node: NodeId) -> float:
+        return self._links[node].link.round_trip_s
+
+    async def _run_trials(self, nursery: trio.Nursery) -> None:
+        """Move the circuits that this machine has opened to clearly faster routes."""
+        lost: dict[Route, LostTrial] = {}
+        while True:
+            await trio.sleep(TRIAL_S)
+            now_s = self._now_s()
+            lost = {route: trial for route, trial in lost.items() if now_s - trial.at_s < AGAIN_S}
+            route = self._promising_route(lost, now_s)
+            if route is None:
+                continue
+            present = self._links[route[-1]].link
+            to_beat_s = time_to_beat_s(present.round_trip_s)
+            lost[route] = LostTrial(to_beat_s, now_s)
+            if await present.announce_switch():
+                try:
+                    link = await self._open_one(route[-1], route, to_beat_s)
+                except MeshError as fault:
+                    log.debug("the route %s is not taken: %s", _shown(route), fault.message)
+                else:
+                    nursery.start_soon(self._run_inside, link, route)
+
+    def _promising_route(self, lost: Mapping[Route, LostTrial], now_s: float) -> Route | None:
+        """Find a route whose first relay is near enough; how far the rest is, only a trial shows."""
+        for target, held in self._links.items():
+            if not held.via or not held.link.initiator or now_s - held.since.steady_s < TRIAL_S:
+                continue
+            to_beat_s = time_to_beat_s(held.link.round_trip_s)
+            for route in self._routes(target, now_s):
+                is_tried = route in lost and lost[route].still_holds(to_beat_s, now_s)
+                if route[1:-1] != held.via and self._round_trip_s(route[1]) < to_beat_s and not is_tried:
+                    return route
+        return None
 
     async def _open(self, target: NodeId, routes: list[Route]) -> None:
         """Try the routes in order, and run the link over the first that works."""
@@ -304,8 +346,8 @@ class RelayService:
         if opened[0].close_reason != MOVED:
             self._openings.lived(target, now_s - since_s, now_s, self._draw())
 
-    async def _open_one(self, target: NodeId, route: Route) -> Link:
-        initiator = self._initiators(target)
+    async def _open_one(self, target: NodeId, route: Route, within_s: float = math.inf) -> Link:
+        initiator = TimedInitiator(self._initiators(target), within_s)
         with trio.move_on_after(OPEN_S):
             request = CIRCUIT_MESSAGES.encode(CircuitOpen(route, 1, initiator.hello))
             channel = await self._onward(route[1], request, bulk=self._is_bulk(route))
@@ -428,6 +470,9 @@ class RelayService:
         """
         try:
             while (message := await source.receive()) is not None:
+                if not circuit.is_kept and isinstance(source, LinkChannel) and source.is_kept:
+                    circuit.is_kept = True
+                    sink.keep()
                 bytes_s = self._settings.relay_bytes_s()
                 wait_s = self.relay.passes(circuit, source.peer, len(message), bytes_s, self._now_s())
                 if wait_s > 0:

@@ -20,6 +20,7 @@ from enum import IntEnum
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId
+from mesh.base.ports import KEPT_S_MAX
 from mesh.link.messages import CIRCUIT_MESSAGES, HOPS_MAX, CircuitAnswer, CircuitOpen, CircuitRefused
 from mesh.overlay.dial_policy import BackoffSchedule
 from mesh.records.certificates import Certified
@@ -49,6 +50,8 @@ MESSAGE_BYTES_MAX = 4400
 """The largest request or answer for a circuit, in bytes; a longer one is malformed, and its channel is closed."""
 ROUTES_MAX = 3
 """Maximum number of routes that are tried for one circuit."""
+ROUND_TRIP_STEP_S = 0.010
+"""Relays whose round trips lie within one such step count as equally near."""
 FALSE_LINK_S = 60.0
 """Time for which a link is not used for routes after it proved not to exist, although presences list it."""
 FALSE_LINKS_MAX = 256
@@ -109,8 +112,9 @@ def choose_routes(
     relays: Collection[NodeId],
     now_s: float,
     false_links: Collection[tuple[NodeId, NodeId]] = (),
+    round_trip_s: Callable[[NodeId], float] = lambda _: 0.0,
 ) -> list[Route]:
-    """Find routes to a machine, the shortest first.
+    """Find the shortest routes to a machine, those over the nearest relay first.
 
     Args:
         me: This machine.
@@ -120,6 +124,7 @@ def choose_routes(
         relays: Current members with the relay role.
         now_s: This machine's steady clock.
         false_links: Links that presences list, but that proved not to exist.
+        round_trip_s: Returns the round trip to a machine in ``linked``.
 
     Returns:
         At most ROUTES_MAX routes, all of the same length and with at least one relay; empty if the presences show none.
@@ -141,6 +146,7 @@ def choose_routes(
     # Ordering by a hash spreads the circuits of many machines over the relays.
     between.sort(key=lambda relay: digest(me, target, relay, size=8, person=b"hivemesh-route"))
     first = [relay for relay in between if relay in linked and (me, relay) not in false_links]
+    first.sort(key=lambda relay: round_trip_s(relay) // ROUND_TRIP_STEP_S)
     last = [relay for relay in between if joined(relay, target)]
     if not first or not last:
         return []
@@ -302,6 +308,7 @@ class Circuit:
         before: The neighbour that requested it.
         after: The neighbour it is forwarded to; None if it ends here.
         capped: True if the limits on bandwidth apply.
+        is_kept: True if it outlasts gaps, in which it has no traffic.
     """
 
     number: int
@@ -310,6 +317,7 @@ class Circuit:
     after: NodeId | None
     used_s: float
     capped: bool
+    is_kept: bool = False
     share: BandwidthShare = field(default_factory=BandwidthShare)
 
 
@@ -447,7 +455,7 @@ class RelayTable:
                 found.append((circuit, WORDS[RefusalReason.NOT_A_MEMBER]))
             elif circuit.after is not None and not around.relays:
                 found.append((circuit, WORDS[RefusalReason.NO_RELAY]))
-            elif circuit.after is not None and now_s - circuit.used_s >= IDLE_S:
+            elif circuit.after is not None and now_s - circuit.used_s >= (KEPT_S_MAX if circuit.is_kept else IDLE_S):
                 found.append((circuit, "there was no traffic for two minutes"))
         busy = {peer for circuit in self.circuits.values() for peer in (circuit.before, circuit.after)}
         self._peer_shares = {peer: share for peer, share in self._peer_shares.items() if peer in busy}

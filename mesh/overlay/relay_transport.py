@@ -37,8 +37,12 @@ class CircuitPipe:
         self._parts_bytes = 0
         self.received_bytes = 0
 
-    def socket_state(self) -> None:
-        """Return None: a circuit has no socket; see ``mesh.link.delivery_meter``."""
+    def limit_unsent(self, bytes_max: int) -> None:
+        """Do nothing: a circuit has no socket; see ``mesh.link.send_window``."""
+
+    def keep(self) -> None:
+        """Let the circuit outlast gaps."""
+        self._channel.keep()
 
     async def send(self, message: bytes) -> None:
         """Send one message; waits while the route is congested.

@@ -9,7 +9,7 @@ on the time: not those about to expire, and not those whose version is too far a
 
 from __future__ import annotations
 
-from collections.abc import Callable, Collection, Iterable, Sequence
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
 
 from mesh.base.clock import FUTURE_MS_MAX, VERSION_MAX
 from mesh.base.crypto import content_id
@@ -85,10 +85,13 @@ class CategoryIndexes:
     Args:
         reader: A read-only connection.
         now_ms: Reads the wall clock.
+        cached: The connections of categories whose newest records are elsewhere.
     """
 
-    def __init__(self, reader: Connection, now_ms: Callable[[], int]) -> None:
-        self._reader = reader
+    def __init__(
+        self, reader: Connection, now_ms: Callable[[], int], cached: Mapping[Category, Connection] | None = None
+    ) -> None:
+        self._readers = {**dict.fromkeys(Category, reader), **(cached or {})}
         self._now_ms = now_ms
         self._kept = {category: _Kept() for category in Category}
 
@@ -98,14 +101,14 @@ class CategoryIndexes:
 
     def items(self, category: Category) -> list[tuple[int, bytes]]:
         """List the records of a category that are offered to peers now, as (version, id) in ascending order."""
-        rows = self._reader.execute(
+        rows = self._readers[category].execute(
             f"SELECT version, id FROM record WHERE {_OFFERED} ORDER BY version, id", self._condition(category)
         )
         return list(rows)
 
     def size(self, category: Category) -> int:
         """Count the stored records of a category, including those that are not offered to peers now."""
-        row = self._reader.execute("SELECT count(*) FROM record WHERE lane=?", (category.value,)).fetchone()
+        row = self._readers[category].execute("SELECT count(*) FROM record WHERE lane=?", (category.value,)).fetchone()
         return int(row[0]) if row else 0
 
     def root(self, category: Category, also: Collection[bytes] = ()) -> bytes:
@@ -149,7 +152,7 @@ class CategoryIndexes:
         return found
 
     def _bucket(self, category: Category, byte: bytes) -> list[bytes]:
-        rows = self._reader.execute(
+        rows = self._readers[category].execute(
             f"SELECT id FROM record WHERE id>=? AND id<=? AND {_OFFERED} ORDER BY id",
             (byte, byte + b"\xff" * 31, *self._condition(category)),
         )
@@ -158,10 +161,14 @@ class CategoryIndexes:
     def _fresh(self, category: Category) -> _Kept:
         kept = self._kept[category]
         stale = self._crossed(category, kept)
-        row = self._reader.execute("SELECT sum(changes) FROM bucket WHERE lane=?", (category.value,)).fetchone()
+        row = (
+            self._readers[category]
+            .execute("SELECT sum(changes) FROM bucket WHERE lane=?", (category.value,))
+            .fetchone()
+        )
         total = int(row[0] or 0) if row else 0
         if total != kept.total:
-            for byte, changes in self._reader.execute(
+            for byte, changes in self._readers[category].execute(
                 "SELECT byte, changes FROM bucket WHERE lane=?", (category.value,)
             ):
                 if kept.changes.get(byte) != changes:
@@ -181,7 +188,7 @@ class CategoryIndexes:
         if kept.total < 0 or early_ms == late_ms:
             return set()
         skew_ms = _skew_ms(category)
-        rows = self._reader.execute(
+        rows = self._readers[category].execute(
             "SELECT id FROM record WHERE lane=? AND expires_ms>? AND expires_ms<=?"
             " UNION ALL SELECT id FROM record WHERE lane=? AND version>? AND version<=?",
             (
@@ -199,15 +206,19 @@ class CategoryIndexes:
 
     def holds(self, name: bytes) -> bool:
         """Return whether a record whose id begins with these bytes (its name) is stored."""
-        return self._reader.execute("SELECT 1 FROM record WHERE id>=? AND id<=?", _named(name)).fetchone() is not None
+        return self._wire(name) is not None
 
     def wires(self, names: Iterable[bytes]) -> list[bytes]:
         """Return the encoded records whose ids begin with these bytes (their names); missing ones are left out."""
         wanted = dict.fromkeys(names)  # Send each record once, or a small request could cause a large answer.
-        found = (
-            self._reader.execute("SELECT wire FROM record WHERE id>=? AND id<=?", _named(n)).fetchone() for n in wanted
-        )
-        return [row[0] for row in found if row is not None]
+        return [wire for wire in map(self._wire, wanted) if wire is not None]
+
+    def _wire(self, name: bytes) -> bytes | None:
+        for reader in dict.fromkeys(self._readers.values()):
+            row = reader.execute("SELECT wire FROM record WHERE id>=? AND id<=?", _named(name)).fetchone()
+            if row is not None:
+                return bytes(row[0])
+        return None
 
 
 def _named(name: bytes) -> tuple[bytes, bytes]:

@@ -8,6 +8,7 @@ which it is sent to other machines.
 
 from __future__ import annotations
 
+import itertools
 import logging
 import statistics
 from collections import Counter
@@ -26,7 +27,7 @@ from mesh.base.names import NodeId
 from mesh.base.ports import Entry, Member
 from mesh.records import kinds
 from mesh.records.certificates import Certified, Genesis
-from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, PRESENCE, ROTATION, Category, Role, rule_of
+from mesh.records.kinds import CERTIFICATE, EXPULSION, LESSON, PRESENCE, ROTATION, SESSION, Category, Role, rule_of
 from mesh.records.members import Members
 from mesh.records.presence import SeenPresence
 from mesh.records.record import Record, Verdict, admit, check_rights, make, parse_untrusted, quota_group
@@ -37,6 +38,7 @@ from mesh.replica.directory import MemberDirectory
 from mesh.replica.equivocation import Equivocations
 from mesh.replica.keystore import Identity
 from mesh.replica.kind_watchers import KindWatchers
+from mesh.replica.record_cache import CACHED, RecordCache
 
 PUSHES_WAITING_MAX = 1024
 """Maximum number of batches of new records that may wait to be sent to peers; beyond
@@ -46,6 +48,8 @@ PRESENCES_WAITING_MAX = 256
 """
 SWEEP_S = 60.0
 """Interval at which expired records are deleted."""
+SAVE_SWEEPS = {SESSION: 9, PRESENCE: 45}
+"""For the kinds that repeat themselves, the sweeps after which they are saved, before their stored versions expire."""
 JUDGED_AT_ONCE = 32
 BEHIND_MS_MAX = 5 * 60 * 1000
 """Largest lag of this machine's record versions behind the median clock of the linked machines. If its own clock lags
@@ -118,8 +122,10 @@ class Replica:
         self._read_clock = read_clock
         self._linked = linked
         self._genesis = decode_untrusted(Genesis, identity.genesis, bytes_max=200)
-        self.categories = CategoryIndexes(database.reader, lambda: read_clock().wall_ms)
-        self.newest = store.newest_version(database.reader, identity.node_id)
+        self.cache = RecordCache(database, read_clock)
+        cached = dict.fromkeys(CACHED, self.cache.memory)
+        self.categories = CategoryIndexes(database.reader, lambda: read_clock().wall_ms, cached)
+        self.newest = max(store.newest_version(database.reader, identity.node_id), self.cache.unsaved_version_max)
         self.equivocations = Equivocations(database)
         self.refused_lessons: Counter[tuple[NodeId, Verdict]] = Counter()
         """Lesson records since the start that were forged or dated far ahead, by the machine that sent them."""
@@ -140,6 +146,9 @@ class Replica:
             self._directory.record_presence(
                 record, received_ms, now.steady_s - max(0, now.wall_ms - received_ms) / 1000
             )
+
+    def _reader(self, kind: int) -> Connection:
+        return self.cache.reader(rule_of(kind).category)
 
     def _compute_members(self) -> Members:
         return Members(
@@ -245,6 +254,8 @@ class Replica:
     async def publish(self, kind: int, key: bytes, body: bytes) -> bytes:
         """Sign a record of this machine, store it durably and send it to peers.
 
+        A presence or session without a real change is saved later; see ``mesh.replica.record_cache``.
+
         Args:
             kind: Number of a record kind.
             key: At most 32 bytes.
@@ -276,18 +287,19 @@ class Replica:
         """Send records that another part of this node has signed and stored, such as the certificate of a machine that
         joined.
         """
-        self._changed(records)
+        self.stored_nowait(records)
         await self._pass_on(Push(tuple(records), None))
 
     def stored_nowait(self, records: Sequence[Record]) -> None:
         """Apply records that another part of this node has stored; peers get them at the next comparison of stores."""
+        self.cache.remember(records)
         self._changed(records)
 
     async def withdraw(self, kind: int, key: bytes) -> None:
         """Withdraw a record of this machine by an empty version of it, a tombstone; does nothing if there is no such
         record.
         """
-        held = store.register(self._database.reader, self._identity.node_id, kind, key)
+        held = store.register(self._reader(kind), self._identity.node_id, kind, key)
         if held is not None and held.body:
             await self.publish(kind, key, b"")
 
@@ -314,7 +326,7 @@ class Replica:
         version first.
         """
         found: list[Entry] = []
-        for record, received_ms in store.records_of(self._database.reader, kind, self._read_clock().wall_ms, author):
+        for record, received_ms in store.records_of(self._reader(kind), kind, self._read_clock().wall_ms, author):
             signer = self.members_now.author(record.author)
             if signer is None or signer.expelled or not record.body:
                 continue
@@ -333,6 +345,10 @@ class Replica:
                 )
             )
         return found
+
+    def own_records(self, kind: int) -> list[Record]:
+        """List this machine's records of one kind, without tombstones, but with those that have just expired."""
+        return store.own_records(self._reader(kind), self._identity.node_id, (kind,))
 
     def withdrawn(self, kind: int) -> dict[bytes, int]:
         """List the records of one kind that this machine has withdrawn: record key to the version of the tombstone."""
@@ -378,7 +394,7 @@ class Replica:
                 await self._keep_issued(issued, source)
             if number % JUDGED_AT_ONCE == JUDGED_AT_ONCE - 1:
                 await trio.lowlevel.checkpoint()
-            held = store.register(self._database.reader, record.author, record.kind, record.key)
+            held = store.register(self._reader(record.kind), record.author, record.kind, record.key)
             if held is not None and held.version == record.version and held.record_id != record.record_id:
                 await self._compare(held, record)
             if held is not None and held.order >= record.order:
@@ -425,10 +441,9 @@ class Replica:
         return admit(record, mesh=self._identity.mesh, author_of=self.members_now.author, bodies=BODIES, now_ms=now_ms)
 
     async def _keep(self, records: Sequence[Record], source: NodeId | None) -> list[Record]:
-        now_ms = self._read_clock().wall_ms
         with trio.CancelScope(shield=True):
             # A record that is on the disk must also be applied and sent, even if the caller is cancelled meanwhile.
-            fresh = await self._database.write(lambda connection: store.put_records(connection, records, now_ms))
+            fresh = await self.cache.put(records, are_own=source is None)
             if fresh:
                 self._note_own(fresh, source)
                 self._changed(fresh)
@@ -440,10 +455,12 @@ class Replica:
         """Give this machine's next records greater versions than its own records that peers send back, so that they
         replace those.
         """
-        own = [record.version for record in fresh if record.author == self._identity.node_id]
-        if own and source is not None:
-            self.raise_newest(max(own))
-            self.own_came_back = True
+        for record in fresh:
+            if source is not None and record.author == self._identity.node_id:
+                self.raise_newest(record.version)
+                was_unsaved = record.kind in self.cache.gists and record.version <= self.cache.unsaved_version_max
+                if not was_unsaved:
+                    self.own_came_back = True
 
     def raise_newest(self, version: int) -> None:
         """Give this machine's next records greater versions than this one, which it is known to have used."""
@@ -482,14 +499,24 @@ class Replica:
 
     async def run_sweep(self) -> None:
         """Delete expired records, and those of expelled machines, once a minute until cancelled."""
-        while True:
+        for number in itertools.count(1):
             now_ms = self._read_clock().wall_ms
+            deleted = self._sweep(self.cache.memory, now_ms)
             try:
-                if await self._database.write(partial(self._sweep, now_ms=now_ms)):
-                    self.wake(set(kinds.KINDS))
+                await self.cache.save([kind for kind, sweeps in SAVE_SWEEPS.items() if number % sweeps == 0])
+                deleted += await self._database.write(partial(self._sweep, now_ms=now_ms))
             except OurFault as fault:
                 log.error("expired records were not deleted: %s", fault.message)
+            if deleted:
+                self.wake(set(kinds.KINDS))
             await trio.sleep(SWEEP_S)
+
+    async def save_records_of(self, node: NodeId) -> None:
+        """Save the last presence and sessions of a machine whose link has ended, since it may not send them again."""
+        try:
+            await self.cache.save(SAVE_SWEEPS, node)
+        except OurFault as fault:
+            log.error("the last records of a machine were not stored: %s", fault.message)
 
     def _sweep(self, connection: Connection, now_ms: int) -> int:
         """Delete records in the database thread. ``Members`` is immutable, so it can be read there."""

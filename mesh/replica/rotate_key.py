@@ -181,7 +181,7 @@ class KeyRotation:
         """
         identity, replica = self._identity, self._replica
         old, mesh, kept = identity.node, identity.mesh, self.kept()
-        standing = store.own_records(self._database.reader, identity.node_id, MOVED)
+        standing = [record for kind in MOVED for record in replica.own_records(kind)]
         taken_back = [make(old, mesh, r.kind, r.key, r.version + 1, b"") for r in standing]
         until = max((replica.newest, *(record.version for record in taken_back))) + 1
         replica.raise_newest(until)

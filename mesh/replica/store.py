@@ -70,6 +70,14 @@ INVITES_MAX = 256
 deleted, a day after they expire."""
 
 
+def open_in_memory() -> Connection:
+    """Make an empty database of this schema that has no file."""
+    connection = Connection(":memory:")
+    for script in SCHEMA:
+        connection.execute(script, can_cache=False)
+    return connection
+
+
 def put_record(connection: Connection, record: Record, now_ms: int) -> bool:
     """Merge one admitted record into the store; returns whether the store changed, as :func:`put_records` does for
     several.

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import secrets
 from collections.abc import AsyncIterator, Callable, Iterator
-from contextlib import ExitStack, asynccontextmanager, contextmanager
+from contextlib import ExitStack, asynccontextmanager, contextmanager, suppress
 from contextlib import closing as closes
 from dataclasses import dataclass, field
 from functools import partial
@@ -16,7 +16,7 @@ import trio
 
 from mesh.base.clock import Now, read_clock, version_ms
 from mesh.base.db import Database
-from mesh.base.errors import PortTaken
+from mesh.base.errors import Damaged, OurFault, PortTaken
 from mesh.base.names import NodeId, base32, clean_name
 from mesh.join.forwarder import JoinForwarder
 from mesh.join.invite_issuer import InviteIssuer
@@ -289,4 +289,9 @@ async def open_mesh(live: LiveSettings, home: Home, guard: CallerGuard, end: Cal
                 partial(record_readers.warnings, keyring, replica),
                 journal.warnings,
             ]
-            yield node
+            try:
+                yield node
+            finally:
+                # If this fails, the next start is like one after a crash.
+                with trio.CancelScope(shield=True), suppress(OurFault, Damaged):
+                    await replica.cache.save_at_stop()

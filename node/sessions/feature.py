@@ -7,6 +7,7 @@ from functools import partial
 
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
+from mesh.records.kinds import SESSION
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -19,6 +20,7 @@ from node.sessions.fleet.handlers import FleetHandlers
 from node.sessions.fleet.last_look import LastLook
 from node.sessions.handlers import SessionHandlers
 from node.sessions.publishing.publisher import SessionPublisher
+from node.sessions.publishing.session_records import gist_of
 from node.sessions.say.handlers import SayHandlers, open_say
 from node.sessions.service import run_sessions
 from node.sessions.share.client import ShareClient
@@ -99,6 +101,7 @@ def _open_fleet(node: Node, nursery: Supervisor) -> FleetHandlers:
     shared = ShareClient(replica, node.channels, node.get(SHARE_TABLE).sharing_people)
     nursery.start_soon(run_sessions, watcher, node.get(HOOKS), node.journal, node.home, read_clock)
     nursery.keep_running("sessions", last_look.run, watcher.list_since)
+    replica.cache.gists[SESSION] = partial(gist_of, sealer)
     nursery.keep_running("sessions", SessionPublisher(replica, watcher, sealer, read_clock, watcher.of_tasks).run)
     return FleetHandlers(
         replica,

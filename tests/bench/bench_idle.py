@@ -18,12 +18,21 @@ from mesh.overlay.peer_selection import FULL_MESH_MAX
 from tests.bench.bench_fleet import CALM_S, NearNode, asked, carried_bytes, cpu_s, pid_of, resident_mb
 from tests.lan.lab import missing, open_lab
 from tests.process.nodes import ROOT, Network, until
+from tests.process.prompts import Session, reply
 
-WHAT = ("% of a core", "wake-ups/s", "B/s both ways", "MB resident")
+CALLS = 20
+WHAT = (
+    "% of a core",
+    "wake-ups/s",
+    "B/s both ways",
+    "MB/h written",
+    "MB resident",
+    "kB written for a tool call elsewhere",
+)
 
 
-def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[int]:
-    """Start a fleet with the code of a checkout; returns the process ids once all are linked."""
+def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[NearNode]:
+    """Start a fleet with the code of a checkout; returns its nodes once all are linked."""
     hosts = [f"h{number}" for number in range(nodes)]
     lab = stack.enter_context(open_lab(*hosts))
     network = stack.enter_context(
@@ -42,7 +51,7 @@ def start_fleet(stack: ExitStack, checkout: Path, nodes: int) -> list[int]:
         lambda: all(sum(p["link"] == "direct" for p in n.peers()) == nodes - 1 for n in network.nodes),
         300,
     )
-    return [pid_of(node) for node in network.nodes]
+    return network.nodes
 
 
 def wakes(pid: int) -> int:
@@ -53,9 +62,29 @@ def wakes(pid: int) -> int:
     return sum(int(line.split()[1]) for line in lines if line.startswith("voluntary_ctxt_switches"))
 
 
+def written_bytes(pid: int) -> int:
+    """Read how much a process has caused to be written to a disk."""
+    return int(Path(f"/proc/{pid}/io").read_text().split("\nwrite_bytes:")[1].split()[0])
+
+
+def bystander_kb(nodes: list[NearNode]) -> float:
+    """Return what one machine writes for each tool call of a session on another."""
+    session = Session(nodes[0], nodes[0].user)
+    reply(session.hook("UserPromptSubmit"))
+    time.sleep(2)
+    before = written_bytes(pid_of(nodes[1]))
+    for number in range(CALLS):
+        for event in ("PreToolUse", "PostToolUse"):
+            reply(session.hook(event, command=f"make part{number}"))
+            time.sleep(0.5)
+    assert nodes[1].ask("fleet")
+    return (written_bytes(pid_of(nodes[1])) - before) / CALLS / 1000
+
+
 def counted(pids: list[int]) -> list[float]:
     """Read the counters behind the rates of WHAT, as means of the nodes."""
-    return [statistics.mean(of(pid) for pid in pids) for of in (lambda pid: 100 * cpu_s(pid), wakes, carried_bytes)]
+    counters = (lambda pid: 100 * cpu_s(pid), wakes, carried_bytes, lambda pid: written_bytes(pid) * 3600 / 1e6)
+    return [statistics.mean(map(counter, pids)) for counter in counters]
 
 
 def main() -> None:
@@ -68,10 +97,11 @@ def main() -> None:
         print(f"idle nodes: not measured, {reason}")
         return
     with ExitStack() as stack:
-        fleets = {
+        started = {
             checkout: start_fleet(stack, checkout, options.nodes)
             for checkout in (ROOT, *map(Path.resolve, options.checkouts))
         }
+        fleets = {checkout: list(map(pid_of, nodes)) for checkout, nodes in started.items()}
         time.sleep(CALM_S)
         before = {checkout: counted(pids) for checkout, pids in fleets.items()}
         time.sleep(options.seconds)
@@ -81,13 +111,14 @@ def main() -> None:
         }
         for checkout, pids in fleets.items():
             rates[checkout].append(statistics.mean(map(resident_mb, pids)))
+            rates[checkout].append(bystander_kb(started[checkout]))
     print(
         f"an idle node with {options.nodes - 1} links, mean of {options.nodes}; "
         f"load {os.getloadavg()[0]:.1f} on {os.cpu_count()} cores"
     )
     for checkout, found in rates.items():
         shown = [
-            f"{rate:.2f} {what} ({rates[ROOT][at] / rate:.2f})"
+            f"{rate:.2f} {what} ({rates[ROOT][at] / (rate or 1):.2f})"
             for at, (rate, what) in enumerate(zip(found, WHAT, strict=True))
         ]
         print(f"  {checkout}: {', '.join(shown)}")

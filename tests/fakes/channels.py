@@ -93,6 +93,12 @@ class FakeChannel:
             self._out.end(reason)
             self._into.end(reason or "the other machine closed the channel", drop=True)
 
+    def keep(self) -> None:
+        """Do nothing: there are no gaps within a process."""
+
+    def note_typing(self) -> None:
+        """Do nothing: no line is shared with bulk data."""
+
     def break_off(self) -> None:
         for way in (self._out, self._into):
             way.end("the link was lost", drop=True)

@@ -145,12 +145,17 @@ class Lab:
     def switch_in_user_space(self, wanted: str) -> None:
         """Start a switch that plugs itself into hosts without a network, as its argument says."""
         command = [sys.executable, str(Path(__file__).with_name("switch.py")), wanted]
-        process = subprocess.Popen(
-            command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, text=True, start_new_session=True
+        process = self._switch = subprocess.Popen(
+            command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, text=True, start_new_session=True
         )
         self._processes.append(process)
         assert process.stdout is not None
         assert process.stdout.readline() == "ready\n", "the switch did not start"
+
+    def change_line(self, **values: float) -> None:
+        """Give the switch in user space new values, such as ``delay_s``."""
+        print(json.dumps(values), file=self._switch.stdin, flush=True)
+        assert self._switch.stdout.readline() == "ready\n"
 
     def pull(self, host: str, interface: str = "eth0") -> None:
         """Pull a host's cable out of the switch."""
@@ -247,8 +252,8 @@ class Lab:
         """End every process and remove every namespace; whatever is gone already is no fault."""
         for process in self._processes:
             self.stop(process)
-            if process.stdout is not None:
-                process.stdout.close()
+            for stream in filter(None, (process.stdin, process.stdout)):
+                stream.close()
         for host in self._hosts:
             _remove(self.namespace(host))
         _remove(self._switches)

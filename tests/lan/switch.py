@@ -3,7 +3,8 @@
 The argument is an object: ``hosts`` (namespace and address of each), ``delay_s`` and ``jitter_s`` one way, ``loss`` (a
 probability), ``bits_per_s`` (0: no limit) for what each host sends, ``queue_bytes`` that wait for the line before more
 is dropped, and ``seed``. Frames to one host keep their order, as on a cable. It prints ``ready`` when every host is
-plugged in by a TAP device named ``eth0``, and runs until it is ended.
+plugged in by a TAP device named ``eth0``, and runs until it is ended. Each line of its input is an object with
+new values, which it confirms by another ``ready``.
 """
 
 from __future__ import annotations
@@ -89,12 +90,16 @@ def run(taps: list[int], line: Line) -> None:
     learned: dict[bytes, int] = {}
     waiting: list[tuple[float, int, int, bytes]] = []
     ready = select.epoll()
-    for tap in taps:
+    for tap in (*taps, sys.stdin.fileno()):
         ready.register(tap, select.EPOLLIN)
     number = 0
     while True:
         pause_s = min(1.0, max(0.0, waiting[0][0] - time.monotonic())) if waiting else 1.0
         for sender, _ in ready.poll(pause_s):
+            if sender == sys.stdin.fileno():
+                vars(line).update(json.loads(input()))
+                print("ready", flush=True)
+                continue
             for frame in _frames(sender):
                 now = time.monotonic()
                 learned[frame[6:12]] = sender

@@ -36,9 +36,10 @@ class Violation(AssertionError):
 
 def _records(machine: Machine) -> list[Any]:
     held = machine.disk.connections.get("mesh.db")
-    return (
-        [] if held is None else [record for category in Category for record in store.category_records(held, category)]
-    )
+    if held is None:
+        return []
+    readers = {category: machine.replica.cache.reader(category) if machine.up else held for category in Category}
+    return [record for category, reader in readers.items() for record in store.category_records(reader, category)]
 
 
 class Checks:
@@ -195,7 +196,7 @@ class Checks:
         ahead = self._far_ahead()
         return frozenset(
             r.record_id
-            for r in store.category_records(machine.disk.connections["mesh.db"], category)
+            for r in store.category_records(machine.replica.cache.reader(category), category)
             if version_ms(r.version) <= at_ms + FUTURE_MS_MAX - 60_000
             and (
                 rule_of(r.kind).life_ms is None

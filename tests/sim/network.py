@@ -18,6 +18,7 @@ from typing import Any
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.ports import KEPT_S_MAX
 from mesh.link.transport import MESSAGE_BYTES_MAX, SUBPROTOCOL, PipeLost
 from tests.sim.clockwork import HOST, dice
 
@@ -151,6 +152,7 @@ class End:
         self.here, self.there, self.out, self.into = here, there, out, into
         self.other: End | None = None
         self.closed = False
+        self.gives_up_s = GIVES_UP_S
         self.socket = SimpleNamespace(
             family=trio.socket.AF_INET,
             getpeername=lambda: (there.address.rpartition(":")[0], 40000),
@@ -222,8 +224,12 @@ class SimPipe:
         """How many bytes came so far."""
         return self._end.into.taken_bytes
 
-    def socket_state(self) -> None:
-        """A simulated line has no socket state."""
+    def limit_unsent(self, bytes_max: int) -> None:
+        """A simulated line has a fixed queue."""
+
+    def keep(self) -> None:
+        """Hold on to the connection during a gap."""
+        self._end.gives_up_s = KEPT_S_MAX
 
     async def send(self, message: bytes) -> None:
         """Send one message."""
@@ -349,7 +355,7 @@ class Network:
                 for end in list(station.ends):
                     if end.out.held:
                         waiting = True
-                        if trio.current_time() - end.out.held[0][0] > GIVES_UP_S:
+                        if trio.current_time() - end.out.held[0][0] > end.gives_up_s:
                             end.fail()
             if not waiting:
                 self.something_held = trio.Event()

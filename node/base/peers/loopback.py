@@ -55,6 +55,12 @@ class _End:
         self._out.close()
         self._into.close()
 
+    def keep(self) -> None:
+        """Do nothing: there are no gaps within a process."""
+
+    def note_typing(self) -> None:
+        """Do nothing: no line is shared with bulk data."""
+
 
 def channel_pair(me: NodeId) -> tuple[Channel, Channel]:
     """Return both ends of a new channel within this process."""

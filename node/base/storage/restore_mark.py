@@ -136,7 +136,7 @@ class RestoreMarkFile:
         OurFault: The marker or a stamp cannot be written.
 
     Attributes:
-        mark: The marker as stored, except that ``newest`` may be newer by a minute.
+        mark: The marker as stored, except that ``newest`` may be newer by ten minutes.
     """
 
     def __init__(self, path: Path, node: str, databases: list[Path]) -> None:

@@ -25,7 +25,7 @@ from node.base.operations.call import Call
 from node.base.storage.restore_mark import ACCEPT_HINT, RestoreMarkFile
 from query.access.grant_store import Register
 
-NOTE_S = 60.0
+NOTE_S = 600.0
 """Seconds between two updates of the newest version in the restore marker; a power cut loses at most the last ones."""
 LOOK_S = 1.0
 """Seconds between two checks whether a suspended node has been synchronised."""

@@ -103,6 +103,7 @@ async def _start(target: SshTarget, agent: str, askpass: Path, stdio: socket.soc
                 "ssh",
                 *OPTIONS,
                 *_UNATTENDED,
+                "-oServerAliveCountMax=30",  # The link decides when a gap is too long.
                 *await _read_overrides(target),
                 *target.options,
                 "--",

@@ -230,5 +230,5 @@ class SshRoutes:
                     task_status.started(link)
                     if link is not None:
                         await mesh.arrivals[0].send(link)
-                        await link.closed.wait()
+                        await link.ended.wait()
                 nursery.cancel_scope.cancel()

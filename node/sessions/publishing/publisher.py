@@ -93,9 +93,8 @@ class SessionPublisher:
 
     def _adopt_published(self) -> None:
         """Load the sessions published before a restart, so that those which ended meanwhile are withdrawn."""
-        for entry in self.replica.entries(SESSION):
-            if entry.author != self.replica.me.node:
-                continue
+        # Expired ones too: after a crash, other machines may have a newer version than was saved here.
+        for entry in self.replica.own_records(SESSION):
             plain = self.sealer.unseal(entry.body, entry.author)
             try:
                 if plain is not None:

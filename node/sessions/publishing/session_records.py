@@ -16,6 +16,7 @@ from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Entry, Member, Sealer
+from mesh.records.record import Record
 from node.sessions.status.summary import SessionBody, SessionState, body_untrusted, encode_body, fleet_row
 
 DETAILS_S_A_SESSION = 0.25
@@ -109,6 +110,15 @@ def remote_bodies_untrusted(
         except Malformed:
             continue
     return found
+
+
+def gist_of(sealer: Sealer, record: Record) -> object:
+    """Return the part of a session's record whose change is stored at once; None if this machine cannot read it."""
+    try:
+        body = _decoded(sealer.unseal(record.body, record.author) or b"")
+    except Malformed:
+        return None
+    return body.status, body.waiting_for, body.title, body.role
 
 
 def seal_body(body: SessionBody, sealer: Sealer) -> bytes:

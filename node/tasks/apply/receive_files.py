@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import PeerFault, Refused, Unreachable
+from mesh.base.ports import KEPT_S_MAX
 from mesh.base.printable import one_line
 from node.base.git.tree_check import is_git_name
 from node.base.messages.output import (
@@ -30,8 +31,8 @@ from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
-MESSAGE_S = 120.0
-"""Longest wait for the worker's next message."""
+MESSAGE_S = KEPT_S_MAX + 120.0
+"""Longest wait for the worker's next message, which may follow a gap."""
 
 
 @dataclass(slots=True)
@@ -76,6 +77,7 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
     async with open_request(
         context.channels, worker, PURPOSE_OUTPUT, OUTPUT_MESSAGES, request, wait_s=math.inf, lack=lack, bulk=True
     ) as conversation:
+        conversation.channel.keep()
         while not isinstance(message := await _next(conversation, worker.name), FilesEnd):
             start = expected(FileStart, message)
             check_path(start.path, matches)

@@ -31,6 +31,7 @@ from node.base.peers.asking import open_channel
 from node.base.peers.channels import receive_message
 from node.base.peers.purposes import PURPOSE_INPUT
 from node.base.system.open_at import open_file, read_file
+from node.base.system.tty_frames import split_frames_untrusted
 from node.tasks.requester.agent_limits import caller_id
 from node.tasks.requester.tracker import TaskTracker
 from node.tasks.state.context import TaskContext
@@ -133,6 +134,8 @@ class InputSender:
         async def send() -> None:
             with suppress(Unreachable):
                 while data := await receive():
+                    if any(frame.keys for frame in split_frames_untrusted(data)[0]):
+                        channel.note_typing()
                     await channel.send(TASK_MESSAGES.encode(InputChunk(0, data[:INPUT_BYTES_MAX])))
             nursery.cancel_scope.cancel()
 

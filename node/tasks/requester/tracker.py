@@ -71,6 +71,7 @@ from node.tasks.state.events import (
 )
 from node.tasks.state.install_end import record_notice_end
 from node.tasks.state.lease import LastSeen, is_given_up, lease_is_over
+from node.tasks.state.part_rows import run_of
 from node.tasks.state.result import ImportedResult
 from node.tasks.state.start_conditions import NODE_STARTING, Wait
 from node.tasks.state.state_machine import Transition
@@ -97,6 +98,7 @@ LONG_WAIT_MS = 60_000
 """A task that may wait longer than this for its worker gets its own copy of the tree, so that the user's repository may
 change meanwhile.
 """
+IN_GAP = "the link broke while the files were sent; trying again for up to five minutes"
 
 _log = logging.getLogger(__name__)
 
@@ -126,6 +128,8 @@ class TaskTracker:
         self._renewals: Counter[Key] = Counter()
         self._kept_bytes: dict[Key, int] = {}
         self._unlinked: dict[Key, NodeId] = {}
+        self._sending: set[Key] = set()
+        self._gap_until_ms: dict[Key, int] = {}
         self._pack_sender = PackSender(context)
 
     async def run(self) -> None:
@@ -183,6 +187,8 @@ class TaskTracker:
         not stored.
         """
         wait = self._waits.get(task.key) if task.state in ("queued", "offered") else None
+        if wait is None and task.state == "queued" and task.key in self._gap_until_ms:
+            return dataclasses.replace(task, detail=IN_GAP)
         return task if wait is None else dataclasses.replace(task, reason=wait.reason, detail=wait.detail)
 
     def sent_bytes(self, key: Key) -> tuple[int | None, int | None]:
@@ -330,6 +336,8 @@ class TaskTracker:
         self._renewals.pop(key, None)
         self._kept_bytes.pop(key, None)
         self._unlinked.pop(key, None)
+        self._sending.discard(key)
+        self._gap_until_ms.pop(key, None)
         self._pack_sender.release(key)
         self._last_seen.forget(key)
         self._logs.pop(key).close()
@@ -355,7 +363,10 @@ class TaskTracker:
             _log.warning("task %s: %s", task.text_id, fault)
         if not self._is_linked(task.worker):
             self._unlinked[key] = task.worker
-        if self._context.now_ms() >= self._deadline_ms(task):
+        if key in self._sending:
+            self._sending.remove(key)
+            self._begin_gap(task)
+        if self._context.now_ms() >= max(self._deadline_ms(task), self._gap_until_ms.get(key, 0)):
             why = self._context.explain_absence(task.worker) if task.state == "queued" else None
             cause = f"{truncate(why.found, FOUND_BYTES_MAX)}; {why.mend}" if why else ""
             await self._context.advance_requested(key, GaveUp(cause))
@@ -366,6 +377,15 @@ class TaskTracker:
             await self._end_expelled(key)
         elif task.state == "offered" or task.until_ms > self._context.now_ms() + LONG_WAIT_MS:
             await self._pack_sender.detach_tree(task)
+
+    def _begin_gap(self, task: Task) -> None:
+        """Give a task whose transfer broke more time. Parts, steps and terminals have callers that act sooner."""
+        if run_of(task) or task.spec.step or task.spec.terminal or self._renewals[task.key] > RENEWALS_MAX:
+            return
+        until_ms = self._context.now_ms() + int(self._context.times.gap_s * 1000)
+        if until_ms > self._deadline_ms(task):
+            self._gap_until_ms[task.key] = until_ms
+            self._context.signals.wake(task.key)
 
     def _deadline_ms(self, task: Task) -> int:
         """Return when a task that has not reached its worker is given up, counted from its last brake or progress."""
@@ -520,6 +540,8 @@ class TaskTracker:
 
     async def _send_tree(self, channel: Channel, task: Task, want: WantPack, offer: bytes) -> bool:
         """Send the objects of the tree that the worker lacks, then the end marker; returns whether that was sent."""
+        self._sending.add(task.key)
+        self._gap_until_ms.pop(task.key, None)
         if want.kept_bytes > self._kept_bytes.get(task.key, 0):
             self._kept_bytes[task.key] = want.kept_bytes
             self._renewals.pop(task.key, None)

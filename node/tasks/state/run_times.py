@@ -4,6 +4,8 @@ from __future__ import annotations
 
 from dataclasses import dataclass
 
+from mesh.base.ports import GAP_S
+
 
 @dataclass(frozen=True, slots=True)
 class RunTimes:
@@ -11,6 +13,7 @@ class RunTimes:
 
     Attributes:
         reach_s: Time in which a foreground run must reach its worker.
+        gap_s: Time for which it waits for its worker once it has begun to send its tree.
         detached_s: Longest time for which a detached task waits for its worker.
         term_s: Time between asking a task's processes to end and killing them.
         grace_s: Time after the main process has ended for the rest of its output and for processes that it left
@@ -27,6 +30,7 @@ class RunTimes:
     """
 
     reach_s: float = 10.0
+    gap_s: float = GAP_S
     detached_s: float = 7 * 86_400.0
     term_s: float = 10.0
     grace_s: float = 2.0

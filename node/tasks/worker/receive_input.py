@@ -120,6 +120,8 @@ class InputReceiver:
                         if not isinstance(message, InputChunk):
                             raise PeerFault("the other machine sent something else than keys")
                         for frame in split_frames_untrusted(message.data)[0]:
+                            if frame.keys:
+                                channel.note_typing()
                             await _write(fifo, frame.encode())
                     scope.cancel()
             finally:

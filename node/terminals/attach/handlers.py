@@ -118,7 +118,7 @@ async def _read_data(call: Call) -> bytes:
 async def _pass_input(call: Call, wire: Wire) -> None:
     while 0 < len(data := await call.data()) <= MESSAGE_BYTES_MAX:
         with suppress(Unreachable):  # The last messages from there explain why.
-            await wire.pipe.send(data)
+            await wire.pass_on(data)
     raise Unreachable("the viewer has left")
 
 

@@ -3,18 +3,18 @@
 from __future__ import annotations
 
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
 from typing import Protocol
 
 import trio
 
-from mesh.base.codec import Struct
+from mesh.base.codec import Malformed, Struct
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import Channels
 from node.base.agents.transcript import fit
-from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, WORDS_CHARS_MAX, Closed, Enter, Entered
+from node.base.messages.attach import ATTACH_MESSAGES, MESSAGE_BYTES_MAX, WORDS_CHARS_MAX, Closed, Enter, Entered, Keys
 from node.base.peers.asking import open_with_retries, too_old, why_missing
 from node.base.peers.purposes import PURPOSE_ATTACH
 from node.terminals.service import Terminals
@@ -33,6 +33,10 @@ class Pipe(Protocol):
 
     async def receive(self) -> bytes | None:
         """Wait for the next message, or None at the end; raises Unreachable."""
+        ...
+
+    def note_typing(self) -> None:
+        """Report a person's key."""
         ...
 
 
@@ -57,7 +61,19 @@ class Wire:
         """
         if (data := await self.pipe.receive()) is None:
             raise Unreachable("the connection to the terminal has ended")
-        return ATTACH_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX)
+        return self._decode(data)
+
+    async def pass_on(self, data: bytes) -> None:
+        """Send a message that a viewer has encoded; the other end judges it."""
+        with suppress(Malformed):
+            self._decode(data)
+        await self.pipe.send(data)
+
+    def _decode(self, data: bytes) -> object:
+        message = ATTACH_MESSAGES.decode_untrusted(data, bytes_max=MESSAGE_BYTES_MAX)
+        if isinstance(message, Keys) and message.typed:
+            self.pipe.note_typing()
+        return message
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,6 +86,9 @@ class _MemoryPipe:
 
     async def receive(self) -> bytes | None:
         return await anext(self.incoming, None)
+
+    def note_typing(self) -> None:
+        """Do nothing: no line is shared with bulk data."""
 
 
 def words(text: str) -> str:

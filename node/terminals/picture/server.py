@@ -11,7 +11,7 @@ from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable
 from mesh.base.names import NodeId
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Incoming
-from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture
+from node.base.messages.screen import SCREEN_MESSAGES, WORDS_CHARS_MAX, AskPicture, AskView, Frame, NoPicture, ViewKeys
 from node.base.supervisor import explain
 from node.base.system.late_keys import BEAT_S
 from node.terminals.keystroke_guard import KeyGuard
@@ -39,14 +39,20 @@ class ChannelPort:
 
     async def send(self, message: Struct) -> None:
         """Send a message."""
+        self._note_keys(message)
         await self.channel.send(SCREEN_MESSAGES.encode(message))
 
     async def receive(self) -> object:
         """Wait for the next message; None at the end."""
         while (data := await self.channel.receive()) is not None:
             if (message := SCREEN_MESSAGES.decode_untrusted(data, bytes_max=CHANNEL_MESSAGE_BYTES_MAX)) is not None:
+                self._note_keys(message)
                 return message
         return None
+
+    def _note_keys(self, message: object) -> None:
+        if isinstance(message, ViewKeys) and message.typed:
+            self.channel.note_typing()
 
 
 class PictureServer:

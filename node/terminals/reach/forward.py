@@ -156,6 +156,7 @@ class Forwarder:
             async with reset_unless_spliced(stream):
                 while not accepted:
                     async with self._requests.open(node, request, bulk=bulk) as channel:
+                        channel.keep()
                         if accepted := await _is_accepted(channel, deadline_s):
                             report(None)
                             await splice(stream, channel)

@@ -44,7 +44,7 @@ from node.terminals.panes import SESSION_PREFIX, outside_terminal
 from node.terminals.reach import loopback
 from node.terminals.reach.commands import resume_words
 from node.terminals.reach.forward import Forwarder
-from node.terminals.reach.remote import Requests, open_plain_nursery, receive, send
+from node.terminals.reach.remote import FILE_S, Requests, open_plain_nursery, receive, send
 from node.terminals.reach.server import ReachServer
 from node.terminals.reach.task_ports import TASK_PORTS_REVISION, TASK_PREFIX, wait_for_task
 from node.terminals.terminal import PREFIX_CHARS_MIN, NoSuchTerminal, Terminal
@@ -250,13 +250,14 @@ class ReachHandlers:
         terminal, size_bytes = self._running(call), call.integer("bytes", low=0, high=FILE_BYTES_MAX)
         name = encodable(call.text("file_name", bytes_max=PATH_BYTES_MAX)).encode()[-FILE_NAME_BYTES_MAX:]
         async with self.requests.open(terminal.node, PutFile(terminal.id, name, size_bytes), bulk=True) as channel:
-            await receive(channel, Accepted)
+            channel.keep()
+            await receive(channel, Accepted, FILE_S)
             with suppress(Unreachable):  # The reason follows, if the other machine gave one.
                 while data := await call.data():
                     for at in range(0, len(data), PIECE_BYTES_MAX):
                         await send(channel, Piece(data[at : at + PIECE_BYTES_MAX]))
                 await send(channel, Piece(b""))
-            stored = await receive(channel, FileStored)
+            stored = await receive(channel, FileStored, FILE_S)
         return self._names(terminal) | {"path": os.fsdecode(stored.path), "bytes": size_bytes}
 
     def _names(self, terminal: Terminal) -> dict[str, object]:

@@ -14,7 +14,7 @@ import trio
 from mesh.base.codec import Struct
 from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachable, mesh_error_in
 from mesh.base.names import NodeId
-from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Directory, Incoming
+from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, KEPT_S_MAX, Channel, Channels, Directory, Incoming
 from mesh.base.printable import one_line
 from node.base.messages.reach import REACH_MESSAGES, WORDS_CHARS_MAX, Declined
 from node.base.peers.asking import too_old, why_missing
@@ -25,7 +25,9 @@ from node.base.peers.serving import Handler
 from node.terminals.terminal import NoSuchTerminal
 
 REPLY_S = 60.0
-"""Longest wait for a reply, or for the next piece of a file; then the other machine counts as unreachable."""
+"""Longest wait for a reply; then the other machine counts as unreachable."""
+FILE_S = KEPT_S_MAX + REPLY_S
+"""Longest wait for the next message while a file is sent, which outlasts a gap."""
 
 T = TypeVar("T")
 

@@ -22,7 +22,7 @@ from node.tasks.state.task import Task
 from node.terminals.panes import Panes
 from node.terminals.reach import loopback, uploads
 from node.terminals.reach.forward import reset_unless_spliced, splice
-from node.terminals.reach.remote import declined, open_plain_nursery, parse_untrusted, receive, send
+from node.terminals.reach.remote import FILE_S, declined, open_plain_nursery, parse_untrusted, receive, send
 from node.terminals.reach.task_ports import TASK_PREFIX, check_shared_port, running_task, sandbox_process
 from node.terminals.rights import TYPE
 from node.terminals.terminal import Terminal
@@ -121,16 +121,21 @@ class ReachServer:
             await send(channel, Accepted())
             return
         async with reset_unless_spliced(stream), open_plain_nursery() as nursery:
-            nursery.start_soon(self._run_checks, request.terminal, channel.peer)
+            nursery.start_soon(self._run_checks, request.terminal, channel)
             await send(channel, Accepted())
             await splice(stream, channel)
             nursery.cancel_scope.cancel()
 
-    async def _run_checks(self, id_: str, peer: NodeId) -> None:
+    async def _run_checks(self, id_: str, channel: Channel) -> None:
         """Raise when a machine has lost its right, or the terminal or task has ended."""
         while True:
             changed = self.panes.terminals.changed()
-            self._check_ports(id_, peer)
+            try:
+                self._check_ports(id_, channel.peer)
+            except Refused as refused:
+                if refused.reason != "ended":
+                    channel.close_nowait(refused.message)  # This drops the data that waits for the end of a gap.
+                raise
             with trio.move_on_after(RECHECK_S):
                 await changed.wait()
 
@@ -155,7 +160,7 @@ class ReachServer:
             with closing(upload):
                 await send(channel, Accepted())
                 left_bytes = request.size_bytes
-                while data := (await receive(channel, Piece)).data:
+                while data := (await receive(channel, Piece, FILE_S)).data:
                     if (left_bytes := left_bytes - len(data)) < 0:
                         break
                     await trio.to_thread.run_sync(upload.write, data)

@@ -336,21 +336,19 @@ async def test_five_hundred_links_open_and_close_from_alternating_sides_under_tr
             assert closer.close_reason == f"round {round_number}"
 
 
-async def test_a_full_line_is_polled_only_while_bulk_data_waits(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A peer that went to sleep acknowledges nothing for half a minute; nothing is to be done meanwhile."""
-    looks: dict[Link, int] = {}
+async def test_a_full_line_is_not_polled(monkeypatch: pytest.MonkeyPatch) -> None:
+    looks = []
 
-    def no_room(link: Link) -> int:
-        looks[link] = looks.get(link, 0) + 1
+    def no_room(now_s: float) -> int:
+        looks.append(now_s)
         return 0
 
     async with open_links() as (near, far):
-        monkeypatch.setattr(Link, "_room_bytes", no_room)
-        assert near.send_message_nowait(b"last")
-        with trio.fail_after(30):
-            assert await far.messages.receive() == b"last"
-        before = looks[near]
-        await trio.sleep(0.1)
-        assert looks[near] - before < 8, "pings, and what answers them"
+        monkeypatch.setattr(near._send_window, "room_bytes", no_room)
         await near.open_channel(1, b"bulk", bulk=True)
-        await until(lambda: looks[near] - before > 20)
+        assert near.send_message_nowait(b"urgent")
+        with trio.fail_after(30):
+            assert await far.messages.receive() == b"urgent"
+        looks.clear()
+        await trio.sleep(0.1)
+        assert len(looks) < 8, "pings, and what answers them"

@@ -1,137 +1,77 @@
-"""The limit for data in flight: a simulated line is kept busy, its queue short, and a change of its speed
-is noticed.
-"""
+"""While somebody types, a simulated line is kept busy with a short queue. Otherwise the kernel decides."""
 
 from __future__ import annotations
 
+import itertools
+import random
 from collections import deque
-from dataclasses import dataclass, field
 
 import pytest
 
-from mesh.link.send_window import (
-    IN_FLIGHT_BYTES_MIN,
-    LOOK_S,
-    QUEUE_ROUND_TRIPS,
-    QUEUE_S,
-    RATE_S,
-    ROOM_BYTES_MIN,
-    UNBOUNDED,
-    UNSENT_BYTES_MIN,
-    SendWindow,
-    SocketState,
-)
-
-STEP_S = 0.001
+from mesh.link.delivery_meter import DeliveryMeter
+from mesh.link.keepalive import BUDGET_BYTES_MIN
+from mesh.link.send_window import TYPING_S, SendWindow
 
 
-@dataclass
 class Line:
-    """A line with a queue in front of it, and a system that sends up to a window and measures by acknowledgements."""
+    """A line with an endless queue, and a sender that wakes only for a PONG."""
 
-    bytes_a_s: float
-    delay_s: float
-    queue: float = 0.0
-    unsent: float = 0.0
-    window: float = 400_000.0
-    flying: deque[tuple[float, float]] = field(default_factory=deque)
-    acknowledged: deque[tuple[float, float]] = field(default_factory=deque)
-    carried: float = 0.0
-    idle: bool = False
+    def __init__(self) -> None:
+        self.meter = DeliveryMeter()
+        self.window = SendWindow(self.meter, is_relayed=False)
+        self.pongs: deque[tuple[float, int]] = deque()
+        self.numbers = itertools.count()
+        self.dice = random.Random(1)
+        self.now_s = 0.0
+        self.free_s = 0.0
 
-    @property
-    def socket_state(self) -> float:
-        return self.unsent + self.queue + sum(amount for _, amount in self.flying)
-
-    def step(self, now_s: float) -> None:
-        free = max(0.0, self.window - (self.socket_state - self.unsent))
-        sent = min(self.unsent, free)
-        self.unsent -= sent
-        self.queue += sent
-        amount = min(self.queue, self.bytes_a_s * STEP_S)
-        self.idle = amount < self.bytes_a_s * STEP_S
-        self.queue -= amount
-        self.carried += amount
-        self.flying.append((now_s + 2 * self.delay_s, amount))
-        while self.flying and self.flying[0][0] <= now_s:
-            self.acknowledged.append((now_s, self.flying.popleft()[1]))
-        while self.acknowledged and self.acknowledged[0][0] < now_s - 2 * self.delay_s - 0.005:
-            self.acknowledged.popleft()
-
-    def told(self) -> SocketState:
-        rate = sum(amount for _, amount in self.acknowledged) / (2 * self.delay_s + 0.005)
-        return SocketState(int(self.socket_state), int(self.unsent), 2 * self.delay_s, rate, self.idle)
-
-
-def pour(line: Line, bound: SendWindow, begin_s: float, seconds: float) -> tuple[float, float]:
-    """Send bulk as the bound allows; returns the share of the line that was used and the longest wait, of the last
-    half.
-    """
-    longest, carried = 0.0, 0.0
-    steps = int(seconds / STEP_S)
-    for number in range(steps):
-        now_s = begin_s + number * STEP_S
-        if bound.is_due(now_s):
-            bound.learn(line.told(), now_s)
-        if bound.room_bytes >= ROOM_BYTES_MIN:
-            payload = min(bound.room_bytes, 192 * 1024)
-            bound.sent(payload)
-            line.unsent += payload
-        line.step(now_s)
-        if number == steps // 2:
-            longest, carried = 0.0, line.carried
-        longest = max(longest, (line.queue + line.unsent) / line.bytes_a_s)
-    return (line.carried - carried) / (line.bytes_a_s * seconds / 2), longest
+    def pour(self, bits_per_s: float, round_trip_s: float, jitter_s: float = 0.0) -> tuple[float, float]:
+        """Send for 30 s; returns the share of the line that was used and the longest queue, in the last 10 s."""
+        warm_s = self.now_s + 20
+        used_s = 0.0
+        longest_s = 0.0
+        while self.now_s < warm_s + 10:
+            self.window.note_typing(self.now_s)
+            room_bytes = self.window.room_bytes(self.now_s)
+            size_bytes = room_bytes and max(room_bytes, BUDGET_BYTES_MIN)
+            self.meter.sent(size_bytes)
+            self.free_s = max(self.free_s, self.now_s) + 8 * size_bytes / bits_per_s
+            if self.now_s > warm_s:
+                used_s += 8 * size_bytes / bits_per_s
+                longest_s = max(longest_s, self.free_s - self.now_s)
+            if self.window.needs_probe(self.now_s):
+                number = next(self.numbers)
+                self.meter.pinged(number, self.now_s, is_busy=True)
+                self.pongs.append((self.free_s + round_trip_s + self.dice.uniform(0, jitter_s), number))
+            if not size_bytes:
+                at_s, number = self.pongs.popleft()
+                self.now_s = max(self.now_s, at_s)
+                self.meter.ponged(number, self.now_s)
+        return used_s / 10, longest_s
 
 
 @pytest.mark.parametrize(
-    ("bits_per_s", "delay_s"), [(10e6, 0.020), (10e6, 0.002), (100e6, 0.020), (1e9, 0.001), (2e6, 0.050), (100e6, 0.1)]
+    ("bits_per_s", "round_trip_s", "jitter_s"),
+    [(2e6, 0.1, 0), (2e6, 0.002, 0), (10e6, 0.04, 0), (100e6, 0.04, 0), (20e6, 0.03, 0.06), (20e6, 0.2, 0)],
 )
-def test_a_line_is_kept_busy_with_a_short_queue(bits_per_s: float, delay_s: float):
-    line, bound = Line(bits_per_s / 8, delay_s), SendWindow()
-    line.window = 4 * line.bytes_a_s * delay_s + 200_000
-    used, longest_s = pour(line, bound, 0.0, 8.0)
+def test_a_line_is_kept_busy_with_a_short_queue(bits_per_s: float, round_trip_s: float, jitter_s: float):
+    used, longest_s = Line().pour(bits_per_s, round_trip_s, jitter_s)
     assert used >= 0.95
-    always_s = (IN_FLIGHT_BYTES_MIN + UNSENT_BYTES_MIN) / line.bytes_a_s
-    assert longest_s <= max(2 * max(QUEUE_S, 2 * delay_s * QUEUE_ROUND_TRIPS), always_s)
+    assert longest_s <= 0.1 + jitter_s
 
 
-def test_a_line_that_becomes_slower_and_faster_again_is_found():
-    line, bound = Line(1_250_000, 0.020), SendWindow()
-    pour(line, bound, 0.0, 6.0)
-    for pace, begin_s in ((300_000, 6.0), (1_250_000, 20.0)):
-        line.bytes_a_s = pace
-        # The system's own window shrinks where a queue builds up.
-        line.window = pace * 0.040 + 30_000
-        used, longest_s = pour(line, bound, begin_s, 10.0)
+def test_a_line_that_becomes_slower_faster_or_longer_is_found():
+    line = Line()
+    for bits_per_s, round_trip_s in ((10e6, 0.04), (2.4e6, 0.04), (10e6, 0.04), (10e6, 0.12)):
+        used, longest_s = line.pour(bits_per_s, round_trip_s)
         assert used >= 0.9
-        assert longest_s <= 0.12
+        assert longest_s <= 0.1
 
 
-def test_a_speed_measured_while_idle_does_not_replace_a_better_one():
-    bound = SendWindow()
-    bound.learn(SocketState(0, 0, 0.040, 1_000_000, False), 0.0)
-    for second in range(1, 20):
-        bound.learn(SocketState(0, 0, 0.040, 1_000, True), second)
-    assert bound.room_bytes == UNSENT_BYTES_MIN
-    assert bound._rates[0][1] == 1_000_000
-    bound.learn(SocketState(0, 0, 0.040, 1_000, False), 20 + RATE_S)
-    assert bound._rates[0][1] == 1_000
-
-
-def test_without_socket_information_there_is_no_limit():
-    bound = SendWindow()
-    assert bound.is_due(0.0)
-    bound.learn(None, 0.0)
-    bound.sent(1 << 30)
-    assert bound.room_bytes > UNBOUNDED // 2
-    assert not bound.is_due(LOOK_S / 2)
-    assert bound.is_due(LOOK_S)
-
-
-def test_the_system_is_queried_again_when_the_room_is_used_up():
-    bound = SendWindow()
-    bound.learn(SocketState(0, 0, 0.040, 10_000_000, False), 0.0)
-    assert not bound.is_due(0.001)
-    bound.sent(bound.room_bytes)
-    assert bound.is_due(0.001)
+def test_data_in_flight_is_limited_only_while_somebody_types():
+    line = Line()
+    line.meter.sent(1 << 30)
+    assert line.window.room_bytes(0) > 1 << 30
+    line.window.note_typing(0)
+    assert line.window.room_bytes(1) == 0
+    assert line.window.room_bytes(TYPING_S) > 1 << 30

@@ -85,21 +85,14 @@ async def test_messages_of_every_frame_size_cross_both_ways() -> None:
                     assert await target.receive() == message
 
 
-async def test_the_system_reports_the_data_in_flight() -> None:
+async def test_the_kernel_holds_a_kept_connection_through_a_gap() -> None:
     async with pipes() as (client, server):
-        for _ in range(20):
-            await client.send(bytes(50_000))
-            await server.receive()
-        seen = client.socket_state()
-        if sys.platform != "linux":
-            assert seen is None
-            return
-        assert seen is not None
-        assert 0 <= seen.unsent_bytes <= seen.unacknowledged_bytes < 1 << 24
-        assert 0 < seen.round_trip_s < 30
-        assert seen.bytes_a_s > 100_000
-        client.abort()
-        assert client.socket_state() is None
+        client.keep()
+        client.limit_unsent(20_000)
+        await client.send(b"still")
+        assert await server.receive() == b"still"
+        if sys.platform == "linux":
+            assert client._wire._socket.getsockopt(socket.IPPROTO_TCP, 18) > 300_000, "TCP_USER_TIMEOUT"
 
 
 async def test_our_client_works_with_the_unchanged_library_as_server() -> None:

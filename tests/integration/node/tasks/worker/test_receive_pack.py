@@ -6,21 +6,24 @@ import os
 import shutil
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 import trio
 
+from mesh.base.errors import Unreachable
 from node.base.messages.tasks import TASK_MESSAGES
 from node.base.messages.transfer import PackChunk
 from node.tasks.launcher.bwrap import Sandbox
 from node.tasks.requester import send_pack
 from node.tasks.requester.submit import RunRequest
 from node.tasks.service import Tasks
+from node.tasks.state.run_times import RunTimes
 from node.tasks.state.task import Task
-from tests.fakes.channels import FakeChannel
+from tests.fakes.channels import FakeChannel, FakeChannels
 from tests.fakes.launched import real_sandbox
-from tests.fakes.machines import Fleet, Machine
+from tests.fakes.machines import FAST, Fleet, Machine
 from tests.fakes.overlays import until
 from tests.integration.node.base.git.test_repository import make, sh
 
@@ -53,9 +56,9 @@ class Pair:
 
 
 @asynccontextmanager
-async def pair(tmp_path: Path, sandbox: Sandbox | None = None) -> AsyncIterator[Pair]:
+async def pair(tmp_path: Path, sandbox: Sandbox | None = None, times: RunTimes = FAST) -> AsyncIterator[Pair]:
     fleet = Fleet(tmp_path / "fleet")
-    laptop, mini = fleet.machine("laptop"), fleet.machine("mini")
+    laptop, mini = fleet.machine("laptop", times=times), fleet.machine("mini")
     mini.sandbox = sandbox or mini.sandbox
     with trio.fail_after(60):
         async with laptop.up() as asks, mini.up():
@@ -200,3 +203,31 @@ async def test_a_broken_transfer_goes_on_where_it_stopped(tmp_path: Path, monkey
             await two.run(folder, "git fsck")
             assert sum(sizes) < 0.55 * LARGE_BYTES if kept == "intact" else sum(sizes) > LARGE_BYTES
     assert broken
+
+
+@pytest.mark.parametrize("returns", [True, False])
+async def test_a_run_that_has_begun_to_send_waits_out_a_gap_or_never_starts(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, returns: bool
+):
+    folder, send = shop(tmp_path), FakeChannel.send
+    times = replace(FAST, gap_s=60 if returns else 3 * FAST.reach_s)
+
+    async def refuse(*_, **__) -> None:
+        raise Unreachable("there is no link")
+
+    async def break_off(channel: FakeChannel, data: bytes) -> None:
+        if isinstance(TASK_MESSAGES.decode_untrusted(data, bytes_max=1 << 16), PackChunk):
+            gap.setattr(FakeChannels, "open_channel", refuse)
+            channel.break_off()
+        await send(channel, data)
+
+    async with pair(tmp_path, times=times) as two:
+        with monkeypatch.context() as gap:
+            gap.setattr(FakeChannel, "send", break_off)
+            key = (await two.asks.start(RunRequest(two.mini.node, ["touch", f"{tmp_path}/ran"], cwd=folder))).task.key
+            await until(lambda: "five minutes" in two.asks.with_wait(two.asks.context.store.get(key)).detail, 60)
+            with trio.move_on_after(2 * FAST.reach_s if returns else 60):
+                await two.asks.wait_final(key)
+        task = await two.asks.wait_final(key)
+    assert (task.state, task.reason) == (("done", "") if returns else ("failed", "unreachable"))
+    assert (tmp_path / "ran").exists() == returns

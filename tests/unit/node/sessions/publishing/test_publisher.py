@@ -26,7 +26,7 @@ async def test_a_new_status_is_published_without_delay_and_a_flood_is_combined(t
 
     members = SimpleNamespace(certificates=[])
     replica = SimpleNamespace(
-        publish=publish, entries=lambda kind: [], may=lambda role: True, wake=len, members_now=members
+        publish=publish, own_records=lambda kind: [], may=lambda role: True, wake=len, members_now=members
     )
     with closing(Database(tmp_path / "sessions.db", store.SCHEMA)) as database:
         watcher = Watcher(database, {}, 24, str, clock)
