@@ -9,14 +9,14 @@ import os
 import shutil
 import stat
 from collections.abc import Collection
-from contextlib import aclosing
+from contextlib import aclosing, suppress
 from functools import partial
 from pathlib import Path
 
 from trio.to_thread import run_sync
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import OurFault, Usage
+from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import base32, unbase32
 from mesh.base.ports import Incoming, Member
 from mesh.base.printable import one_line, truncate
@@ -116,8 +116,9 @@ class UnclaimedWork:
             await run_sync(partial(target.mkdir, mode=0o700, parents=True))
             has_changes = False
             if task.terminal is not None and task.spec.tree:
-                async with open_changes(self._context, task) as (result, _):
-                    has_changes = await self._check_out(task, result, target)
+                with suppress(Refused):  # Without its sandbox, its files are still copied below.
+                    async with open_changes(self._context, task) as (result, _):
+                        has_changes = await self._check_out(task, result, target)
             elif (self._context.folder_of(task.key) / "result").exists():
                 with self._context.opened(task) as at, os.fdopen(open_file(at, "result"), "rb") as file:
                     has_changes = await self._check_out(task, file.fileno(), target)

@@ -289,22 +289,20 @@ class TaskContext:
         return elsewhere if elsewhere and key.side == WORKED else self.folder / name
 
     def mirror_of(self, task: Task) -> Mirror | None:
-        """Return the mirror that completes a task's tree; None without a tree, in a cluster, or if the requester is
-        unknown.
-        """
-        requester = self.directory.member(task.key.requester)
-        return (
-            None
-            if requester is None or task.spec.tree is None or task.spec.cluster
-            else self.mirrors.mirror(requester.owner, task.spec)
-        )
+        """Return the mirror that completes a task's tree; None without a tree, in a cluster, or if it is unknown."""
+        if task.spec.tree is None or task.spec.cluster:
+            return None
+        if requester := self.directory.member(task.key.requester):
+            return self.mirrors.mirror(requester.owner, task.spec)
+        former = [Mirror(folder) for folder in self.mirrors_needed_by(task)] if task.terminal else []
+        return next((mirror for mirror in former if mirror.has_tree(task.spec.tree)), None)
 
     def mirrors_needed_by(self, task: Task) -> list[Path]:
         """List the mirrors that may complete a task's tree. Its owner is unknown after this machine left that fleet."""
-        if mirror := self.mirror_of(task):
-            return [mirror.folder]
         if task.spec.tree is None or task.spec.cluster:
             return []
+        if requester := self.directory.member(task.key.requester):
+            return [self.mirrors.mirror(requester.owner, task.spec).folder]
         name = self.mirrors.mirror(self.directory.me.owner, task.spec).folder.name
         return list(self.mirrors.folder.glob(f"*/{name}"))
 

@@ -472,8 +472,9 @@ def build_sandbox_launch(
     """
     settings, found = context.settings, context.probe.found
     if not found.is_used(settings.sandbox):
-        requester = context.directory.member(task.key.requester)
-        if settings.sandbox == "require" or task.caps.sandbox or requester is None or not requester.mine:
+        # Only the owner opens terminals, and their changes are also collected after this machine has left that fleet.
+        is_owners = context.is_mine(task.key.requester) or (task.terminal is not None and not is_command)
+        if settings.sandbox == "require" or task.caps.sandbox or not is_owners:
             detail = found.reason if settings.sandbox != "off" else "the setting tasks.sandbox is off"
             raise Refused(f"the task may run only in a sandbox, and this machine has none: {detail}", reason="sandbox")
         return None

@@ -56,8 +56,10 @@ def _name_work(console: Console, going: list[str]) -> None:
     if console.as_json:
         return
     with suppress(MeshError):  # The running node may be older.
-        lines = unclaimed_lines(call(console.home, "tasks.unclaimed", {"going": going}, timeout_s=None), 10)
-        for line in ["work that stays where it ran:", *lines] if lines else ():
+        found: Any = call(console.home, "tasks.unclaimed", {"going": going}, timeout_s=None)
+        if found["tasks"]:
+            console.note("work that stays where it ran:")
+        for line in unclaimed_lines(found, 10):
             console.note(line)
 
 
@@ -145,7 +147,7 @@ def _print_left(console: Console, left: Any, members: int) -> None:
     elif left["told"] < members - 1:
         console.note(
             "the others list this machine as stale until they can connect to it, or to a member that was "
-            "notified; to end it there at once, on an admin machine: hivemesh machine remove MACHINE"
+            "notified; to end it at once, on an admin machine, there: hivemesh machine remove MACHINE"
         )
 
 
