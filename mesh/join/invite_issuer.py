@@ -237,7 +237,7 @@ class InviteIssuer:
                 reason="role",
                 hint=(
                     f"run `invite` on {self._replica.describe_admins()}; "
-                    "or let the one with the root key promote this one, there: "
+                    "or, if one has the root key, promote this one, there: "
                     f"hivemesh machine key promote {own.name}{self._replica.advise_without_admin()}"
                 ),
             )

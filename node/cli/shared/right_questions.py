@@ -95,15 +95,20 @@ def inherited_by(console: Console, node: str) -> list[str]:
     return list(gaps.get("inherited", {}).get(node, ()))
 
 
-def ask_about_new(console: Console, node: str, name: str) -> None:
-    """Ask whether a new machine gets the right ``sessions`` here; a no also ends what it has inherited."""
+def ask_about_new(console: Console, node: str, name: str) -> bool:
+    """Ask whether a new machine gets ``sessions`` here, and keeps what it inherits; returns whether it has a shell."""
     inherited = inherited_by(console, node)
     console.warn(SPEAK_WARNING)
     if inherited:
         console.warn(inherited_text(inherited, "this machine"))
-    is_allowed = console.ask(speak_question(name, "this machine"))
+    has_shell = "terminals" in inherited  # That is all rights in effect, so Enter adds none and takes none away.
+    is_allowed = console.ask(speak_question(name, "this machine"), default=has_shell)
     words = {"sessions": "yes"} if is_allowed else {"sessions": "no", "refused": inherited}
     call(console.home, "trust.change", {"machine": node, **words})
+    if not is_allowed:
+        console.note(f"{name} must ask here; to undo that:")
+        console.note(f"  hivemesh machine trust {quote(name)}~{node[:4]} --must-ask no --sessions yes")
+    return is_allowed and has_shell
 
 
 @contextmanager

@@ -328,7 +328,8 @@ def _checklist(member: Member, others: bool) -> list[str]:
     final = [
         f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that, "
         "if you have it or its words: "
-        f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE"
+        f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE",
+        "if the root key is lost, no further admin can be made; so keep a backup of this one: hivemesh self backup",
     ]
     return [
         *(final if "admin" in member.roles else []),

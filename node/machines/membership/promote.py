@@ -156,7 +156,8 @@ class PromoteHandlers:
                 "the root key is not on this machine",
                 reason="no_root_key",
                 hint=(
-                    f"use its 24 words: hivemesh machine key root sign admin {member.unique_name} --out FILE; "
+                    "without it no admin can be made; if you exported its 24 words: "
+                    f"hivemesh machine key root sign admin {member.unique_name} --out FILE; "
                     f"hivemesh machine key root apply FILE; then try again{self.replica.advise_without_admin()}"
                 ),
             )

@@ -15,6 +15,7 @@ from pathlib import Path
 
 from trio.to_thread import run_sync
 
+from hive.redaction.redact import redact
 from mesh.base.clock import rfc3339
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import base32, unbase32
@@ -68,6 +69,7 @@ class UnclaimedWork:
         lists = [(replica.me, await self._here(request.going)), *answers.got]
         rows = [
             {"task": base32(task), "node": base32(worker.node), "name": worker.name, "what": line}
+            | {"here": worker.node == replica.me.node}
             for worker, found in lists
             for task, line in zip(found.tasks, found.lines, strict=False)
         ]
@@ -93,8 +95,10 @@ class UnclaimedWork:
             is_gone = requester is None or (requester.mine and (not requester.is_in or requester.node in going))
             is_gone |= context.me in going or not context.directory.me.is_in
             if is_gone and task.key.side == WORKED and task.key.requester != task.worker:
-                program = os.fsdecode(task.spec.argv[0]) if task.spec.argv else ""
-                line = ", ".join(filter(None, (kind, task.spec.project, program, str(rfc3339(task.created_ms))[:10])))
+                command = redact(b" ".join(task.spec.argv)[:4096].decode(errors="replace"))
+                started = str(rfc3339(task.created_ms))[:16].replace("T", " ")
+                what = task.terminal.name if task.terminal else command
+                line = ", ".join(filter(None, (kind, task.state, task.spec.project, f"{started} UTC", what)))
                 lines[task.key.task] = truncate(one_line(line, 160), 160)
         return UnclaimedList(tuple(lines)[:LISTED_MAX], tuple(lines.values())[:LISTED_MAX], len(lines))
 

@@ -66,8 +66,8 @@ def _pair(arguments: argparse.Namespace, console: Console) -> int:
     if found["role"] == "issuer":
         if console.asks_person():
             with after_joining(console):
-                ask_about_new(console, found["node"], shown(found["name"]))
-            offer_promotion(console, found["node"], gave_terminals=False)
+                has_shell = ask_about_new(console, found["node"], shown(found["name"]))
+                offer_promotion(console, found["node"], gave_terminals=has_shell)
         return 0
     if console.asks_person():
         introduce(console)
@@ -115,8 +115,8 @@ def pair_with_rights(console: Console, offered: str) -> str:
 def _admin_text(found: Any) -> str:
     """Name the admin, since either of two new machines may have become it, and what is left to do there."""
     if found["role"] == "issuer":
-        return " ".join([*namesake_notes(found), "Add further machines here, on the fleet's admin."])
-    return f"Add further machines on {shown(found['via'])}, the fleet's admin."
+        return " ".join([*namesake_notes(found), "Add further machines on an admin, such as this one."])
+    return f"Add further machines on an admin, such as {shown(found['via'])}."
 
 
 def _print_paired(console: Console, found: Any) -> None:

@@ -10,7 +10,8 @@ def unclaimed_lines(found: Any, count_max: int | None = None) -> list[str]:
     lines = []
     for row in (rows := found["tasks"][:count_max]):
         task = row["task"][:12]
-        lines += [f"on {row['name']}: {row['what']}", f"  there: hivemesh apply {task} --into {task}"]
+        where = "" if row["here"] else "there: "
+        lines += [f"on {row['name']}: {row['what']}", f"  {where}hivemesh apply {task} --into {task}"]
     if more := found["total"] - len(rows):
         lines.append(f"and {more} more: hivemesh task list {'--unclaimed' if count_max else '--all'}")
     if found["unheard"]:
