@@ -152,7 +152,7 @@ class Budgets:
         held = _holding(self.meter.standings(caller.lines, subject, doubt=doubt))
         denying = [limit for limit in held if limit.is_reached and limit.line.then != "ask"]
         if denying:
-            self.stopped.add(key, denying, self.clock().wall_ms, is_denied=True)
+            self.stopped.add(key, denying, self.clock().wall_ms, is_certain=True)
         self.questions.ask_again(held)
         self.wake()
         return HookReply(
@@ -431,8 +431,10 @@ class Budgets:
         for subject, limit in found:
             if limit.is_reached and limit.line.then != "ask":
                 key = subject[:2]
-                if key not in self._halted and self._will_interrupt(key) and self.stopped.of(key) is None:
-                    self.stopped.add(key, [limit], self.clock().wall_ms, is_denied=False)
+                has_goal = self.acts.turns.has_paused_goal(key)
+                is_cut = has_goal or (key not in self._halted and self._will_interrupt(key))
+                if is_cut and self.stopped.of(key) is None:
+                    self.stopped.add(key, [limit], self.clock().wall_ms, is_certain=has_goal)
                 self.stopped.hold(key, limit)
         if halted != self._halted:
             self._halted = halted

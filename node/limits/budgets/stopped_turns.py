@@ -32,12 +32,12 @@ class Stop:
 
     Attributes:
         bounds: The reached bound of each limit, by its key; empty once only the session's own item can wake it.
-        is_denied: A call was denied. Else the turn was to be interrupted, and may have come to its end before.
+        is_certain: A call was denied or a goal paused. Else the turn was to be interrupted, and may have ended before.
     """
 
     at_ms: int
     bounds: dict[str, int]
-    is_denied: bool
+    is_certain: bool
 
 
 class StoppedTurns:
@@ -60,12 +60,12 @@ class StoppedTurns:
         evidence = self._watcher.evidence(*key) if stop else None
         if stop is None or evidence is None or (evidence.seen.turn_ms or 0) > stop.at_ms:
             return None
-        return stop if stop.is_denied or evidence.seen.event == Kind.INTERRUPTED else None
+        return stop if stop.is_certain or evidence.seen.event == Kind.INTERRUPTED else None
 
-    def add(self, key: Key, reached: Sequence[Standing], at_ms: int, *, is_denied: bool) -> None:
+    def add(self, key: Key, reached: Sequence[Standing], at_ms: int, *, is_certain: bool) -> None:
         """Note that some limits end a session's turn."""
         self._stops.pop(key, None)
-        self._stops[key] = Stop(at_ms, {limit.key: limit.bound for limit in reached}, is_denied)
+        self._stops[key] = Stop(at_ms, {limit.key: limit.bound for limit in reached}, is_certain)
         if len(self._stops) > STOPS_MAX:
             del self._stops[next(iter(self._stops))]
 
@@ -78,6 +78,9 @@ class StoppedTurns:
     def observe(self, event: HookEvent, halted: Collection[Key]) -> None:
         """Forget the stop of a session that works again, and keep it through a turn that no person has begun."""
         key = event.agent, event.session
+        decision = event.decision or {}
+        if decision.get("source") == "limit" and decision.get("ends_turn") and self.of(key) is None:
+            self.add(key, (), event.at_ms, is_certain=True)  # The count came too late, and the stored one has decided.
         stop = self._stops.get(key)
         if stop is None or event.subagent or event.at_ms <= stop.at_ms:
             return

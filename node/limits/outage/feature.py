@@ -142,20 +142,19 @@ class Outages:
                     await self._drop(key_of(body), answer.turn_ms)
             elif turn.has_ended and evidence.hooks.end_reason == CLOSED:
                 await self._drop(turn.key, turn.at_ms)  # A restart forgets that HiveMesh ended it.
-            elif answer != Answer(turn.at_ms) and (turn.cause != "limit" or await self._is_released(turn)):
+            elif answer != Answer(turn.at_ms) and not (turn.cause == "limit" and "at_limit" in body.health):
                 turns.append(turn)
         return turns
 
     async def _is_released(self, turn: BrokenTurn) -> bool:
-        """Tell that nothing holds a turn that a limit has stopped, and take a yes to that limit as its answer."""
+        """Tell that nothing else holds a turn whose limit is over, and take a yes to that limit as its answer."""
         body = turn.body
-        if "at_limit" in body.health:
-            return False
         say = self.node.get(SAY).delivery
         is_free = not is_held(self.node, body) and not say.pending(body.agent, body.session)
         with suppress(MeshError):  # On a full disk it gets its item.
             stop = await self.node.get(BUDGETS).stopped.take_yes((body.agent, body.session))
-            if stop and is_free and (say.delivered_ms(body.agent, body.session) or 0) <= stop.at_ms:
+            written_ms = say.delivered_ms(body.agent, body.session) or 0
+            if stop and is_free and not body.opened and written_ms <= stop.at_ms:
                 await self._retry(turn, self.node.replica.me)
         return is_free
 
@@ -163,6 +162,8 @@ class Outages:
         now_ms = read_clock().wall_ms
         waiting = []
         for turn in turns:
+            if turn.cause == "limit" and not await self._is_released(turn):
+                continue
             if turn.has_ended:
                 terminal = self._terminal(turn.body)
                 goes_on = terminal is not None and terminal.alive

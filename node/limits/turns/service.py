@@ -76,6 +76,10 @@ class Turns:
         paused = {(agent, session) for agent, session, _, _ in self._pauses.listed()}
         return paused.union(self._limited or ())
 
+    def has_paused_goal(self, key: Key) -> bool:
+        """Tell whether a pause or limit has paused a session's goal."""
+        return key in self._paused_goals.state
+
     def can_interrupt(self, agent: str, session: str) -> bool:
         """Tell whether a session runs in a server that ends its turn on request."""
         return self._server_folder((agent, session)) is not None

@@ -88,7 +88,7 @@ def test_a_hand_over_opens_once_as_a_task_on_the_other_machine(fleet: Fleet) -> 
     giver, taker = holder(fleet, laptop, shop, "giver"), holder(fleet, mini, repository(mini, "moved"), "taker")
     giver.prompt(
         "DO echo half > half.txt",
-        tool("publish", to="taker", kind="handoff", text="Fix paths\nnext: the other half"),
+        tool("publish", to="taker", kind="handoff", text="Fix paths\nnext: the other half of @half.txt"),
         "SAY handed",
     )
     giver.wait_said("handed")
@@ -107,7 +107,9 @@ def test_a_hand_over_opens_once_as_a_task_on_the_other_machine(fleet: Fleet) -> 
         "mini",
         "half",
     )
-    assert models.heard("> next: the other half")
+    assert models.heard("> next: the other half of \\@half.txt")
+    assert models.heard("so that they attach no file")
+    assert ("of @half.txt" in task["prompt"], "backslash" in task["prompt"]) == (True, False)
     giver.close()
     taker.close()
 

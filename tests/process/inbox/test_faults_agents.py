@@ -5,6 +5,7 @@ The README's limit is on, with a ``deny`` and an ``ask`` rule. The phone gives o
 
 from __future__ import annotations
 
+import re
 import shutil
 import signal
 from collections.abc import Iterator
@@ -313,3 +314,26 @@ def test_a_refusal_of_the_content_offers_no_retry(site: Site, agent: str) -> Non
     finally:
         site.agents.models.fault = ""
         run.window.close()
+
+
+@pytest.mark.parametrize("options", [(), ("--no-daemon",)])
+def test_a_plan_of_codex_outlasts_a_restart_and_keeps_its_approvals(site: Site, options: tuple[str, ...]) -> None:
+    folder = repository(site.laptop, f"plan{len(options)}")
+    run = Run(site, folder, site.agents.terminal("codex", folder, *options))
+    site.agents.models.scripts["Implement the plan."] = "ESCALATE touch made"
+    run.window.keys("BTab")
+    run.window.wait("Plan mode")
+    run.window.prompt("SAY PLAN Make it")
+    with site.node_fault("restart"):
+        run.window.wait("Implement this plan?")
+    [item] = run.window.until("it is listed", run.items)
+    assert (item["command"], item["can_answer"]) == ("Make it", not options)
+    if options:
+        assert "cannot leave Plan mode from afar" in item["effect"]
+        run.window.keys("Enter")
+    else:
+        site.laptop.run("allow", item["id"])
+    run.window.until("only the command asks", lambda: [item["command"] for item in run.items()] == ["touch made"])
+    [rollout] = site.laptop.user.glob(f".codex/sessions/**/*{item['session']}.jsonl")
+    assert re.findall(r'"collaboration_mode_kind":"(\w+)"', rollout.read_text()) == ["plan", "default"]
+    run.window.close()
