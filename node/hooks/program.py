@@ -434,9 +434,12 @@ class Hook:
 
         self._watchdog.stop()
         reached = count_by_node(self._node, self._home.gate_dir, self._report, lines, project)
+        self._note_count(lines, project, reached)
+        return reached
+
+    def _note_count(self, lines: list[dict[str, Any]], project: str | None, reached: list[dict[str, Any]]) -> None:
         if any("scope" not in limit for limit in reached):
             self._missed_count = {"lines": [line["text"] for line in lines], "project": project}
-        return reached
 
     def _setting(self, name: str, default: object) -> Any:
         """Return a setting for the hook from the file of the rules, after a decision."""

@@ -57,7 +57,7 @@ class TaskHook(Hook):
         self._watchdog.stop()
         reached = count_by_file(self._home.gate_dir, self._report["at_ms"], lines)
         self._is_at_limit = any("scope" in one for one in reached)
-        self._is_uncounted = any("scope" not in limit for limit in reached)
+        self._note_count(lines, project, reached)
         return reached
 
     def _tell(self) -> None:
@@ -183,7 +183,7 @@ class TaskHook(Hook):
         """Wait for the answer to a call; None if the limit that held it has a new count."""
         import subprocess
 
-        awaits_count = self._is_at_limit or self._is_uncounted
+        awaits_count = self._is_at_limit or self._missed_count is not None
         counted_ms = (read_object(f"{self._home.gate_dir}/{LIMITS}") or {}).get("at_ms", 0)
         with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE) as asking:
             assert asking.stdin is not None

@@ -146,6 +146,12 @@ class Terminal:
         self.type(text)
         self._press("Enter", lambda: not self._holds(text))
 
+    def enter_plan_mode(self) -> None:
+        """Put Codex into Plan mode, after a first turn: while it starts, it drops the key or the mode."""
+        self.prompt("SAY ready")
+        self.wait("Worked for")
+        self._press("BTab", lambda: "Plan mode" in self.screen())
+
     def refused_prompt(self, text: str, refusal: str) -> None:
         """Send a prompt and wait for a hook's refusal; Claude Code then puts the prompt back into its box."""
         shown = self.screen().count(refusal)

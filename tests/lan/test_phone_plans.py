@@ -28,10 +28,7 @@ def approve_a_plan(page: Page, agents: Agents, laptop: Host, mini: Host, agent: 
     work = "\n".join([*(f"WRITE {file} made" for file in (*files, folder / "locked.txt")), "DO git push"])
     window = agents.terminal(agent, folder)
     if agent == "codex":
-        window.keys("BTab")
-        window.wait("Plan mode")
-        window.prompt("SAY ready")
-        window.wait_said("ready")
+        window.enter_plan_mode()
         models.scripts = {
             "Plan the parts.": "SAY PLAN Write twenty parts",
             "Ten will do.": "SAY PLAN Write ten parts",

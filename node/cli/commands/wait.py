@@ -27,8 +27,8 @@ EXIT_OUT_OF_TIME = 124
 EXIT_S = 3.0
 """Seconds for which the exit code of a terminal is awaited after its session has ended."""
 _ENDED = {"status": "ended", "waiting_for": None}
-_TROUBLE = frozenset({"stuck", "limited", "died", "api_error"})
-"""Words of status and health with which a session has not finished its turn."""
+_TROUBLE = frozenset({"stuck", "limited", "died", "api_error", "limit", "lost"})
+"""Words of status, health and ``cut_short`` with which a session has not finished its turn."""
 
 
 class _OutOfTime(BaseException):
@@ -175,4 +175,4 @@ def _report(row: Any, console: Console) -> int:
         for text in (", ".join(row["health"]), row["waiting_for"] or row["last_words"]):
             if text:
                 console.note(f"  {shown(text)}", quotes=True)
-    return 0 if _TROUBLE.isdisjoint([row["status"], *row["health"]]) else 1
+    return 0 if _TROUBLE.isdisjoint([row["status"], *row["health"], row.get("cut_short")]) else 1

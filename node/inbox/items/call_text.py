@@ -1,7 +1,7 @@
 """Text of a tool call for the person who decides about it: the command, the diff, the plan or the questions.
 
-Every field of the input is in the text, except a command's description and time limit. An input of an unexpected shape
-is shown as JSON.
+Every field of the input is in the text, except a command's description and time limit, and a plan's file. An input of
+an unexpected shape is shown as JSON.
 """
 
 from __future__ import annotations
@@ -75,7 +75,7 @@ def call_text_untrusted(tool: str, given: Mapping[str, Any], before: str | None)
         if tool in (ASKING_TOOL, USER_INPUT_TOOL):
             return questions_text(questions_of(given), _rest(given, "questions"))
         if tool == PLAN_TOOL:
-            return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan"))
+            return CallText(PLAN_ACTION, "text", given["plan"].rstrip("\n") + _rest(given, "plan", "planFilePath"))
         if tool == "Write":
             old = "(the present content cannot be shown)\n" if before is None else before
             return CallText(

@@ -210,6 +210,10 @@ class Budgets:
             self.wake()
         return reached[0].line.text if reached else ""
 
+    def holds(self, line: str) -> bool:
+        """Tell whether a line held anything back at the last look."""
+        return any(standing.line.text == line for standing in self._held.values())
+
     def _reached_in(self, project: str) -> list[Standing]:
         lines = [line for line in self._own if line.measure != "quota" and line.per in ("day", "week", "project")]
         standings = self.meter.standings(lines, Subject("", "", project, task=True))

@@ -4,8 +4,10 @@ from __future__ import annotations
 
 import time
 from dataclasses import dataclass
+from typing import Literal
 
 from node.base.agents.registry import title_of
+from node.base.agents.service_errors import Cause
 from node.inbox.items.choices import Asked, Choice
 from node.limits.quota.question import DISMISS
 from node.sessions.status.fold import Evidence
@@ -16,7 +18,8 @@ from node.terminals.terminal import Terminal
 
 RETRY = "retry"
 CONTINUE = "continue"
-_HEADLINES = {
+CutShort = Cause | Literal["died", "lost", "limit"]
+_HEADLINES: dict[CutShort, str] = {
     "outage": "{agent} has stopped: its model's service or the network failed",
     "login": "{agent} needs a new login on {machine}",
     "refusal": "{agent} has stopped: its model's service refused the content",
@@ -37,7 +40,7 @@ class BrokenTurn:
     """
 
     body: SessionBody
-    cause: str
+    cause: CutShort
     at_ms: int
     error: str = ""
 
@@ -61,8 +64,8 @@ def broken_turn(body: SessionBody, evidence: Evidence) -> BrokenTurn | None:
     """Return a session's last turn if it was cut short."""
     seen = evidence.seen
     at_ms = seen.turn_ms or body.since_ms or 0
-    cause = body.cut_short
-    if cause in ("died", "lost"):
+    cause = next((known for known in _HEADLINES if known == body.cut_short), None)
+    if cause == "died" or cause == "lost":
         is_ended_by_script = seen.person is False and body.source == "hook"
         return None if is_ended_by_script else BrokenTurn(body, cause, at_ms)
     if not cause or body.turn_status != "your_turn":

@@ -84,26 +84,20 @@ class Outages:
     _lost: dict[str, Terminal] = field(default_factory=dict)
 
     async def follow_terminals(self) -> None:
-        """Keep the terminals that ended against everybody's will, by their sessions, until cancelled."""
+        """Keep the terminals that a reboot or a crash has ended, by their sessions, until cancelled."""
         terminals = self.node.get(TERMINALS)
         while True:
             changed = terminals.changed()
-            # A shutdown may end the agent before its terminal, which has then failed.
-            lost = {
-                terminal.session: terminal for terminal in terminals.local() if terminal.state in ("lost", "failed")
-            }
-            if (
-                self.node.live.current.terminals_after_boot == "resume"
-            ):  # They are back at once, but their turns are not.
-                lost |= {
-                    terminal.session: terminal
-                    for terminal in terminals.local()
-                    if terminal.alive and terminal.attempt > 1
-                }
+            lost = {terminal.session: terminal for terminal in terminals.local() if self._was_cut_off(terminal)}
             if lost != self._lost:
                 self._lost = lost
                 self.node.get(WATCHER).announce()
             await changed.wait()
+
+    def _was_cut_off(self, terminal: Terminal) -> bool:
+        if terminal.alive:  # It may be back at once, but its turn is not.
+            return terminal.attempt > 1 and self.node.live.current.terminals_after_boot == "resume"
+        return terminal.state in ("lost", "failed")  # A shutdown may end the agent before its terminal.
 
     def with_loss(self, state: SessionState) -> SessionState:
         """Mark a session whose turn was lost with its terminal."""

@@ -33,6 +33,7 @@ from node.base.peers.serving import request_of
 from node.hooks.event import HookEvent
 from node.hooks.protocol import USER_PROMPT
 from node.inbox.feature import INBOX
+from node.limits.budgets.feature import BUDGETS
 from node.limits.checkpoints.checkpoint import persons_words
 from node.limits.report import absence
 from node.limits.report.attendance_file import AttendanceFile
@@ -117,9 +118,11 @@ class ReportHandler:
                     else []
                 )
                 notes += [f"{machine.label}: {end.trouble}"] if end.trouble else []
+        unfinished = {session["session"] for session in node.get(FLEET).rows() if session.get("cut_short")}
         for sender, copy in await node.get(COPIES).waiting():
             what = f"changes in the copy of {copy.name}"
-            items.append((sender, ReportItem(copy.since_ms, what, project=copy.project, task=copy.id, can_apply=True)))
+            why = "they are unfinished" if copy.session in unfinished else ""
+            items.append((sender, ReportItem(copy.since_ms, what, why, copy.project, task=copy.id, can_apply=True)))
         used = node.get(SPEND).ledger.since(request.since_ms or 0)
         if used and (lacks := [*(f"{model} has no price" for model in used.unpriced), *filter(None, [used.trouble])]):
             notes.append(f"more may have been spent: {'; '.join(lacks)}")
@@ -154,7 +157,12 @@ class ReportHandler:
             await trio.lowlevel.checkpoint()
         sessions = {state.body.session: state.body for state in self.node.get(WATCHER).listed()}
         tasks = self.node.get(TASKS)
-        sources = ItemSources(sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in)
+        evidence = {id_: self.node.get(WATCHER).evidence(body.agent, id_) for id_, body in sessions.items()}
+        planning = {id_ for id_, known in evidence.items() if known and known.seen.has_plan}
+        holds = self.node.get(BUDGETS).holds
+        sources = ItemSources(
+            sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds
+        )
         items = items_of(sorted(rows, key=lambda row: (not row.number, row.number, row.at_ms)), sources)
         return [
             *items[-ITEMS_MAX:],

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterator, Mapping, Sequence
 from dataclasses import dataclass, replace
 from typing import Any
 
@@ -51,6 +51,7 @@ _TROUBLES = {
     "limited": "its quota is used up",
     "limit": "a limit cut its turn short",
     "lost": "its terminal was lost during a turn",
+    "refusal": "the model's service refused the content",
     "died": "its process died",
     "api_error": "the model's API failed",
     "stuck": "it seems stuck",
@@ -73,6 +74,8 @@ class ItemSources:
         redact: Removes secrets and personal data from a text.
         machine_name: Returns the name of a machine.
         applied_in: Returns the work tree in which a task's changes are applied, or None.
+        planning: The sessions whose last turn has only proposed a plan.
+        holds: Tells whether a limit line still holds any work back.
     """
 
     sessions: Mapping[str, SessionBody]
@@ -80,6 +83,8 @@ class ItemSources:
     redact: Callable[[str], str]
     machine_name: Callable[[NodeId], str]
     applied_in: Callable[[Task], str | None]
+    planning: Collection[str] = ()
+    holds: Callable[[str], bool] = lambda line: True
 
 
 def items_of(rows: Sequence[Entry], sources: ItemSources) -> list[ReportItem]:
@@ -201,6 +206,8 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
             "",
         ):
             yield _session_item(row, sources, why, "")
+        elif session in sources.planning:
+            yield _session_item(row, sources, "its plan is not carried out yet", "")
         elif (
             status in ("your_turn", "ended")
             and was_used
@@ -223,7 +230,8 @@ def _of_brakes(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIt
         if row.event in _BRAKES:
             words, end = _BRAKES[row.event]
             why = ": ".join(filter(None, (words, _text(row.fields, "reason", "rule", "why"))))
-            over = "over now; " if last_at.get((end, *subject(row)), -1) > at else ""
+            is_lifted = row.event == "limit.reached" and not sources.holds(_text(row.fields, "rule"))
+            over = "over now; " if is_lifted or last_at.get((end, *subject(row)), -1) > at else ""
             yield _session_item(row, sources, over + why, f"new work of {_text(row.fields, 'agent') or 'all agents'}")
         elif row.event == "inbox.expired" and row.fields.get("reason") == "timed_out":
             yield _session_item(

@@ -62,6 +62,19 @@ def test_one_yes_reaches_each_machine_and_spares_what_the_person_has_touched(fle
     assert not is_told(paused)
 
 
+def test_a_machine_without_the_right_to_speak_wakes_only_its_own_sessions(fleet: tuple[Node, Node]):
+    laptop, mini = fleet
+    laptop.run("spend", "limit", "6", "--per", "day", "--project", "vault")
+    here, there = (session(node, "vault").spend(2_000_000) for node in fleet)
+    until("both have stopped", lambda: here.call()[0] == there.call()[0] == "end_turn")
+    [item] = until("it asks", lambda: [item for item in items(mini, "limit of $6") if item["name"] == "mini"])
+    answer(mini, item, "allow")
+    until("its own goes on", lambda: is_told(there))
+    answer(laptop, until("it still asks", lambda: items(laptop, "limit of $6"))[0], "allow", no_wake=True)
+    until("the other has its own item", lambda: asks(here))
+    assert not is_told(here)
+
+
 def test_a_yes_to_one_limit_wakes_nothing_when_another_merely_ends(fleet: tuple[Node, Node]):
     laptop = fleet[0]
     with rules(laptop, "limit usd=3 per=session then=pause"):

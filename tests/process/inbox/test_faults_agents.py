@@ -199,7 +199,7 @@ def pass_model_fault(run: Run, state: str, fault: str) -> None:
 )
 def test_the_work_ends_with_the_help_of_a_phone(site: Site, agent: str, state: str, fault: str) -> None:
     models = site.agents.models
-    folder = repository(site.laptop, f"{agent}-{state}-{fault}")
+    folder = repository(site.laptop, f"{agent}-{state}-{fault}".replace(" ", "-"))
     options = ("--allowedTools", "Bash(mkdir:*)") if agent == "claude" else ()
     run = Run(site, folder, site.agents.terminal(agent, folder, *options))
     steps = [FIRST_STEPS[state], "SAY finished"]
@@ -267,6 +267,8 @@ def test_after_midnight_a_session_waits_for_its_own_yes(tmp_path: Path, agent: s
         item = run.item()
         assert "a limit that no longer holds" in item["what"]
         assert (site.is_called_done("night"), site.agents.models.heard(GO_ON_AFTER_LIMIT)) == (False, False)
+        assert "over now" in site.laptop.run("fleet", "report", "--since", "3d").out
+        site.laptop.run("wait", item["session"], code=1)
         assert "[cut short]" in site.laptop.run("fleet").out
         run.say_yes(item)
         finish(run)
@@ -290,7 +292,7 @@ def test_a_sandboxed_session_goes_on_after_a_reboot(site: Site, agent: str, afte
     until("one rests", lambda: row_of(laptop, idle)["status"] == "your_turn" and row_of(laptop, idle)["last_words"])
     with site.node_fault("kill"):
         power_off(laptop)
-    [item] = until("it asks", lambda: [item for item in site.phone.ask("/api/inbox")[1] if item["project"] == name], 25)
+    [item] = until("it asks", lambda: [item for item in site.phone.ask("/api/inbox")[1] if item["project"] == name])
     assert "lost its terminal" in item["what"]
     assert [row_of(laptop, terminal).get("cut_short") for terminal in (idle, busy)] == [None, "lost"]
     assert "its terminal was lost" in laptop.run("fleet", "report", "--since", "1d").out
@@ -321,13 +323,13 @@ def test_a_plan_of_codex_outlasts_a_restart_and_keeps_its_approvals(site: Site, 
     folder = repository(site.laptop, f"plan{len(options)}")
     run = Run(site, folder, site.agents.terminal("codex", folder, *options))
     site.agents.models.scripts["Implement the plan."] = "ESCALATE touch made"
-    run.window.keys("BTab")
-    run.window.wait("Plan mode")
+    run.window.enter_plan_mode()
     run.window.prompt("SAY PLAN Make it")
     with site.node_fault("restart"):
         run.window.wait("Implement this plan?")
     [item] = run.window.until("it is listed", run.items)
     assert (item["command"], item["can_answer"]) == ("Make it", not options)
+    assert not site.is_called_done(folder.name)
     if options:
         assert "cannot leave Plan mode from afar" in item["effect"]
         run.window.keys("Enter")
@@ -335,5 +337,5 @@ def test_a_plan_of_codex_outlasts_a_restart_and_keeps_its_approvals(site: Site, 
         site.laptop.run("allow", item["id"])
     run.window.until("only the command asks", lambda: [item["command"] for item in run.items()] == ["touch made"])
     [rollout] = site.laptop.user.glob(f".codex/sessions/**/*{item['session']}.jsonl")
-    assert re.findall(r'"collaboration_mode_kind":"(\w+)"', rollout.read_text()) == ["plan", "default"]
+    assert re.findall(r'"collaboration_mode_kind":"(\w+)"', rollout.read_text()) == ["default", "plan", "default"]
     run.window.close()

@@ -21,6 +21,7 @@ from tests.effort import soak_only
 from tests.fakes.agents import Agents, Terminal, needs, open_agents
 from tests.fakes.offline import open_offline
 from tests.fakes.recipes import RECIPES
+from tests.process.budgets import rules
 from tests.process.coordination import operate
 from tests.process.nodes import Node, open_network, repository, until
 from tests.process.prompts import answer, name_answerers, verb
@@ -221,6 +222,24 @@ def test_the_goal_of_codex_goes_on_when_its_pause_ends_even_after_a_restart_of_t
         assert run.requests() == before
         site.mini.run("session", "resume", session)
         run.window.until("the goal goes on", lambda: run.requests() > before)
+        run.stop("pause")
+        run.window.wait("Goal paused")
+
+
+def test_the_goal_of_codex_waits_for_a_yes_when_a_limit_merely_ends(site: Site):
+    with site.open_run("codex-goal", "limited") as run:
+        with rules(site.mini, "limit tokens=1000 per=session then=pause"):
+            run.window.wait("Goal paused")
+            (run.folder / "enough").touch()
+            run.wait_row("it stands still", lambda row: row.get("cut_short") == "limit")
+            before = run.requests()
+        [item] = until(
+            "it asks",
+            lambda: [item for item in site.mini.ask("inbox") if item["says"] and item["project"] == run.folder.name],
+        )
+        assert run.requests() == before
+        answer(site.mini, item, "allow")
+        run.window.wait_gone("Goal paused")
         run.stop("pause")
         run.window.wait("Goal paused")
 

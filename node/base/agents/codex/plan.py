@@ -8,6 +8,11 @@ from mesh.base.errors import Refused
 from node.base.agents.codex.server import open_requests
 from node.base.agents.transcript import mapping
 
+_PROMPT = (
+    "Implement the plan.\n(Approved in the HiveMesh inbox. If this window still asks about the plan, press Escape.)"
+)
+"""The server cannot close that dialog, in which Enter would start the work a second time."""
+
 
 async def carry_out_plan(folder: Path, session: str) -> None:
     """Begin the turn that a yes in that dialog begins. It names no approvals and no sandbox, so both stay.
@@ -24,5 +29,5 @@ async def carry_out_plan(folder: Path, session: str) -> None:
         config = mapping((await ask("config/read", {"cwd": thread.get("cwd")})).get("config"))
         settings = {"model": present.get("model"), "reasoning_effort": config.get("model_reasoning_effort")}
         mode = {"mode": "default", "settings": settings}
-        prompt = [{"type": "text", "text": "Implement the plan."}]
+        prompt = [{"type": "text", "text": _PROMPT}]
         await ask("turn/start", {"threadId": session, "input": prompt, "collaborationMode": mode})

@@ -19,5 +19,6 @@ export const readyRows = () =>
     const [view, word] = work.kind === "job" ? [["jobs"], "to accept"] : [work.apply_on ? ["sessions", work.node] : ["tasks"], "to apply"];
     const facts = [machineName(work), projectName(work), work.files_changed && counted(work.files_changed, "file")];
     const session = work.kind === "copy" && state.sessions.find((row) => row.terminal === work.id && row.title);
+    if (session?.cut_short) facts.unshift("unfinished");
     return waitingRow(work.id, link(...view, work.id, "diff"), session ? sessionTitle(session) : work.title, facts, word, work.since);
   });

@@ -213,7 +213,7 @@ def test_every_field_of_a_body_is_shown():
         "cost_micro",
         "last_active_ms",
     }
-    shown |= set(row(body(background=True, opened=True, turn_goes_on=True, guarded_again=True)))
+    shown |= set(row(body(background=True, opened=True, turn_goes_on=True, guarded_again=True, cut_short="limit")))
     assert names <= shown | {"source", "overdue", "findings", "role", "claimed", "repository", "cut_off"}
 
 
