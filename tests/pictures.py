@@ -37,10 +37,10 @@ def dashboard(browser: Browser, folder: Path) -> None:
             for name, view, *screen in PICTURES:
                 browser.emulate(*screen)
                 page.log_in(laptop)
-                page.find(".overview .plot" if view == "sessions" else ".request")
+                page.find(".overview .plot" if view == "sessions" else "a.session")
                 page.find("main", "to apply")
                 page.go(view.format(**ids))
-                page.find(".request" if view == "sessions" else ".call")
+                page.find(".says.amber" if view == "sessions" else ".call")
                 page.settle()
                 assert str(folder) not in page.text()
                 save(f"{name}.png", browser.screenshot())

@@ -16,6 +16,11 @@ _NAMED_MAX = 5
 _SHOWN_CHARS = 40
 
 
+def short_session(session: str) -> str:
+    """Shorten a session's id. A UUID of version 7 begins with its time, so eight characters last for a minute."""
+    return session[:13] if session[13:15] == "-7" else session[:8]
+
+
 def find_by_id(
     noun: str,
     start: str,

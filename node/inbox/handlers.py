@@ -191,6 +191,7 @@ class InboxHandlers:
             "why": more.why,
             "plain_why": plain_reason(more.why or item.body.what.partition(GATE_ASKS)[2]),
             "agent_reason": more.agent_reason,
+            "subagent": more.subagent,
             "starts": more.starts,
             "effect": more.effect,
         }
@@ -254,6 +255,9 @@ class InboxHandlers:
             "asked": [],
             "rest": None,
             "summary": None,
+            "title": None,
+            "tool": None,
+            "subagent": None,
             "actions": [],
             "actionable": False,
         }

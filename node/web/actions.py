@@ -27,7 +27,7 @@ _ANSWERS = {
     "answer": "answer",
 }
 """The actions of inbox items, each with the answer whose rights it needs; any other is refused."""
-_NO_SAY = "this device may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
+_NO_SAY = "this phone may not write to agents; to let it, see on the machine: hivemesh dashboard phone set --help"
 _NO_EDITS = "this phone may not accept edits; to let it, see on the machine: hivemesh dashboard phone set --help"
 
 
@@ -60,7 +60,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
         words: The answer, or the reason for a denial.
     """
     if "answer" not in rights:
-        return "this token cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
+        return "this login cannot answer; use `hivemesh dashboard` or `hivemesh inbox`"
     if do not in _ANSWERS:
         return "this answer cannot be given here; use `hivemesh inbox`"
     do = _ANSWERS[do]
@@ -76,7 +76,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
                 "to let it, see on the machine: hivemesh dashboard phone set --help"
             )
     if "always" not in rights and item.get("mode") == SCREEN and _skips_hooks(item, do, words):
-        return "this answer could let the agent run without your rules, so a phone cannot give it"
+        return "this answer could let the agent run without your rules, so a phone cannot give it; use a machine"
     if item.get("starts") and do != "deny" and "always" not in rights:
         return _start_refusal(rights, item)
     if item.get("says") and item.get("mode") == DECISION and do in ("allow", "answer"):
@@ -92,7 +92,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     if do == "answer" and item["kind"] == "permission":
         needed = "always"  # The words name a choice of a terminal's dialog, which can be a lasting yes.
     if needed not in rights or (has_words and "always" not in rights and _is_order(item, words)):
-        return "a device cannot give this answer; use a machine of the mesh"
+        return "a phone cannot give this answer; on one of your machines, run: hivemesh inbox"
     if has_words and "say" not in rights:
         return _NO_SAY
     return None
@@ -160,7 +160,7 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
             narrowed["needs"] = None
         actions.append(narrowed)
     if row.get("wakes") and row["kind"] == "proposal" and "say" not in rights:
-        row = {**row, "effect": "This device may not write to agents, so each stopped session then gets an item."}
+        row = {**row, "effect": "This phone may not write to agents, so each stopped session then gets an item."}
     return {**row, "actions": actions}
 
 
@@ -175,11 +175,11 @@ def with_task_actions(row: Row) -> dict[str, Any]:
         actions.append(action("stop", "Stop", "confirm", actions[0]["refused"]))
     if row["kind"] == "agent":
         refused = (
-            "the agent is still working"
+            "the agent is still working; write when it has ended"
             if row["state"] not in FINAL
             else None
             if row["session"]
-            else "its conversation was not kept"
+            else "its conversation was not kept; start a new task"
         )
         actions.append(action("say", "Send a message", "text", refused))
     if (row.get("result") or {}).get("files_changed"):

@@ -285,7 +285,7 @@ class Service:
                 hint="use ssh -L, or hivemesh dashboard phone",
             )
         if tokens.is_valid(token) and not tokens.is_unchanged(token):
-            raise Refused("the rights of this device have just changed", reason="rights", hint="try it again")
+            raise Refused("the rights of this phone have just changed", reason="rights", hint="try it again")
         connection.note_use(token)
         assert route.handler is not None
         found = (
@@ -321,7 +321,7 @@ def _no_token() -> _Unauthorized:
 def _no_right(token: Token, right: str) -> Refused:
     if token.kind == "device" and right in CONSENTS:
         hint = f"to let it, run on the machine: hivemesh dashboard phone set {token.id} --{right} yes"
-        return Refused("this device is not allowed to do that", reason="rights", hint=hint)
+        return Refused("this phone is not allowed to do that", reason="rights", hint=hint)
     if right in PERSONS_RIGHTS:
         hint = "use the page that `hivemesh dashboard` opens, or the command line"
     else:

@@ -61,7 +61,8 @@ def test_from_the_page(page: Page, machines: list[Node], width: int, seeds: rang
             for number in one:
                 page.click(f".request .asked > :nth-child({at} of .options) > button:nth-child({number})")
         assert page.browser.evaluate("document.documentElement.scrollWidth") <= width
-        page.click(".answers button", "Answer")
+        if len(numbers) > 1 or item["asked"][0]["several"]:
+            page.click(".answers button", "Answer")
 
 
 @needs_browser

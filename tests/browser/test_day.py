@@ -74,8 +74,10 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
     page.click(".new button", "No")
     page.find(".screen", "touch asked")
     waits(page, 1)
+    page.go("inbox")
     assert not page.has(".request .primary", "Deny")
     page.click(".request button.primary", "Allow")
+    page.go("sessions")
     page.find("a.session .title", "checkout: Work.")
     page.click("a.session", "mini")
     page.find(".markdown strong", "made")
@@ -97,6 +99,7 @@ def work_with_an_agent(page: Page, fleet: Fleet) -> None:
     page.click("button", "Undo")
     page.find(".detail", "Undone: 1 file")
     page.click(".detail button", "Dismiss")  # Else the copy waits to be applied again.
+    page.go("sessions")
     page.type(".search", "heard on the page")
     page.find("a.hit", "heard on the page")
     page.browser.keys("a", holding=CONTROL)
@@ -134,6 +137,7 @@ def give_a_goal(page: Page, fleet: Fleet) -> None:
     page.click("button", "Start job")
     page.find(".detail .request", "Count the tries")
     waits(page, 1)
+    page.click("a.row", "in the inbox")
     page.type(".options input", "less")
     for option, picked in (("reject", "reject"), ("changes", "changes"), ("changes", None)):
         page.click(".options button", option)

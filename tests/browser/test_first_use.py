@@ -79,6 +79,7 @@ def test_a_dialog_before_the_first_session_names_its_terminal(page: Page, machin
     try:
         terminal = ask(laptop, "terminal.new", agent="shell", name="ledger", cwd=str(laptop.user))["terminal"]
         laptop.run("terminal", "type", terminal, "./claude", "--enter")
+        page.go("inbox")
         page.find(".request .source", "ledger")
         page.click(".request .source a", "Terminal")
         page.find(".detail", "ledger")
@@ -107,7 +108,7 @@ def test_a_silent_task_does_not_seem_to_load(page: Page, machines: list[Node]):
 def test_on_a_phone_a_sessions_request_is_in_sight(page: Page, machines: list[Node]):
     page.browser.emulate(380, 640)
     Agent(machines[1], "/srv/shop", "Release the shop " * 5).write("busy").prompt(command="make release\n" * 5)
-    page.find(".request", "make release")  # It pushes the list down, so an earlier click could miss.
+    page.find("a.session", "Run make release?")
     page.click("a.session", "Release")
     page.find(".detail .turn")
     assert page.browser.evaluate(IS_ON_TOP, page.find(".detail .request button", "Allow"))

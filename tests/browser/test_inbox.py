@@ -124,6 +124,7 @@ def test_typed_text_and_focus_outlive_updates_and_the_reason_reaches_the_agent(p
     mini = machines[1]
     hook = session(mini).prompt(command="make deploy")
     page.go("inbox")
+    page.click("button", "Say why not")
     page.type(".reason", "not before ")
     session(mini).prompt(command="make other")
     Agent(mini, "/srv/shop", "Another session").write("busy")
@@ -151,6 +152,7 @@ def test_questions_take_options_or_text_and_a_secret_needs_a_second_yes(page: Pa
 def test_always_adds_a_rule_after_a_confirmation(page: Page, machines: list[Node]):
     laptop = machines[0]
     hook = Session(laptop, repository(laptop)).prompt(command="make docs")
+    page.go("inbox")
     page.click("button", "Allow always")
     page.confirm()
     assert reply(hook) == ALLOW
@@ -162,6 +164,7 @@ def test_a_machine_that_is_not_named_can_only_deny_and_is_told_what_to_type(page
     name_answerers(mini)
     try:
         hook = session(mini).prompt(command="make deploy")
+        page.go("inbox")
         page.find(".request", "machine trust")
         assert not page.has(".request button", "Allow")
         page.click(".request button", "Deny")
@@ -174,6 +177,7 @@ def test_a_task_of_another_machine_is_approved(page: Page, machines: list[Node])
     laptop, mini = machines
     verb(laptop, "config.set", key="runs", value="ask")
     task = run_task(mini, laptop, "echo", "approved")
+    page.go("inbox")
     page.find(".request .command", "echo approved")
     page.click(".request button", "Allow")
     wait_task(mini, task)
@@ -183,6 +187,7 @@ def test_always_for_a_task_says_that_it_covers_other_commands(page: Page, machin
     laptop, mini = machines
     verb(laptop, "config.set", key="runs", value="ask")
     task = run_task(mini, laptop, "echo", "always")
+    page.go("inbox")
     page.click(".request button", "Allow always")
     assert "any command" in page.browser.call("/alert/text", "GET")
     page.confirm()
@@ -195,14 +200,15 @@ def test_allow_and_deny_are_answers_to_a_question_like_other_words(page: Page, m
     hook = session(machines[1]).prompt(
         "AskUserQuestion", questions=[{"question": "Default?", "options": [{"label": "allow"}, {"label": "deny"}]}]
     )
+    page.go("inbox")
     page.click(".options button", word)
-    page.click(".answers button", "Answer")
     page.find(".outcome", "Answered")
     assert reply(hook)["updatedInput"]["answers"]["Default?"] == word
 
 
 def test_variation_selectors_cannot_hide_text_in_a_command(page: Page, machines: list[Node]):
     session(machines[1]).prompt(command="echo \u2764\ufe0f 'a\U000e0155\ufe01\ufe0f'")
+    page.go("inbox")
     page.find(".request .command", "echo \u2764\ufe0f 'a\\u{e0155}\\u{fe01}\\u{fe0f}'")
 
 
@@ -226,7 +232,7 @@ def test_a_note_on_a_sessions_diff_outlives_a_change_of_its_line(page: Page, mac
     assert 'line 1, which reads "two"' in message["text"]
     assert not page.has(".note")
     laptop.ask("say", "drop", message["message"])
-    page.find(".review footer", "The message was dropped")
+    page.find(".review footer", "The message was withdrawn")
 
 
 def test_a_chosen_a_pasted_and_a_dropped_file_go_with_the_message(page: Page, machines: list[Node], tmp_path: Path):

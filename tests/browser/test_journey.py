@@ -21,7 +21,7 @@ def test_a_person_sees_every_view_answers_a_prompt_and_starts_a_task(page: Page,
         .step("Next.", "Bash", None, command="make release")
     )
     hook = agent.write("busy").prompt(command="make release")
-    page.find(".request", "make release")  # It pushes the list down, so an earlier click could miss.
+    page.find("a.session", "Run make release?")
     page.click("a.session", "<img src=x>")
     page.find(".detail .turns", "pytest -q")
 

@@ -75,10 +75,11 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
 
         laptop.run(*page.text(".request .hint").partition(": hivemesh ")[2].split())
         page.click(".live .options button", "Blue")
-        page.click(".answers button", "Answer")
         assert reply(hook)["updatedInput"]["answers"] == {"Which colour?": "Blue"}
 
         hook = agent.prompt(command="make release")
+        page.lacks(".request.over")
+        page.click(".request button", "Say why not")
         page.type(".request:not(.over) .reason", "not on Friday")
         assert not page.has("button", "always")
         page.click(".request:not(.over) button", "Deny")
@@ -90,8 +91,9 @@ def test_a_phone_answers_and_writes_while_it_has_the_right(network: Network, tmp
         warning = browser.call("/alert/text", "GET")
         assert "cannot resume" in warning
         page.confirm()
-        page.click(".detail button", "Resume")
-        page.find(".banner", "not allowed")
+        page.click(".detail button", "How to resume")
+        assert browser.call("/alert/text", "GET") in warning
+        page.confirm()
         laptop.run(*warning.partition(": hivemesh ")[2].split())
         browser.call("/refresh")
         page.click(".detail button", "Resume")

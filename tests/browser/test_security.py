@@ -98,6 +98,7 @@ def test_a_foreign_page_in_the_same_browser_gets_nowhere_and_sees_no_secret(
     assert not page.has(".frame, .gate")
     assert hook.poll() is None
     page.open(base)
+    page.go("inbox")
     page.click(".request button", "Deny")
     assert reply(hook)["behavior"] == "deny"
 
@@ -137,6 +138,7 @@ def test_a_browser_that_an_agent_started_cannot_answer_even_with_a_persons_token
         theirs.find(".banner", "an agent started this program")
         assert "make canary" not in theirs.text()
     assert hook.poll() is None
+    page.go("inbox")
     page.click(".request button", "Allow")
     assert reply(hook) == {"behavior": "allow"}
 

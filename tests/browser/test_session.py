@@ -6,7 +6,7 @@ from hive.shell import pattern
 from tests.browser.fleet import Agent, shop
 from tests.browser.page import AXE, Page
 from tests.browser.test_conversation import TEXTS, open_session
-from tests.fakes.browser import needs_browser
+from tests.fakes.browser import CONTROL, ENTER, needs_browser
 from tests.process.nodes import ROOT, Node, git
 from tests.process.prompts import reply
 
@@ -39,6 +39,63 @@ def test_a_long_request_is_docked_and_can_be_allowed_only_at_its_end(page: Page,
     assert reply(hook)["behavior"] == "allow"
 
 
+def test_eight_rows_are_in_sight_and_a_tap_opens_the_request(page: Page, machines: list[Node]):
+    page.browser.emulate(390, 844)
+    agents = [Agent(machines[0], "/srv/shop", "Twin").reply("Done.").write("idle") for _ in range(9)]
+    for number, agent in enumerate(agents[:4]):
+        agent.prompt(command=f"make {number}")
+        page.find("a.session", f"Run make {number}?")
+    rows = page.browser.evaluate("[...document.querySelectorAll('a.session .second')].slice(0, 8)")
+    assert len(set(page.browser.evaluate(IN_SIGHT, *rows)) - {None}) == 8
+    assert len({title for title in page.browser.evaluate(TEXTS, ".title .line") if "Twin" in title}) == 9
+    page.click("a.session:has(.unread)", "make 3")
+    page.find(".docked h3", "Run make 3?")
+    page.find(".turn", "Done.")
+    page.go("sessions")
+    page.browser.call("/refresh")
+    page.find("a.session:not(:has(.unread))", "make 3")
+    page.find("a.session:has(.unread)", "make 2")
+
+
+def test_a_plan_hides_nothing_and_only_its_own_button_sends_it_back(page: Page, machines: list[Node]):
+    page.browser.emulate(390, 844)
+    plan = f"# w0\n<!-- w1 -->\n[w2](https://a.test/w3)\n```sh w4\nls{' ' * 200}w5\n```\n|a|\n|-|\n|b|w6|\n\n"
+    plan += f"{'|c' * 40}|w7|\n|-|\n\n" + "- step\n" * 40
+    agent = Agent(machines[1], "/srv/shop", "Planner").write("busy")
+    agent.event("UserPromptSubmit", prompt="Plan").wait()
+    hook = agent.prompt("ExitPlanMode", plan=plan, planFilePath="/w8")
+    open_session(page, agent)
+    page.find(".document .strong", "w0")
+    page.find(".docked button", "Read on")
+    assert all(f"w{number}" in page.text(".document") for number in range(9))
+    too_wide = "[...document.querySelectorAll('.asked, .asked *')].some(box => box.scrollWidth > box.clientWidth + 1)"
+    assert not page.browser.evaluate(too_wide)
+    assert not page.has('.docked button[aria-disabled="false"]', "Approve")
+    page.click(".docked button", "Change…")
+    page.browser.keys("later")
+    page.find(".say", "waits for the turn's end")
+    page.browser.keys(ENTER, holding=CONTROL)
+    page.find(".say", "Queued")
+    page.browser.keys("fewer steps")
+    page.click(".docked button", "Send back with message")
+    assert reply(hook)["message"].endswith("Their reason: fewer steps")
+    page.find(".say textarea:placeholder-shown")
+
+
+def test_a_sub_agent_that_asks_is_named(page: Page, machines: list[Node]):
+    agent = Agent(machines[1], "/srv/shop", "Parent").write("busy")
+    agent.event(
+        "PermissionRequest",
+        tool_name="mcp__db__drop",
+        tool_input={"table": "orders"},
+        agent_id="a1",
+        agent_type="Explore",
+    )
+    open_session(page, agent)
+    page.find(".docked .source", "Explore a1")
+    page.find(".docked .arguments dd", "orders")
+
+
 def test_a_tool_has_the_name_that_rules_use(page: Page):
     names = "import('/page/calls.js').then(({ toolName }) => arguments[0].map(toolName))"
     assert page.browser.evaluate(names, list(pattern._TOOLS)) == list(pattern._TOOLS.values())
@@ -68,6 +125,15 @@ def test_the_diff_has_the_commits_and_then_the_rest(page: Page, machines: list[N
     printed = laptop.run("diff", agent.id)
     assert printed.out.strip() == git(mini, prices.parent, "diff", "HEAD").strip()
     assert "Charge more" in printed.err
+    page.find(".code.added .violet", "return")
+    page.find(".detail a", "Diff+1 \u22121")
+    page.browser.emulate(1400, 900)
+    assert None not in page.browser.evaluate(IN_SIGHT, page.find(".beside .turn"), page.find(".beside .code"))
+    (prices.parent / ".gitignore").write_text("prices.py")
+    git(mini, prices.parent, "rm", "-q", "--cached", "prices.py")
+    page.click("button", "Refresh")
+    page.find(".review .banner", "not shown: prices.py")
+    assert "with_tax" not in page.text(".review")
 
 
 def test_a_sent_picture_is_shown_until_the_logout(page: Page, machines: list[Node]):

@@ -122,6 +122,7 @@ def test_a_token_that_may_only_read_gets_no_buttons(page: Page, machines: list[N
     Session(laptop, laptop.user).prompt(command="make release")
     page.browser.evaluate("sessionStorage.setItem('hivemesh.token', arguments[0])", token)
     page.browser.call("/refresh")
+    page.go("inbox")
     page.find(".request", "may look, but not answer")
     assert not page.has(".request button")
     page.go("tasks")
@@ -137,6 +138,7 @@ def test_a_hidden_tab_gives_up_its_stream_and_still_counts(page: Page, machines:
     Session(laptop, laptop.user).prompt(command="make release")
     until("the title counts", lambda: page.browser.evaluate("document.title").startswith("(1)"))
     page.browser.evaluate("(delete document.hidden, document.dispatchEvent(new Event('visibilitychange')))")
+    page.go("inbox")
     page.find(".live .request", "make release")
 
 

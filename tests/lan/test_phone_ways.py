@@ -125,7 +125,7 @@ def use_from_afar(page: Page, agents: Agents, laptop: Host, mini: Host, vps: Hos
     assert [path.read_bytes() == photo.read_bytes() for path in mini.home.glob("put/*/*")] == [True]
     page.click(".detail button", "Stop")
     page.confirm()
-    page.find(".detail button", "Resume")
+    page.find(".detail button", "How to resume")
     agents.models.release("stopped")
     claude.wait("paused")
     assert not (shop / "never").exists()

@@ -33,6 +33,7 @@ _ORDERS = re.compile(
 _END_OF_REASON = re.compile(r"\n|\.? (?:A person must allow this call first|It waits in the inbox as|Command: |Tool: )")
 _GOING_ON = re.compile(r"HiveMesh(?: restarted this session|: take over from ([\w ]{1,40})) \(checkpoint ")
 _GOAL = re.compile(r"""^The user's first prompt: "((?:[^"\\\n]|\\["\\bfnrt]|\\u[0-9a-f]{4})*)""", re.MULTILINE)
+_ANSWER = re.compile(r'"="(.*?)(?:"(?=, "|\. (?:You can|Read the)| selected preview|\.?\Z)|\Z)', re.DOTALL)
 _ALLOWED = "HiveMesh said: A person has allowed the call that waited in the inbox"
 
 
@@ -56,6 +57,17 @@ def plain_refusal(result: str) -> str | None:
     if start is None:
         return None
     return plain_reason(_END_OF_REASON.split(result[start.start() :], maxsplit=1)[0])
+
+
+def plain_answer(result: str) -> str | None:
+    """Say how a question or a plan was answered, from the result of its call."""
+    if result.startswith("User has approved"):
+        return "Approved"
+    try:
+        answers = [", ".join(given["answers"]) for given in json.loads(result)["answers"].values()]
+    except (ValueError, KeyError, TypeError, AttributeError, RecursionError):
+        answers = _ANSWER.findall(result) or [result]
+    return f"Answered: {'; '.join(answers)}" if any(answers) else None
 
 
 def goal_of(prompt: str) -> str:

@@ -38,6 +38,7 @@ NAME_CHARS_MAX = 200
 """Characters of ids, model names and tool names that are read; the rest is cut off."""
 MODELS_MAX = 16
 """Models whose cost the agent states that are read; further ones are ignored."""
+COMPACTED = "the conversation was compacted"
 
 
 class BadLine(PeerFault):
@@ -77,6 +78,8 @@ class Kind(StrEnum):
     """A call has started a sub-agent; its result follows."""
     TITLE = "title"
     """The session's title."""
+    NOTICE = "notice"
+    """Something that only a reader of the conversation needs to know."""
 
 
 class Owner(msgspec.Struct, frozen=True, gc=False):

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.clock import rfc3339
-from mesh.base.codec import Count, Range, Registry, Size
+from mesh.base.codec import LATER, Count, Range, Registry, Size
 from mesh.base.printable import one_line
 
 LOOK_BYTES_MAX = 256
@@ -32,6 +32,7 @@ class GitState:
         changed: Tracked files that differ from HEAD, staged or not, without those in conflict.
         untracked: Untracked files; a folder without tracked files counts once.
         at_ms: Time of the first reading with these values.
+        added, removed: Lines of the changed files; None if they were not counted.
     """
 
     branch: Annotated[str, Size(1, BRANCH_BYTES_MAX)] | None
@@ -41,6 +42,8 @@ class GitState:
     untracked: Annotated[int, Range(0, COUNT_MAX)]
     conflicts: Annotated[int, Range(0, COUNT_MAX)]
     at_ms: Annotated[int, Range(0, 1 << 47)]
+    added: Annotated[int, Range(0, COUNT_MAX)] | None = field(default=None, metadata=LATER)
+    removed: Annotated[int, Range(0, COUNT_MAX)] | None = field(default=None, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)
@@ -83,4 +86,5 @@ def git_json(state: GitState | None) -> dict[str, object] | None:
     if state is None:
         return None
     counts = {name: getattr(state, name) for name in ("ahead", "behind", "changed", "untracked", "conflicts")}
+    counts |= {"added": state.added, "removed": state.removed}
     return {"branch": one_line(state.branch or "", BRANCH_BYTES_MAX) or None, **counts, "at": rfc3339(state.at_ms)}

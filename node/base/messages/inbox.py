@@ -139,6 +139,7 @@ class SessionRequest:
         inherited: The rights that this new machine has already, and that a no ends.
         wakes: A yes sets idle sessions to work, if the answer says that it may.
         effect: A sentence about what a yes does beyond the item's text, or empty.
+        subagent: Name of the sub-agent that asks, or empty.
     """
 
     mode: _Word
@@ -171,6 +172,7 @@ class SessionRequest:
     inherited: Annotated[tuple[_Word, ...], Count(8)] = field(default=(), metadata=LATER)
     wakes: bool = field(default=False, metadata=LATER)
     effect: _Field = field(default="", metadata=LATER)
+    subagent: Annotated[str, Size(0, 64)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

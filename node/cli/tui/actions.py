@@ -10,6 +10,7 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import MeshError
+from mesh.base.ids import short_session
 from mesh.base.quantities import read_usd
 from node.base.agents.registry import names_with
 from node.cli.console import counted
@@ -247,7 +248,7 @@ class Actions(TaskActions, StopActions):
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
         if not machines:
-            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh invite", error=True)
+            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh pair", error=True)
             return
 
         def move(values: dict[str, str]) -> None:
@@ -277,7 +278,9 @@ class Actions(TaskActions, StopActions):
         row, old = entry.row, entry.row.get("role") or ""
 
         def bound(found: Row, _: int) -> None:
-            before = "".join(f"; before it was {one['session'][:8]} on {one['name']}" for one in found["taken_from"])
+            before = "".join(
+                f"; before it was {short_session(one['session'])} on {one['name']}" for one in found["taken_from"]
+            )
             self._app.tell(f"{self._named(entry)} is {found['role']}{before}")
 
         def set_role(values: dict[str, str]) -> None:

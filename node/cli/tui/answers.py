@@ -178,7 +178,7 @@ class Answers:
 
     def _if_seen(self, item: Item, pressed_s: float, run: Callable[[], object]) -> object:
         if identity(item) != identity(self.item):
-            self._asker.tell("not answered: that item is gone or has changed", error=True)
+            self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
         elif self._sent == identity(item):
             self._asker.tell("your answer is on its way")
         elif not self._asker.has_shown_all():
@@ -232,7 +232,7 @@ class Answers:
             self._answers = answers
             self._marked = []
         else:
-            self._asker.tell("not answered: that item is gone or has changed", error=True)
+            self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
 
     def _send(self, item: Item, action: Item, **given: Any) -> None:
         self._sent = identity(item)

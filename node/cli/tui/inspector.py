@@ -11,6 +11,7 @@ from itertools import accumulate, zip_longest
 from typing import Any
 
 from mesh.base.printable import escaped_exactly
+from node.base.agents.registry import title_of
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import has_choices, item_notes
 from node.cli.console import age, counted, shown
@@ -19,11 +20,12 @@ from node.cli.shared.sessions.git_text import git_branch, git_words
 from node.cli.shared.sessions.health_text import health_fields
 from node.cli.shared.tasks import task_report
 from node.cli.tui.lines import Line, clipped, folded, spread
-from node.cli.tui.request import Marked, action_lines, mark_style, marked_lines
+from node.cli.tui.request import Marked, action_lines, asker, mark_style, marked_lines
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState, Row
 from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields
 from node.inbox.items.offers import action_of, is_only_dismissed, offered
+from node.inbox.items.title import item_title
 
 LABEL_COLUMNS = 11
 TWO_COLUMNS_FROM = 72
@@ -41,10 +43,9 @@ Field = tuple[str, str | None]
 
 def request_lines(item: Mapping[str, Any], columns: int) -> list[Line]:
     """Format an inbox item in full."""
-    lines: list[Line] = [((part, "bold"),) for part in folded(item["what"].replace("\n", " "), columns)]
+    lines: list[Line] = [((part, "bold"),) for part in folded(item_title(item).replace("\n", " "), columns)]
     lines += _marked(marked_lines(item), columns)
-    folder = item.get("cwd") and item["cwd"] not in item["what"] and f"in {item['cwd']}"
-    for note in filter(None, (folder, *item_notes(item, datetime.now(UTC)))):
+    for note in filter(None, (asker(item), *item_notes(item, datetime.now(UTC)))):
         first, *further = folded(note.replace("\n", " "), columns - 2)
         lines += [((first, "dim"),), *((("  " + part, "dim"),) for part in further)]
     return lines
@@ -272,7 +273,7 @@ def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iter
         if row["status"] == "limited" and resets_s and resets_s > now_s
         else None,
     )
-    yield "agent", ", ".join(part for part in (row["agent"], row["model"]) if part)
+    yield "agent", ", ".join(part for part in (title_of(row["agent"]), row["model"]) if part)
     yield "machine", state.machine_name(row) + (f", shared by {row['shared_by']}" if "shared_by" in row else "")
     yield "project", row["project"]
     yield from _git(row)

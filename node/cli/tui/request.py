@@ -5,8 +5,11 @@ from __future__ import annotations
 from collections.abc import Iterator, Mapping
 from typing import Any, NamedTuple
 
+from node.base.agents.registry import title_of
 from node.cli.commands.inbox.item_text import hanging, text_lines
 from node.cli.tui.lines import diff_style
+from node.inbox.items.call_text import PLAN_TOOL
+from node.inbox.items.title import item_title, item_tool
 
 Item = Mapping[str, Any]
 _WITH_OWN_KEY = ("allow", "deny", "answer")
@@ -19,6 +22,18 @@ class Marked(NamedTuple):
     hang: str
     text: str
     style: str = ""
+
+
+def asker(item: Item) -> str:
+    """Say who asks and where, as far as the title does not."""
+    title = item_title(item)
+    if item.get("task") and not item.get("agent") and title != item["what"]:
+        agent, comma, rest = item["what"].partition(",")  # Only this sentence has the requester and the gate's reason.
+        return f"{title_of(agent)}{comma}{rest}"
+    agent = title_of(item.get("agent") or "")
+    subagent = item.get("subagent") and f'(sub-agent "{item["subagent"]}")'
+    folder = item.get("cwd") and f"in {item['cwd']}"
+    return " ".join(part for part in (agent, subagent, folder) if part and part not in title)
 
 
 def further_actions(item: Item) -> list[Item]:
@@ -38,7 +53,7 @@ def _is_prose(item: Item) -> bool:
     if item.get("mode") == "screen":  # The picture of a dialog can hold a command.
         return False
     if item["kind"] in ("permission", "task"):
-        return bool(item.get("modes"))  # A plan.
+        return bool(item.get("modes")) or item_tool(item) == PLAN_TOOL
     return bool(item["kind"] == "question" or item.get("form") == "text")
 
 

@@ -3,11 +3,14 @@
 from __future__ import annotations
 
 import re
+from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
 from typing import Any, Literal
 
+from mesh.base.ids import short_session
+from node.base.agents.registry import all_agents
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
 from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of, unfinished
@@ -139,7 +142,9 @@ def name_of(row: Mapping[str, Any]) -> str:
     """Return the name by which people know a session. A terminal that nobody has named is called like its agent."""
     terminal = row.get("terminal_name")
     given = None if re.fullmatch(rf"{re.escape(row['agent'])}(-\d+)?", terminal or "") else terminal
-    return str(given or row.get("role") or row.get("title") or terminal or (row["session"] or "")[:8] or row["agent"])
+    return str(
+        given or row.get("role") or row.get("title") or terminal or short_session(row["session"] or "") or row["agent"]
+    )
 
 
 def task_name(task: Mapping[str, Any]) -> str:
@@ -235,6 +240,7 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
         current,
         [key for members in groups.values() for key, row in members if key in current and "shared_by" not in row],
     )
+    uses = Counter(name_of(row) for _, row in listed)
     built: dict[tuple[str, str], list[Entry]] = {(NEEDS_YOU, ""): [], (READY, ""): []}
     for (_, title, aside), members in groups.items():
         group, below = f"group/{title}/{aside}", built.setdefault((title, aside), [])
@@ -243,11 +249,14 @@ def entries(state: FleetState, view: View, now_s: float, keep_s: float) -> list[
             hidden = len(subagents) * (key in view.folded)
             place = _place(state, view, row, everywhere=title == NEEDS_YOU)
             place = " · ".join(filter(None, (*halts_of(row), place)))
+            name = name_of(row)
+            if uses[name] > 1 and name == row.get("title") and row["session"]:
+                name = f"{short_session(row['session'])} {name}"
             below.append(
                 Entry(
                     key,
                     "session",
-                    name_of(row),
+                    name,
                     "needs_you" if title == NEEDS_YOU else _listed_status(row),
                     row,
                     group,
@@ -391,6 +400,9 @@ def _item(state: FleetState, item: Row) -> Entry:
     kind = "to approve" if item["kind"] == "gate" else item["kind"]
     key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
     name = _BEFORE_GOAL.sub("", first_line(item.get("summary") or item["what"]))
+    # A narrow list shows only the start, so the event goes before its agent.
+    agents = "|".join(re.escape(agent.title) for agent in all_agents())
+    name = re.sub(rf"^((?:{agents}) in \S+) (?:has stopped: |has |was )?(.+)", r"\2 (\1)", name)
     return Entry(key, "item", name, "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
 
 

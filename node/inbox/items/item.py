@@ -64,7 +64,9 @@ class Item:
         head = replace(body, what=truncate(body.what, WHAT_BYTES_MAX), command="")
         if head.of_session is not None and not _room(replace(head, asked=())):
             # Without these, the longest fields fit into a record.
-            body = replace(body, of_session=replace(head.of_session, lasting=(), agent_reason="", effect=""))
+            body = replace(
+                body, of_session=replace(head.of_session, lasting=(), agent_reason="", effect="", subagent="")
+            )
             head = replace(head, of_session=body.of_session)
         if body.complete and replace(head, command=truncate(body.command, _room(head))) == body:
             return body
@@ -103,6 +105,7 @@ def make_item(kind: str, session: str, call: CallText, request: SessionRequest, 
         folder=_field(request.folder, FIELD_BYTES_MAX),
         why=_field(request.why, FIELD_BYTES_MAX),
         yes_label=_field(request.yes_label, 64),
+        subagent=_field(request.subagent, 64),
         form=call.form,
         questions=call.questions,
         text_bytes=size,

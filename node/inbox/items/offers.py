@@ -24,6 +24,7 @@ from node.base.messages.inbox import (
 )
 from node.inbox.items.call_text import ACCEPT_EDITS, PATCH_TOOL
 from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
+from node.inbox.items.title import item_title, item_tool
 
 SUMMARY_CHARS_MAX = 200
 CHOOSE = "choose"
@@ -45,7 +46,7 @@ def with_offers(
     no_lasting: str | None = None,
     no_rule: bool = False,
 ) -> dict[str, Any]:
-    """Add ``asked``, ``rest``, ``summary``, ``actions`` and ``actionable`` to an item's row.
+    """Add the questions, the title, the summary and the actions to an item's row.
 
     Args:
         row: The item.
@@ -66,6 +67,8 @@ def with_offers(
         **row,
         "asked": [_question_json(row, one) for one in questions],
         "rest": rest if questions else None,
+        "title": item_title(row),
+        "tool": item_tool(row),
         "summary": _summary(row, questions)[:SUMMARY_CHARS_MAX],
         "actions": actions,
         "actionable": bool(row["can_answer"] or may_deny),

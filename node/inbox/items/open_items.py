@@ -266,6 +266,7 @@ class OpenItems:
 
     async def read(self, event: HookEvent, mode: str, until_ms: int) -> OpenItem:
         """Build the item of a call, in a thread because it reads files and searches for secrets."""
+        subagent = self._subagent_name(event) if event.subagent else ""
 
         def read() -> OpenItem:
             # First, so that a change while the text is read is noticed later.
@@ -287,6 +288,7 @@ class OpenItems:
                 why=why,
                 until_ms=until_ms,
                 modes=modes,
+                subagent=subagent,
             )
             item = self.make(QUESTION if text.questions else PERMISSION, event.session, text, request)
             opened = OpenItem(item, (event.agent, event.session), event, call_digest(event), files)
@@ -297,6 +299,13 @@ class OpenItems:
         with trio.CancelScope(shield=True):  # The item may be needed even if its hook has given up waiting.
             one = await trio.to_thread.run_sync(read, limiter=self._readers)
         return one
+
+    def _subagent_name(self, event: HookEvent) -> str:
+        for state in self._watcher.listed():
+            for subagent in state.body.subagents:
+                if subagent.id == event.subagent and subagent.title:
+                    return subagent.title
+        return f"{event.subagent_type} {event.subagent[:13]}".strip()
 
     def make(self, kind: str, session: str, text: CallText, request: SessionRequest) -> Item:
         """Build an item with a new id."""

@@ -33,11 +33,13 @@ from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SEARCH
 from node.base.peers.serving import request_of
 from node.base.supervisor import Supervisor
+from node.sessions.callers import sessions_of
 from node.sessions.feature import SESSION_DETAILS
 from node.sessions.search.query import words_of
 from node.sessions.search.ranking import added, question_terms, score
 from node.sessions.search.scan import SEARCH_S, Found, Scanner
 from node.sessions.show.turns import redacted_prose
+from node.sessions.transcripts.store import Key
 
 HITS = 20
 RANKED = 5
@@ -69,21 +71,28 @@ class SearchHandlers:
             machines if words else (), lambda one: self._ask(one, request), first=[self.replica.me.node]
         )
         hits = _merged(answers.got, call, request.limit, lambda hit: hit.at_ms)
-        to_rank = [] if hits else [machine for machine, _ in answers.got]
+        own = set(sessions_of(self.scanner.conversations.watcher, call.agent)) if call.agent and hits else set()
+        found = {(hit["agent"], hit["session"]) for hit in hits}
+        count = len(found - own)
+        room = (call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED) - count
+        to_rank = [machine for machine, _ in answers.got] if count < RANKED and room > 0 else []
         return {
             "hits": hits,
-            **await self._rank(to_rank, call, request, end_s),
+            **await self._rank(to_rank, call, replace(request, limit=room), end_s, found | own),
             "words": words,
             "unheard": [one.member.name for one in answers.missing],
             "too_old": [one.member.name for one in answers.missing if one.why == "too_old"],
             "partial": [row for machine, one in answers.got for row in _left_out(machine, one.end)],
         }
 
-    async def _rank(self, machines: list[Member], call: Call, request: AskSearch, end_s: float) -> dict[str, object]:
+    async def _rank(
+        self, machines: list[Member], call: Call, request: AskSearch, end_s: float, skipped: set[Key]
+    ) -> dict[str, object]:
         """Return the best sessions, scored by the totals of all machines, and what was left out."""
+        room = request.limit
         request = replace(
             request,
-            limit=call.optional_integer("limit", low=1, high=HITS_MAX) or RANKED,
+            limit=min(room + len(skipped), HITS_MAX),
             terms=question_terms(request.text),
             within_ms=int(1_000 * max(end_s - time.monotonic(), RANKING_S_MIN)),
             repository=call.agent.repository if call.agent else "",
@@ -97,8 +106,9 @@ class SearchHandlers:
         for machine, answer in answers.got:
             if answer.end.stopped_ms is not None:
                 gaps.append((machine, "time", "ran out of time while ranking; search again, or narrow the search"))
+        best = _merged(answers.got, call, request.limit, lambda hit: score(hit.counts, totals))
         return {
-            "ranked": _merged(answers.got, call, request.limit, lambda hit: score(hit.counts, totals)),
+            "ranked": [hit for hit in best if (hit["agent"], hit["session"]) not in skipped][:room],
             "unranked": [{"name": who.name, "reason": why, "text": f"{who.label} {text}"} for who, why, text in gaps],
         }
 
@@ -144,7 +154,9 @@ def _request(call: Call) -> AskSearch:
     )
 
 
-def _merged(got: Iterable[tuple[Member, Found]], call: Call, limit: int, rank: Callable[[Hit], float]) -> list[object]:
+def _merged(
+    got: Iterable[tuple[Member, Found]], call: Call, limit: int, rank: Callable[[Hit], float]
+) -> list[dict[str, Any]]:
     """Merge the hits; a session that was moved is on two machines, and counts where it went on."""
     hits = [
         (hit, machine)
@@ -152,7 +164,7 @@ def _merged(got: Iterable[tuple[Member, Found]], call: Call, limit: int, rank: C
         for hit in found.hits
         if call.may_read(hit.session.project, hit.session.repository)
     ]
-    rows: dict[tuple[str, str], object] = {}
+    rows: dict[Key, dict[str, Any]] = {}
     for hit, machine in sorted(hits, key=lambda one: (-rank(one[0]), -one[0].session.last_ms)):
         rows.setdefault((hit.session.agent, hit.session.session), _row(hit, machine))
     return list(rows.values())[:limit]

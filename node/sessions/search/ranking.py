@@ -1,4 +1,4 @@
-"""Terms and BM25 scores, for ranking whole sessions when no message has all the words of a search."""
+"""Terms and BM25 scores, for ranking whole sessions when few messages have all the words of a search."""
 
 from __future__ import annotations
 

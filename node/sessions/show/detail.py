@@ -194,4 +194,4 @@ def _event_text(row: Row) -> str:
         return "; ".join(text if by_person else f"(HiveMesh said: {text})" for text, by_person in messages)
     if row.kind in (Kind.PROMPT, Kind.REPLY, Kind.TITLE):
         return "(woken for mail)" if row.kind is Kind.PROMPT and MAIL_SENTENCE in row.text else row.text
-    return row.text or _PLAIN.get(row.kind, "")
+    return "" if row.kind is Kind.NOTICE else row.text or _PLAIN.get(row.kind, "")

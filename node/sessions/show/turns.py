@@ -5,6 +5,7 @@ Texts are redacted before they are cut, so that no half of a secret stays, and o
 
 from __future__ import annotations
 
+import html
 import itertools
 import json
 import re
@@ -17,9 +18,9 @@ from hive.observation.text import without_split_secrets
 from hive.redaction.redact import strip_hidden
 from mesh.base.clock import rfc3339
 from mesh.base.codec import encode
-from node.base.agents.calls import diff_of
+from node.base.agents.calls import QUESTION_TOOLS, diff_of
 from node.base.agents.formats import sessions_of
-from node.base.agents.plain_words import plain_prompt, plain_refusal
+from node.base.agents.plain_words import plain_answer, plain_prompt, plain_refusal
 from node.base.agents.registry import NAMES
 from node.base.agents.say_label import Said, messages_in
 from node.base.agents.transcript import Kind, Row, ToolCall, ToolResult, encodable, fit, one_line
@@ -98,14 +99,10 @@ class _Conversation:
         if row.kind is Kind.PROMPT and (messages := messages_in(row.text)):
             self._said(messages, row.at_ms)
         elif row.kind is Kind.PROMPT and _is_news(row.text):
-            self._append(
-                _Part(
-                    "notice",
-                    row.at_ms,
-                    "woken for mail" if MAIL_SENTENCE in row.text else "a background task has ended",
-                ),
-                "running",
-            )
+            self._append(_Part("notice", row.at_ms, _news(row.text)), "running")
+        elif row.kind is Kind.NOTICE:
+            notice = _Part("notice", row.at_ms, _news(row.text) if _is_news(row.text) else row.text)
+            self._append(notice, self.turns[-1].state if self.turns else "done")
         elif row.kind is Kind.PROMPT and row.text:
             self._prompt(without_paste_marks(row.text), row.at_ms)
         elif row.kind is Kind.REPLY:
@@ -187,6 +184,13 @@ class _Conversation:
 
 def _is_news(prompt: str) -> bool:
     return MAIL_SENTENCE in prompt or prompt.startswith(_BACKGROUND_NEWS)
+
+
+def _news(prompt: str) -> str:
+    if MAIL_SENTENCE in prompt:
+        return "woken for mail"
+    summary = prompt.partition("<summary>")[2].partition("</summary>")[0]
+    return f"a background task has ended: {html.unescape(summary)}".removesuffix(": ")
 
 
 def prose_in(row: Row) -> list[str]:
@@ -396,6 +400,7 @@ def turns_json(parts: Sequence[TurnPart]) -> list[dict[str, Any]]:
                 "agent": part.agent,
                 "outcome": _outcome(part),
                 "plain": _plain(part),
+                "brief": _brief(part),
             }
         )
     return turns
@@ -409,9 +414,22 @@ def _outcome(part: TurnPart) -> str | None:
     return part.outcome if part.outcome in ("asked", "denied", "stopped") else "failed"
 
 
+def _brief(part: TurnPart) -> str | None:
+    """Word a call without a main argument, whose text is JSON."""
+    if not part.input or not part.text.startswith('{"'):
+        return None
+    values = {argument.name: argument.value for argument in part.input if not argument.value.startswith(("{", "["))}
+    if part.kind == "agent" and (name := values.get("description") or values.get("task_name")):
+        return name
+    named = ", ".join(f"{name}: {value}" for name, value in values.items())
+    return one_line(named or ", ".join(argument.name for argument in part.input), 300)
+
+
 def _plain(part: TurnPart) -> str | None:
     if part.outcome:
         return plain_refusal(part.result or "")
+    if part.ok and part.tool in QUESTION_TOOLS:
+        return plain_answer(part.result or "")
     return plain_prompt(part.text) if part.role == "user" or part.kind == "notice" else None
 
 

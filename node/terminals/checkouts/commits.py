@@ -42,7 +42,7 @@ async def commits_since(git: CheckoutGit, private: PrivateRepository, since_ms: 
     return [commit for commit in commits if commit in unpushed or commit.committer == own_address]
 
 
-async def read_patch(private: PrivateRepository, commit: Commit) -> bytes:
+async def read_patch(private: PrivateRepository, commit: Commit, renames: str) -> bytes:
     """Return a commit's changes; for a merge, those against its first parent."""
-    options = ("-1", "-p", "-M", "-m", "--first-parent", "--format=", *DIFF_OPTIONS)
+    options = ("-1", "-p", renames, "-m", "--first-parent", "--format=", *DIFF_OPTIONS)
     return await private.run("-c", "core.quotePath=false", "log", *options, commit.id, "--")

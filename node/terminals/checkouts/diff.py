@@ -6,6 +6,7 @@ import os
 
 from node.base.git.untracked import looks_secret
 from node.hooks.gate.work_tree import WorkTree
+from node.terminals.checkouts.ignored import without_ignored
 from node.terminals.checkouts.private_repository import CheckoutGit
 
 UNTRACKED_MAX = 200
@@ -24,8 +25,10 @@ def cut_diff(diff: bytes, bytes_max: int) -> tuple[str, bool]:
     return (valid[: valid.rfind(b"\n", 0, bytes_max) + 1] if is_cut else valid).decode(), is_cut
 
 
-async def read_diff(git: CheckoutGit, tree: WorkTree, base: str = "") -> tuple[bytes, int]:
+async def read_diff(git: CheckoutGit, tree: WorkTree, base: str, withheld: set[bytes]) -> tuple[bytes, int]:
     """Compare a checkout's files with a commit or HEAD; also untracked ones, unless they are named like secrets.
+
+    Without ``base``, files that are about to become ignored are left out, and added to ``withheld``.
 
     Returns:
         The diff, and the number of untracked files that it leaves out.
@@ -49,7 +52,12 @@ async def read_diff(git: CheckoutGit, tree: WorkTree, base: str = "") -> tuple[b
                 "--pathspec-file-nul",
                 feed=b"\0".join(shown),
             )
-        base = base or private.head or (await private.run("mktree")).decode().strip()
-        return await private.run(
-            "-c", "core.quotePath=false", "diff", *DIFF_OPTIONS, "--ignore-submodules=all", base, "--"
-        ), len(untracked) - len(shown)
+        start = base or private.head or (await private.run("mktree")).decode().strip()
+
+        async def read(renames: str) -> bytes:
+            options = (*DIFF_OPTIONS, renames, "--ignore-submodules=all")
+            return await private.run("-c", "core.quotePath=false", "diff", *options, start, "--")
+
+        # The diff of a copy is what `apply` would take, so it stays whole.
+        diff = await (read("-M") if base else without_ignored(private, read, withheld))
+        return diff, len(untracked) - len(shown)

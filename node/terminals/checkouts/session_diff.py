@@ -5,6 +5,7 @@ the owner.
 from __future__ import annotations
 
 import os
+from functools import partial
 from pathlib import Path
 
 import trio
@@ -20,6 +21,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED
 from node.terminals.checkouts.commits import commits_after, commits_since, read_patch
 from node.terminals.checkouts.diff import DIFF_S, cut_diff, read_diff
+from node.terminals.checkouts.ignored import without_ignored
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.status import READ_BYTES_MAX
 from node.terminals.checkouts.task_tree import find_checkout
@@ -30,6 +32,7 @@ COMMITS_MAX = 20
 """Commits of a session that are shown, the newest; a note counts the others."""
 COMMIT_BYTES_MIN = 2 << 10
 """Bytes that a large commit leaves for each of the others."""
+_WITHHELD_NAMED = 10
 
 
 def _without_secrets(diff: bytes, bytes_max: int = SHOWN_BYTES_MAX) -> tuple[str, bool]:
@@ -47,7 +50,9 @@ def _pieces(kind: str, text: str) -> list[DiffPart]:
     return [DiffPart(kind, text[at : at + DIFF_PART_CHARS]) for at in range(0, len(text), DIFF_PART_CHARS)]
 
 
-async def _commit_parts(git: CheckoutGit, tree: WorkTree, base: str, since_ms: int) -> list[DiffPart]:
+async def _commit_parts(
+    git: CheckoutGit, tree: WorkTree, base: str, since_ms: int, withheld: set[bytes]
+) -> list[DiffPart]:
     """Describe a session's commits, oldest first. Those of a copy have no patch, since its diff includes them."""
     if not base and not since_ms:
         return []
@@ -61,7 +66,7 @@ async def _commit_parts(git: CheckoutGit, tree: WorkTree, base: str, since_ms: i
             room_bytes = SHOWN_BYTES_MAX - len(shown) * COMMIT_BYTES_MIN
             for commit in shown:
                 room_bytes += COMMIT_BYTES_MIN
-                patch = b"" if base else await read_patch(private, commit)
+                patch = b"" if base else await without_ignored(private, partial(read_patch, private, commit), withheld)
                 text, is_cut = await trio.to_thread.run_sync(_without_secrets, patch, room_bytes)
                 room_bytes -= len(text.encode())
                 head = DiffPart("commit", f"{commit.id} {_line(commit.subject)}")
@@ -69,6 +74,19 @@ async def _commit_parts(git: CheckoutGit, tree: WorkTree, base: str, since_ms: i
     except MeshError as error:
         parts.append(DiffPart("note", _line(f"some commits may be missing: {error.message}")))
     return parts
+
+
+def _withheld_notes(withheld: set[bytes]) -> list[DiffPart]:
+    if not withheld:
+        return []
+    # A folder of packages must not crowd out a file at the top.
+    paths = sorted(withheld, key=lambda path: (path.count(b"/"), path))
+    names = ", ".join(_line(path.decode(errors="replace")) for path in paths[:_WITHHELD_NAMED])
+    if more := paths[_WITHHELD_NAMED:]:
+        names += f" and {len(more)} more"
+    return [
+        DiffPart("note", f"still in git's history, where a push publishes them; now ignored, so not shown: {names}")
+    ]
 
 
 def _folder_and_start(tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> tuple[str, str, int]:
@@ -89,9 +107,10 @@ async def session_diff(home: Home, tasks: TaskContext, watcher: Watcher, agent: 
     if tree is None:
         return [DiffPart("error", "this session works in no git repository")]
     git = CheckoutGit(Path(home.data_dir, "checkouts"), os.environ, DIFF_S, allocation_bytes_max=READ_BYTES_MAX)
+    withheld: set[bytes] = set()
     try:
-        diff, left_out = await read_diff(git, tree, base)
-        committed = await _commit_parts(git, tree, base, since_ms)
+        diff, left_out = await read_diff(git, tree, base, withheld)
+        committed = await _commit_parts(git, tree, base, since_ms, withheld)
     except MeshError as error:
         return [DiffPart("error", _line(error.message))]
     except OSError as error:
@@ -101,6 +120,7 @@ async def session_diff(home: Home, tasks: TaskContext, watcher: Watcher, agent: 
     text, is_cut = await trio.to_thread.run_sync(_without_secrets, diff)
     return [
         *committed,
+        *_withheld_notes(withheld),
         *_pieces("text", text),
         *[DiffPart("cut", "")] * is_cut,
         *[

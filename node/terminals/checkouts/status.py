@@ -10,6 +10,7 @@ from dataclasses import dataclass, field
 
 import trio
 
+from mesh.base.errors import MeshError
 from node.base.messages.git import BRANCH_BYTES_MAX, COUNT_MAX, GitState
 from node.base.system.files import open_plain
 from node.hooks.gate.work_tree import WorkTree
@@ -75,8 +76,24 @@ async def read_state(git: CheckoutGit, tree: WorkTree, now_ms: int) -> GitState:
     """
     async with git.open_private(tree) as private:
         found = await read_status(private)
+        lines = await _changed_lines(private, found)
     branch = (await git.branch(tree) or "").encode(errors="replace")[:BRANCH_BYTES_MAX].decode(errors="ignore")
-    return GitState(branch or None, found.ahead, found.behind, found.changed, found.untracked, found.conflicts, now_ms)
+    return GitState(
+        branch or None, found.ahead, found.behind, found.changed, found.untracked, found.conflicts, now_ms, *lines
+    )
+
+
+async def _changed_lines(private: PrivateRepository, status: Status) -> tuple[int | None, int | None]:
+    """Count the added and the removed lines of tracked files. Files that only a filter changes would falsify that."""
+    if not status.changed or status.converted or not private.head:
+        return None, None
+    try:
+        output = await private.run("diff-index", "--numstat", "-M", "--ignore-submodules=all", private.head, "--")
+    except MeshError:
+        return None, None
+    counts = re.findall(rb"^(\d+)\t(\d+)\t", output, re.MULTILINE)
+    added, removed = (min(sum(int(pair[side]) for pair in counts), COUNT_MAX) for side in (0, 1))
+    return added, removed
 
 
 async def read_status(private: PrivateRepository) -> Status:

@@ -6,6 +6,7 @@ import { redraw, state } from "./state.js";
 
 const TOKEN = "hivemesh.token";
 export const PICTURES = "hivemesh.pictures";
+export const SEEN = "hivemesh.seen";
 export const DRAFTS = "hivemesh.drafts";
 /** A browser sends a cookie to every port of a host, so its name has the port. */
 const HANDOVER = `hivemesh.handover.${location.port}`;
@@ -32,11 +33,11 @@ const posting = (body) => ({ method: "POST", body: JSON.stringify(body), headers
 async function send(url, options, hint) {
   const signal = options.signal ?? AbortSignal.timeout(ANSWER_MS);
   const response = await fetch(url, { ...options, signal, credentials: "omit", cache: "no-store", redirect: "error" }).catch(() => {
-    throw Object.assign(new Error("The node did not answer."), { hint });
+    throw Object.assign(new Error("The machine did not answer."), { hint });
   });
   if (response.ok) return response;
   const { error } = await response.json().catch(() => ({}));
-  throw Object.assign(new Error(), { message: `The node answered with status ${response.status}.`, ...error, status: response.status });
+  throw Object.assign(new Error(), { message: `The machine answered with status ${response.status}.`, ...error, status: response.status });
 }
 
 async function sendWith(secret, url, options) {
@@ -117,7 +118,7 @@ function forget(ended) {
   if (keptToken() === token) stored(() => localStorage.removeItem(TOKEN));
   if (use(keptToken())) return;
   leaveHandover("", 0);
-  stored(() => [localStorage, sessionStorage].forEach((storage) => [PICTURES, DRAFTS].forEach((key) => storage.removeItem(key))));
+  stored(() => [localStorage, sessionStorage].forEach((storage) => [PICTURES, DRAFTS, SEEN].forEach((key) => storage.removeItem(key))));
   Object.assign(state, { connection: "out", status: null, sessions: null, inbox: null, ready: [], tasks: null, peers: null, topology: null, hold: null });
   redraw();
 }

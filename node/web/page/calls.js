@@ -9,18 +9,13 @@ const TOOLS = {
   Write: ["write_file", "write"],
   Read: ["read_file", "read"],
   WebFetch: ["web_fetch", "webfetch"],
-  Question: ["AskUserQuestion", "request_user_input", "request_user_input_async"], // Only the page has this name.
+  Question: ["AskUserQuestion", "request_user_input", "request_user_input_async"], // Only the page has this name and the next.
+  Plan: ["ExitPlanMode"],
 };
 const HOME = "(?:~|/root|/(?:home|Users)/[^/\\s]+)";
 
 export const toolName = (tool) => Object.keys(TOOLS).find((name) => TOOLS[name].includes(tool)) ?? tool;
 export const isFileTool = (tool) => ["Read", "Edit", "Write", "NotebookEdit"].includes(toolName(tool));
-
-/** A request's sentence, without the folder and the reason, which have their own lines. */
-export function requestTitle(item) {
-  const what = item.plain_why && !item.why ? item.what.split("; the task reports: ")[0] : item.what;
-  return what.replace(` (${item.cwd})`, "").replace(/(?<=wants to use )\S+/, toolName);
-}
 
 /** Make the paths in a text relative to a session's project. Its folder may lie inside that, and has ~ for the home. */
 export function inProject(text, { cwd, project }) {
@@ -36,6 +31,7 @@ export function inProject(text, { cwd, project }) {
 /** A call that a list has as "TOOL SUBJECT". A row has room only for the name of a file. */
 export function briefCall(text) {
   const [, tool, subject] = /^(\S*)(.*)/s.exec(text);
+  if (subject.startsWith(' {"')) return toolName(tool);
   return toolName(tool) + (isFileTool(tool) && !subject.endsWith("…") ? subject.replace(/ .*\//, " ") : subject);
 }
 

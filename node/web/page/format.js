@@ -1,6 +1,6 @@
 // Numbers, times and names as the page shows them.
 
-import { now } from "./state.js";
+import { agentName, now, state } from "./state.js";
 
 export function duration(seconds) {
   const s = Math.max(0, Math.floor(seconds));
@@ -45,7 +45,23 @@ export const sessionId = (row) => row.session ?? row.terminal;
 export const sessionLink = (row, ...more) => link("sessions", row.node, sessionId(row), ...more);
 // A terminal that nobody has named is called like its program.
 const givenName = (row) => !/^(shell|claude|codex)(-\d+)?$/.test(row.terminal_name) && row.terminal_name;
-export const sessionTitle = (row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name || `${row.agent ?? "Session"} ${sessionId(row).slice(0, 8)}`;
+const ownTitle = (row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name;
+const rowsByTitle = new WeakMap();
+
+/** The start of an id that no other listed session has. Codex's ids begin with the time. */
+export function shortId(id) {
+  const alike = state.sessions.map(sessionId).filter((other) => other !== id && other.startsWith(id.slice(0, 8)));
+  return [8, 13, 18].map((length) => id.slice(0, length)).find((start) => !alike.some((other) => other.startsWith(start))) ?? id;
+}
+
+/** A title that several sessions have follows the id, since a narrow row loses its end. */
+export function sessionTitle(row) {
+  if (!rowsByTitle.has(state.sessions)) rowsByTitle.set(state.sessions, Map.groupBy(state.sessions, ownTitle));
+  const title = ownTitle(row);
+  if (!title) return `${agentName(row) ?? "Session"} ${shortId(sessionId(row))}`;
+  const isShared = rowsByTitle.get(state.sessions).get(title)?.some((other) => sessionId(other) !== sessionId(row));
+  return isShared ? `${shortId(sessionId(row))} ${title}` : title;
+}
 
 export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
 

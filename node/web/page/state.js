@@ -36,6 +36,12 @@ export const now = () => Date.now() + state.skewMs;
 export const waitingCount = () => (state.inbox ? state.inbox.length + state.ready.length : 0);
 export const may = (right) => Boolean(state.me?.rights.includes(right));
 
+export const agentName = (row) => state.me?.agents?.find((agent) => agent.name === row.agent)?.title ?? row.agent;
+
+/** Whether an inbox item is a session's. One of a task, or of an agent that is starting, has only the id of the task or terminal. */
+export const belongsTo = (item, row) =>
+  item.node === row.node && ((Boolean(item.session) && item.session === row.session) || (Boolean(item.task) && [row.task, row.terminal].includes(item.task)));
+
 /** A row's machine, with its suffix and state only if another machine has the same name. */
 export function machineName(row) {
   const namesakes = [state.status?.node, ...(state.peers ?? [])].filter((machine) => machine && machine.name === row.name && (machine.state !== "expelled" || machine.node === row.node));

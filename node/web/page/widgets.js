@@ -45,11 +45,13 @@ export const confirmation = (name, text, label, agree, other) =>
   h("div.parts", problem({ message: text }), h("div.tools", button(label, () => isArmed(name) && agree(), { "data-guard": name, "aria-disabled": String(!isArmed(name)) }), other));
 
 /** The lines of a small diff in their colours; the first names the file. */
-export function diffLines(text) {
+export function diffLines(text, paint = (line, marked) => marked) {
   const colour = (line, at) => (at === 0 || line.startsWith("@@") ? "dim" : { "+": "added", "-": "removed" }[line[0]]);
   const lines = text.split("\n");
-  return lines.length > 2000 ? text : withChangesMarked(lines).map((line, at) => h("span.block", { class: colour(lines[at], at) }, line, "\n"));
+  return lines.length > 2000 ? text : withChangesMarked(lines).map((line, at) => h("span.block", { class: colour(lines[at], at) }, paint(lines[at], line), "\n"));
 }
+
+export const changedLines = ({ added, removed }) => h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`));
 
 /** A line of short facts; empty ones are left out. */
 export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));

@@ -16,6 +16,8 @@ class GitState(TypedDict):
     changed: Annotated[int, "The number of tracked files that differ from HEAD."]
     untracked: Annotated[int, "The number of untracked files."]
     conflicts: Annotated[int, "The number of files with merge conflicts."]
+    added: Annotated[int | None, "The lines added in the `changed` files. Null if they were not counted."]
+    removed: Annotated[int | None, "The lines removed from them."]
     at: Annotated[str | None, "When HiveMesh first saw these values."]
 
 

@@ -22,6 +22,7 @@ from node.base.agents.say_label import labelled_part
 from node.base.agents.service_errors import names_used_up_quota
 from node.base.agents.transcript import (
     CALLS_MAX,
+    COMPACTED,
     LINE_BYTES_MAX,
     MODELS_MAX,
     PROSE_CHARS_MAX,
@@ -393,12 +394,16 @@ def _attachment(record: Record) -> Row | None:
     is_prompt = attachment.get("type") == "queued_command" and attachment.get("commandMode") == "prompt"
     is_typed = mapping(attachment.get("origin")).get("kind") in (None, "human") and not attachment.get("isMeta")
     text = text_of(attachment.get("prompt"), PROSE_CHARS_MAX)
+    if attachment.get("commandMode") == "task-notification" and text.startswith("<task-notification>"):
+        return None if labelled_part(text) else _row(Kind.NOTICE, record, text)
     if not (is_prompt and is_typed and text):
         return None
     return replace(_row(Kind.PROMPT, record, text), mid_turn=True)
 
 
 def _system(record: Record) -> Row | None:
+    if record.subtype == "compact_boundary":
+        return _row(Kind.NOTICE, record, COMPACTED)
     if record.subtype == "api_error":
         return _row(Kind.RETRY, record)
     if record.subtype == "stop_hook_summary" and type(outputs := record.hook_additional_context) is list:

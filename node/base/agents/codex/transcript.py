@@ -22,6 +22,7 @@ from node.base.agents.plain_words import plain_prompt
 from node.base.agents.say_label import labelled_part
 from node.base.agents.transcript import (
     CALLS_MAX,
+    COMPACTED,
     LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
@@ -47,7 +48,15 @@ _RECORD = b'{"timestamp"'
 _HEAD_BYTES = 400
 _TYPES = re.compile(rb'"type" ?: ?"([a-z_]+)"')
 _KINDS = frozenset(
-    {b"session_meta", b"turn_context", b"response_item", b"event_msg", b"token_usage_record", b"world_state"}
+    {
+        b"session_meta",
+        b"turn_context",
+        b"response_item",
+        b"event_msg",
+        b"token_usage_record",
+        b"world_state",
+        b"compacted",
+    }
 )
 _ITEMS = frozenset(
     {b"function_call", b"custom_tool_call", b"local_shell_call", b"function_call_output", b"custom_tool_call_output"}
@@ -420,6 +429,9 @@ def _item_done(payload: dict[str, Any], at_ms: int | None) -> Row | None:
         return _command_run(call_id, item, payload, at_ms)
     if kind == "FileChange":
         return _file_change(call_id, item, at_ms)
+    if kind == "SubAgentActivity" and item.get("kind") == "completed":
+        name = (word(item.get("agent_path")) or "").rpartition("/")[2]
+        return Row(Kind.NOTICE, at_ms, text=f'the sub-agent "{name}" has ended')
     threads = item.get("receiver_thread_ids") if item.get("tool") == "spawn_agent" else [item.get("agent_thread_id")]
     if (
         item.get("kind", "started") == "started"
@@ -489,6 +501,7 @@ _READERS = {
     "session_meta": _meta,
     "turn_context": _context,
     "world_state": _world,
+    "compacted": lambda _, at_ms: Row(Kind.NOTICE, at_ms, text=COMPACTED),
     "response_item": _item,
     "token_usage_record": _record,
     "event_msg": _event,

@@ -16,6 +16,7 @@ from typing import Any
 from node.base.agents.calls import tool_call
 from node.base.agents.pricing import priced_name
 from node.base.agents.transcript import (
+    COMPACTED,
     LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
@@ -102,7 +103,8 @@ def parse_message_untrusted(
     role = kind or message.get("role")
     if role == "compaction":
         usage = _usage(message_id, message, _model(message) or "unknown", copied=copied)
-        return Message(usage, message.get("status") == "running", bool(usage), bad)
+        notices = [Row(Kind.NOTICE, at_ms, text=COMPACTED)] if usage else []
+        return Message([*usage, *notices], message.get("status") == "running", bool(usage), bad)
     if role != "assistant":
         text = text or word(message.get("text"), PROSE_CHARS_MAX) or ""
         prompt = bool(text) and role == "user"

@@ -12,6 +12,7 @@ from node.base.agents.calls import tool_call
 from node.base.agents.pi.hook import with_inner_edits
 from node.base.agents.pricing import priced_name
 from node.base.agents.transcript import (
+    COMPACTED,
     LINE_BYTES_MAX,
     PATH_CHARS_MAX,
     PROSE_CHARS_MAX,
@@ -53,6 +54,8 @@ def parse_line_untrusted(line: bytes) -> list[Row]:
         rows = _message(mapping(entry.get("message")), entry_id)
     elif kind in ("compaction", "branch_summary"):
         rows = _usage(entry, entry_id, SUMMARY_MODEL)
+        if kind == "compaction":
+            rows.append(Row(Kind.NOTICE, text=COMPACTED))
     elif kind == "usage":  # Such as the requests that keep the cache warm.
         rows = _usage(entry, entry_id, "unknown")
     for row in rows:

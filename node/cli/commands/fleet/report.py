@@ -9,6 +9,7 @@ from datetime import datetime
 from typing import Any
 
 from mesh.base.errors import MeshError, Usage
+from mesh.base.ids import short_session
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.since import parse_since_ms
@@ -108,7 +109,10 @@ def _place(row: _Row) -> str:
     machine = row.get("ran_on") or row["name"]
     return shown(
         "  ".join(
-            filter(None, (machine, row.get("project"), (row["task"] or row["session"] or row.get("job") or "")[:8]))
+            filter(
+                None,
+                (machine, row.get("project"), short_session(row["task"] or row["session"] or row.get("job") or "")),
+            )
         )
     )
 

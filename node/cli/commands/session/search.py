@@ -32,14 +32,18 @@ def search(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_found(console: Console, found: Any) -> None:
     ranked = found.get("ranked", [])  # The running node may be older.
-    hits = named_by_label(console, found["hits"] or ranked)
-    if ranked:
-        console.note("no prompt or reply has all these words; these sessions match best:")
+    exact = len(found["hits"])
+    hits = named_by_label(console, found["hits"] + ranked)
     for at, hit in enumerate(hits):
+        if at == exact:
+            console.flush()
+            console.note(
+                f"no {'other ' if exact else ''}prompt or reply has all these words; these sessions match best:"
+            )
         facts = (hit["session"][:ID_CHARS], local_time(hit["at"]), hit["name"], hit["project"], hit["title"])
         head = shown("  ".join(filter(None, facts)))
         said = shown(f"  {'you' if hit['role'] == 'user' else hit['agent']}: {hit['snippet']}")
-        if ranked and not sys.stdout.isatty():  # To a script, an empty output means that there is no hit.
+        if at >= exact and not sys.stdout.isatty():  # To a script, an empty output means that there is no hit.
             console.note(f"{head}\n{said}", quotes=True)
             continue
         console.line("\n" * (at > 0) + painted(cut(head, console.columns or len(head) * 2), "1", console.coloured))

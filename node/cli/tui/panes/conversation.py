@@ -11,6 +11,7 @@ from itertools import takewhile
 from typing import Any
 
 from mesh.base.errors import OurFault
+from mesh.base.ids import short_session
 from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
@@ -82,7 +83,7 @@ def conversation_lines(parts: Mapping[Key, Part], unfolded: Container[Key], colu
 
 def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
     state = {True: "", False: f"{part.get('outcome', 'failed')}: ", None: "… "}[part["ok"]]
-    first, *further = f"{state}{part['tool']}: {part['text']}".splitlines()
+    first, *further = f"{state}{part['tool']}: {part.get('brief') or part['text']}".splitlines()
     mark = "→ " if part["agent"] else "▾ " if unfolded else "▸ "
     yield Line(
         first + " …" * bool(further and not unfolded),
@@ -98,7 +99,7 @@ def _call_lines(key: Key, part: Part, *, unfolded: bool) -> Iterator[Line]:
         yield from (Line(text, diff_style(text), "    ", item=key, one_row=True) for text in changed[:DIFF_LINES])
         yield from [Line(f"… {len(changed) - DIFF_LINES} more", DIM, "    ", item=key)] * (len(changed) > DIFF_LINES)
         result = part.get("plain") or part["result"] or ""
-        failure = result.strip().splitlines()[-FAILURE_LINES:] if part["ok"] is False else []
+        failure = result.strip().splitlines()[-FAILURE_LINES:] if part["ok"] is False or part.get("plain") else []
         yield from (Line(text, DIM, "  | ", item=key, one_row=True) for text in failure)
         return
     yield from (Line(text, DIM, "    ", item=key) for text in further)
@@ -201,7 +202,7 @@ class ConversationPane(Pane):
         if not self._parts or next(iter(self._parts)) != first:
             self._has_start = False
         elif exchange.result["cut"] or len(self._parts) >= PARTS_MAX:
-            self.tell(f"for the earlier turns: hivemesh session export {self.subject['session'][:8]}")
+            self.tell(f"for the earlier turns: hivemesh session export {short_session(self.subject['session'])}")
         else:
             read = keyed_parts([{"role": part["role"], "parts": [part]} for part in found])
             earlier = dict(takewhile(lambda one: one[0] != first, read.items()))

@@ -11,6 +11,7 @@ from itertools import islice
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault
+from mesh.base.ids import short_session
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import item_notes, ready_words
 from node.cli.console import age, counted, shown
@@ -21,9 +22,10 @@ from node.cli.tui.keys import Command
 from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line, LineView, styled_rows
 from node.cli.tui.panes.pane import Act, ListPane, field_lines
-from node.cli.tui.request import action_lines, mark_style, marked_lines
+from node.cli.tui.request import action_lines, asker, mark_style, marked_lines
 from node.cli.tui.state import POLL_S
 from node.inbox.items.offers import offered
+from node.inbox.items.title import item_title
 
 WHOLE_BYTES_MAX = 1 << 20
 """Bytes of an item that are fetched to be shown; a longer one stays cut, and cannot be allowed here."""
@@ -42,14 +44,13 @@ def _kind(row: Item) -> str:
 
 def item_lines(item: Item, machine: str, now: datetime) -> Iterator[Line]:
     """Format all of an item."""
-    yield Line(item["what"], BOLD)
+    yield Line(item_title(item), BOLD)
     if item.get("dangerous"):
         yield Line("This call is dangerous.", f"{BOLD} {RED}")
-    folder = item.get("cwd")
     facts = (
         machine,
-        None if f"({folder})" in item["what"] else folder,
-        item["session"] and f"session {item['session'][:8]}",
+        asker(item),
+        item["session"] and f"session {short_session(item['session'])}",
         item["task"] and f"task {item['task'][:12]}",
     )
     yield Line(" · ".join(filter(None, facts)), DIM)

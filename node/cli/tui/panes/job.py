@@ -265,7 +265,9 @@ class JobPane(ListPane):
     def _approve(self) -> None:
         gate = next((item for item in self._items if item["kind"] in APPROVED_KINDS and item["complete"]), None)
         if gate is None:
-            self.tell(f"the gate is not shown here in full; see hivemesh job show {self._id[:12]}", error=True)
+            self.tell(
+                f"what you would approve is not shown here in full; see hivemesh job show {self._id[:12]}", error=True
+            )
         elif self._detailed != tuple(item["digest"] for item in self._items) or not self.detail.end_drawn:
             self.entries.go_to(WHOLE)
             self.draw()

@@ -8,6 +8,7 @@ from functools import partial
 from typing import Any
 
 from mesh.base.errors import Usage
+from mesh.base.ids import short_session
 from mesh.base.printable import escaped_exactly
 from node.base.operations.unheard import away_names
 from node.cli.commands.mail.role import address_of
@@ -61,7 +62,7 @@ def _cells(tab: str, row: Row) -> tuple[object, ...]:
         return (
             address_of(row),
             row["name"],
-            row["session"] and row["session"][:8],
+            row["session"] and short_session(row["session"]),
             "away" if row["stale"] else in_words(row["status"] or "") or None,
             row["by"],
         )

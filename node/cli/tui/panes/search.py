@@ -6,6 +6,8 @@ from collections.abc import Iterator, Mapping
 from functools import partial
 from typing import Any
 
+from mesh.base.ids import short_session
+from node.base.agents.registry import title_of
 from node.cli.console import counted
 from node.cli.table import local_time
 from node.cli.tui.client import NodeClient
@@ -22,8 +24,13 @@ SEARCH_S = 60.0
 
 def hit_lines(at: int, hit: Mapping[str, Any]) -> Iterator[Line]:
     """Format a hit; the cursor stands on its first line."""
-    facts = (local_time(hit["at"]), hit["name"], hit["project"], "you" if hit["role"] == "user" else hit["agent"])
-    yield Line(hit["title"] or hit["session"][:8], BOLD, item=at, one_row=True)
+    facts = (
+        local_time(hit["at"]),
+        hit["name"],
+        hit["project"],
+        "you" if hit["role"] == "user" else title_of(hit["agent"]),
+    )
+    yield Line(hit["title"] or short_session(hit["session"]), BOLD, item=at, one_row=True)
     yield Line(" · ".join(filter(None, facts)), DIM, "  ", one_row=True)
     yield Line(" ".join(hit["snippet"].split()), "", "  ")
     yield Line()
@@ -66,9 +73,10 @@ class SearchPane(Pane):
         """Show the hits."""
         text, found = self._state["text"], self._state["found"]
         ranked = found.get("ranked", []) if found else []
-        hits = found["hits"] or ranked if found else []
-        count = f"{'the first ' * (len(hits) >= HITS_MAX)}{counted(len(hits), 'hit')} for " * bool(found)
-        self.set_title("Find", ("not all words matched; best for " if ranked else count) + text)
+        exact = found["hits"] if found else []
+        hits = exact + ranked
+        count = f"{'the first ' * (len(exact) >= HITS_MAX)}{counted(len(exact), 'hit')} for " * bool(found)
+        self.set_title("Find", ("not all words matched; best for " if ranked and not exact else count) + text)
         gaps = [gap["text"] for gap in found["partial"] + found.get("unranked", [])] if found else []
         self.set_trouble(self.unheard_note(found["unheard"], "conversations") or ". ".join(gaps) if found else "")
         if found:
@@ -78,7 +86,12 @@ class SearchPane(Pane):
         else:
             empty = "Each of your machines searches its own conversations, also those that have ended."
         shown = [self.with_usual_project(hit) | {"name": self.machine_name(hit)} for hit in hits]
-        self.view.show([line for at, hit in enumerate(shown) for line in hit_lines(at, hit)] or [Line(empty, DIM)])
+        lines = []
+        for at, hit in enumerate(shown):
+            if exact and at == len(exact):
+                lines += [Line("Not all words matched. These sessions match best.", DIM), Line()]
+            lines += hit_lines(at, hit)
+        self.view.show(lines or [Line(empty, DIM)])
         self.view.mark(text if hits else "")
 
     def moved(self) -> None:
@@ -88,7 +101,7 @@ class SearchPane(Pane):
     def commands(self) -> Iterator[Command]:
         """Open a hit, or ask again."""
         if isinstance(at := self.view.item, int) and self._state["found"]:
-            hit = (self._state["found"]["hits"] or self._state["found"]["ranked"])[at]
+            hit = (self._state["found"]["hits"] + self._state["found"].get("ranked", []))[at]
             session = {name: hit[name] for name in ("node", "name", "agent", "session", "title", "at")}
             show = ShowPane("conversation", session | {"search": self._state | {"chosen": at}})
             yield Command("enter", "", partial(self.post_message, show), "open")

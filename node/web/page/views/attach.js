@@ -9,13 +9,13 @@ const PIECE_BYTES = 120_000;
 const base64 = (blob) => new Promise((resolve, reject) => {
   const reader = new FileReader();
   reader.addEventListener("load", () => resolve(blob.size ? reader.result.slice(reader.result.lastIndexOf(",") + 1) : ""));
-  reader.addEventListener("error", () => reject(new Error("It cannot be read.")));
+  reader.addEventListener("error", () => reject(new Error("It cannot be read. Choose it again.")));
   reader.readAsDataURL(blob);
 });
 
 /** Return the path at which the agent can read the file. `progress` gets the part that is sent, and returns false to give up. */
 export async function upload(session, file, progress) {
-  if (file.size > BYTES_MAX) throw new Error(`It is larger than ${BYTES_MAX / 1e6} MB.`);
+  if (file.size > BYTES_MAX) throw new Error(`It is larger than ${BYTES_MAX / 1e6} MB. Send a smaller one.`);
   let fields = { name: file.name, bytes: file.size };
   for (let offset = 0; progress(offset / (file.size || 1)); offset += PIECE_BYTES) {
     const data = await base64(file.slice(offset, offset + PIECE_BYTES));

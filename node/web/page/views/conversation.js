@@ -1,13 +1,14 @@
 // A session's conversation. Its end follows the session, and earlier parts are fetched as the reader scrolls up.
 
 import { get, path } from "../api.js";
-import { inProject, isFileTool, pathLine, requestTitle, toolName } from "../calls.js";
+import { inProject, isFileTool, pathLine, toolName } from "../calls.js";
 import { h } from "../dom.js";
 import { cut, dayAndClock } from "../format.js";
 import { resource } from "../resource.js";
-import { state } from "../state.js";
-import { action, badge, button, diffLines, dot, empty, loading, meta, problem } from "../widgets.js";
-import { unwrapped } from "./code.js";
+import { agentName, belongsTo, state } from "../state.js";
+import { markRead } from "../unread.js";
+import { action, badge, button, dot, empty, loading, meta, problem } from "../widgets.js";
+import { fileDiff, unwrapped } from "./code.js";
 import { markdown } from "./markdown.js";
 import { pendingMessages } from "./pending.js";
 import { pictureAt } from "./pictures.js";
@@ -45,29 +46,30 @@ function call(part, row, isWaiting) {
   const word = isWaiting ? "waiting" : part.outcome !== "ok" && part.outcome;
   const isFile = isFileTool(part.tool);
   const subject = isFile ? inProject(part.text, row) : part.text;
-  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(subject, 300)), word && badge(word)];
+  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(part.brief ?? subject, 300)), word && badge(word)];
   return [
-    h("details.call", h("summary", line), h("pre", subject), part.diff && h("pre", diffLines(part.diff)), part.plain == null && part.result && unwrapped(part.result)),
+    h("details.call", h("summary", line), toolName(part.tool) === "Plan" ? markdown(subject) : h("pre", subject),
+      part.diff && h("pre", fileDiff(part.diff, subject)), (part.ok || part.plain == null) && part.result && unwrapped(part.result)),
     part.plain && !isWaiting && h("p.hint.cause", part.plain),
   ];
 }
 
 function body(part, row, isWaiting) {
   if (part.tool) return call(part, row, isWaiting);
-  if (part.plain || part.kind === "notice") return h("p.hint", part.plain ?? part.text);
+  if (part.plain || part.kind === "notice") return h("p.hint.event.sentence", part.plain ?? part.text);
   return part.role === "user" ? ownMessage(part.text) : markdown(part.text);
 }
 
 /** The calls that wait for the person. One that the gate has put off names its request; one in a dialog has no result yet. */
 function waitingCalls(parts, row) {
-  const requests = state.inbox.filter((item) => item.node === row.node && (item.session === row.session || (row.task && item.task === row.task)));
+  const requests = state.inbox.filter((item) => belongsTo(item, row));
   const unfinished = parts.slice(parts.findLastIndex((part) => part.role === "user") + 1).filter((part) => part.tool && !part.outcome);
   if (!requests.length) return row.status === "needs_you" ? unfinished.slice(0, 1) : [];
   const asked = parts.filter((part) => part.outcome === "asked");
   return requests.map((item) => {
     // After a restart of the node, the request has another id.
     if (item.mode === "pass") return asked.findLast((part) => part.result?.includes(item.id.slice(0, 8))) ?? asked.findLast((part) => item.command.includes(part.text));
-    return unfinished.findLast((part) => item.command.includes(part.text)) ?? unfinished.find((part) => item.kind !== "permission" || requestTitle(item).includes(toolName(part.tool)));
+    return unfinished.findLast((part) => item.command.includes(part.text)) ?? unfinished.find((part) => item.kind !== "permission" || toolName(item.tool) === toolName(part.tool));
   });
 }
 
@@ -76,7 +78,7 @@ function item(part, before, row, isHit, isWaiting) {
   const begins = role === "user" || (role !== "notice" && before?.role !== role);
   const look = [begins, isHit, isWaiting, row.stale].join();
   if (drawn.get(part)?.look !== look) {
-    const head = begins && meta(role === "user" ? "You" : row.agent, part.at && dayAndClock(part.at));
+    const head = begins && meta(role === "user" ? "You" : agentName(row), part.at && dayAndClock(part.at));
     const props = { key: `${part.at} ${part.kind} ${part.text?.slice(0, 40)} ${isHit}`, class: `${role}${isHit ? " found" : ""}`, created: isHit && ((one) => one.scrollIntoView({ block: "center" })) };
     drawn.set(part, { look, item: h("li.turn", props, head, body(part, row, isWaiting)) });
   }
@@ -93,6 +95,7 @@ export function conversation(row, hitMs) {
   const version = [activity, awaitsModel].join();
   const { value, error } = resource(`turns ${row.session}`, () => get(`${path("sessions", row.session, "turns")}?count=${LAST_PARTS}`), { version });
   const shown = open;
+  if (value && !error) markRead(row);
   if (value && shown.value !== value) {
     const last = value.flatMap((turn) => turn.parts.map((part) => ({ ...part, role: turn.role })));
     const parts = joined(shown.parts, last);

@@ -6,7 +6,8 @@ import { h } from "../dom.js";
 import { counted, cut } from "../format.js";
 import { resource } from "../resource.js";
 import { drafts, redraw, redrawNow } from "../state.js";
-import { action, button, draft, empty, field, form, loading, problem } from "../widgets.js";
+import { action, button, changedLines, draft, empty, field, form, loading, problem } from "../widgets.js";
+import { colouredLine } from "./code.js";
 import { notesMessage, parseDiff } from "./patch.js";
 import { outcome } from "./say.js";
 
@@ -18,7 +19,7 @@ const drawn = new WeakMap();
 
 const noteName = (to, file, line) => JSON.stringify(["note", to.name, file.commit, file.path, line.before, line.after, cut(line.text, 200)]);
 
-function lineRow(line, write) {
+function lineRow(line, path, write) {
   const props = write && line.kind !== "hunk" && {
     tabindex: -1,
     "data-row": true,
@@ -29,7 +30,7 @@ function lineRow(line, write) {
   const gutter = [h("span", line.before), " ", h("span", line.after)];
   return h("div.code", { class: line.kind, ...props },
     props ? h("span.gutter", { role: "button", "aria-label": label }, gutter) : h("span.gutter", gutter),
-    h("code", line.marked));
+    h("code", colouredLine(cut(line.text, LINE_CHARS), line.marked, path)));
 }
 
 function noteBox(review, name, place) {
@@ -49,13 +50,12 @@ function fileView(to, review, file, count, placed) {
     };
     if (drawn.get(line)?.refused !== to.refused) {
       const name = noteName(to, file, line);
-      drawn.set(line, { refused: to.refused, name, row: lineRow(line, to.refused === "" && (() => write(name))) });
+      drawn.set(line, { refused: to.refused, name, row: lineRow(line, file.path, to.refused === "" && (() => write(name))) });
     }
     const { name, row } = drawn.get(line);
     return [row, review.notes.has(name) && placed.add(name) && noteBox(review, name)];
   });
-  const sums = h("span.number", h("span.toned.green", `+${file.added} `), h("span.toned.red", `−${file.removed}`));
-  return h("section.panel.file", { key: `${file.commit} ${file.path}` }, h("header", h("h3", pathLine(file.path)), sums), h("div", rows));
+  return h("section.panel.file", { key: `${file.commit} ${file.path}` }, h("header", h("h3", pathLine(file.path)), changedLines(file)), h("div", rows));
 }
 
 /** A commit or the remaining changes, with the files of its diff. */
@@ -107,7 +107,7 @@ export function diffView(to, url, version = "", isAway = false) {
   const hint = to.refused === "" ? "Pick a line for a note." : !isAway && to.refused;
   return form("review", send,
     !isAway && problem(error),
-    (value?.notes ?? []).map((note) => h("p.hint", note)),
+    (value?.notes ?? []).map((note) => h("p.hint.banner.amber.sentence", note)),
     sections ?? (!error && loading()),
     left < -5 && button("Show more lines", () => ((review.lines += LINES_SHOWN), redraw())),
     adrift.map(([name, { path, line }]) => noteBox(review, name, `${path}, line ${line.after ?? line.before}, which has changed since`)),

@@ -4,7 +4,7 @@ import { get, path } from "../api.js";
 import { h } from "../dom.js";
 import { age, sessionLink, sessionTitle } from "../format.js";
 import { resource } from "../resource.js";
-import { machineName, projectName, redraw } from "../state.js";
+import { agentName, machineName, projectName, redraw } from "../state.js";
 import { dot, loading, meta, problem, unheard } from "../widgets.js";
 
 const PAUSE_MS = 600;
@@ -14,15 +14,15 @@ function hitRow(hit, chosen) {
   return h("li", { key: `${hit.node} ${hit.session}` },
     h("a.row.task.hit", { href: sessionLink(hit, hit.at), "data-row": true, "aria-current": hit.session === chosen && "true" },
       dot(""),
-      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : hit.agent)),
+      h("span.what", h("span.line.title", sessionTitle(hit)), h("span.dim", hit.snippet), meta(projectName(hit), hit.role === "user" ? "you" : agentName(hit))),
       h("span.dim", machineName(hit)),
       h("span.dim.number", age(hit.at))));
 }
 
 function hitList({ hits, ranked }, chosen) {
-  const rows = [...hits, ...ranked].map((hit) => hitRow(hit, chosen));
-  if (!rows.length) return h("p.empty", "No conversation has these words.");
-  return [ranked.length > 0 && h("p.empty", "Not all words matched. These sessions match best."), h("ul", rows)];
+  const list = (found) => found.length > 0 && h("ul", found.map((hit) => hitRow(hit, chosen)));
+  if (!hits.length && !ranked.length) return h("p.empty", "No conversation has these words.");
+  return [list(hits), ranked.length > 0 && h("p.hint.inside", "Not all words matched. These sessions match best."), list(ranked)];
 }
 
 // A search reads all transcripts of all machines, so it waits for a pause in typing.

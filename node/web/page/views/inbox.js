@@ -1,12 +1,12 @@
 // The inbox: requests in full, and the answers to them.
 
 import { path, post } from "../api.js";
-import { pathLine, requestTitle } from "../calls.js";
+import { pathLine } from "../calls.js";
 import { h } from "../dom.js";
-import { age, counted, cut, duration, link, sessionLink, sessionTitle, taskTitle } from "../format.js";
+import { age, counted, cut, duration, link, sessionLink, sessionTitle, shortId, taskTitle } from "../format.js";
 import { isArmed } from "../guard.js";
-import { away, drafts, machineName, may, now, redraw, state, waitingCount } from "../state.js";
-import { action, badge, button, diffLines, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
+import { agentName, away, drafts, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
+import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
 import { readyRows } from "./ready.js";
 
 const SETTLED_MS = 4000;
@@ -20,6 +20,28 @@ const places = new Map();
 const picks = new Map();
 
 const read = new WeakSet();
+const drawnTexts = new WeakMap();
+const callText = lazy("call_text", "callText", () => null);
+
+const isPlan = (item) => item.tool === "ExitPlanMode";
+const answerAction = (item) => action(`answer ${item.id} ${item.digest}`);
+const isOff = (item) => answerAction(item).blocked || Boolean(answerAction(item).result) || places.get(item.id)?.overAt !== undefined;
+
+/** Post an answer. The field `box` is emptied once its words have arrived. */
+function send(item, body, done, box) {
+  return answerAction(item).run(async () => {
+    const result = await post(path("inbox", item.id), { digest: item.digest, ...body });
+    if (draft(box).trim() === body.reason) drafts.delete(box);
+    return result;
+  }, { body, done, box });
+}
+
+/** A button that says yes, and so is inert while `unready`, and for a moment after it has moved. */
+function guardedButton(item, key, label, act, { unready, ...props } = {}) {
+  const name = `${item.id} ${item.digest} ${key}`;
+  const inert = () => isOff(item) || Boolean(unready) || !isArmed(name);
+  return button(label, () => inert() || act(), { key, "data-guard": name, "aria-disabled": String(inert()), ...props });
+}
 
 const possible = (item, name) => item.actions.find((one) => one.do === name && !one.refused);
 
@@ -52,6 +74,14 @@ function setPicked(item, at, numbers) {
   redraw();
 }
 
+/** Whether a choice is the whole answer. A terminal's dialog, a proposal, an agent's start and a job's decision need reading first. */
+function takesOneTap(item) {
+  const [first, ...more] = item.asked;
+  if (!first?.choices.length || more.length || first.words === "also" || first.several || item.rest) return false;
+  const isBegun = pickedOf(item)[0].length > 0 || draft(wordsName(item, 0));
+  return item.kind !== "proposal" && item.mode !== "screen" && !item.starts && !item.dangerous && !isBegun && !unreadText(item);
+}
+
 function question(item, { text: asked, several, words, choices }, at) {
   const title = asked && h("pre.command.prose", asked);
   const about = (choice) => choice.about && h("span.hint", choice.about);
@@ -66,9 +96,14 @@ function question(item, { text: asked, several, words, choices }, at) {
     drafts.set(name, event.target.value);
     setPicked(item, at, words === "instead" ? [] : picked);
   };
-  // The usual answer is the bright button below.
-  const option = (choice, index) => !possible(item, choice.action)?.usual &&
-    button([h("span", choice.label), about(choice)], () => pick(choice, index + 1), { "aria-pressed": String(picked.includes(index + 1)) });
+  const option = (choice, index) => {
+    // The usual answer is the bright button below.
+    if (possible(item, choice.action)?.usual) return null;
+    const text = [h("span", choice.label), about(choice)];
+    if (!takesOneTap(item)) return button(text, () => pick(choice, index + 1), { key: index, "aria-pressed": String(picked.includes(index + 1)) });
+    const answer = possible(item, "answer");
+    return guardedButton(item, index, text, () => send(item, { ...answer.send, choices: [String(index + 1)], words: [""] }, answer.done));
+  };
   const label = item.asked.length > 1 ? `Answer ${at + 1}` : "Your answer";
   const placeholder = choices[picked[0] - 1]?.asks ?? (choices.length ? "Your own words" : label);
   return [
@@ -79,15 +114,11 @@ function question(item, { text: asked, several, words, choices }, at) {
   ];
 }
 
-/** Shorten the paths in the heads of a diff. What is allowed must be certain, so only those below the exact folder. */
-function relativeDiff({ command, cwd }) {
-  const shortened = (head, label, path) => (cwd && path.startsWith(`${cwd}/`) && !/\/\.\.|\/\//.test(path) ? label + path.slice(cwd.length + 1) : head);
-  return command.replace(/(^--- |\n\*\*\* \w+ File: )(.*)/g, shortened);
-}
-
 function text(item) {
   if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
-  return item.command && h("pre.command", item.form === "diff" ? diffLines(relativeDiff(item)) : item.command);
+  if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", item.command);
+  if (!drawnTexts.get(item)) drawnTexts.set(item, callText(item));
+  return drawnTexts.get(item) ?? h("pre.command", item.command);
 }
 
 function advice({ form, advice: { advice: word, because } }) {
@@ -100,7 +131,7 @@ function advice({ form, advice: { advice: word, because } }) {
 
 function whyNot(item, { lacks, refused } = item.actions[0] ?? {}) {
   if (!lacks) return refused ?? item.how;
-  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this device", edits: "To accept edits from this device" }[lacks] ?? "To answer from this device";
+  const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this phone", edits: "To accept edits from this phone" }[lacks] ?? "To answer from this phone";
   const alsoEdits = item.wakes && lacks === "say" && !may("edits") ? " --edits yes" : "";
   return `${aim}, run on ${state.status.node.name}: hivemesh dashboard phone set ${state.me?.id} --${lacks.replace("_", "-")} yes${alsoEdits}`;
 }
@@ -112,28 +143,46 @@ function unreadText(item) {
   return read.has(box) ? null : box;
 }
 
-function controls(item, over, answering) {
-  if (!may("answer")) return h("p.hint", "This login may look, but not answer.");
-  const off = over || answering.blocked || Boolean(answering.result);
+/** The buttons for a no. Its words come from the conversation's message box, or else from one that opens in the request. */
+function denial(item, deny, sharedBox) {
+  const takesWords = deny.needs === "text" && !possible(item, "answer");
+  const box = sharedBox || `reason ${item.id}`;
+  const reason = takesWords && draft(box).trim();
+  function refuse() {
+    if (isOff(item) || (deny.warning && !confirm(deny.warning))) return;
+    send(item, { ...deny.send, reason: (takesWords && draft(box).trim()) || undefined }, reason && isPlan(item) ? "sent back" : deny.done, box);
+  }
+  function write({ target }) {
+    const around = target.closest(sharedBox ? ".pane" : ".request");
+    drafts.set(box, "");
+    redrawNow();
+    around.querySelector("textarea").focus();
+  }
+  const offersChange = takesWords && !reason && isPlan(item);
+  const label = reason ? `${isPlan(item) ? "Send back" : "Deny"} with message` : deny.label;
+  return [
+    takesWords && !sharedBox && drafts.has(box) && field("textarea.reason", box, { placeholder: "What should happen instead?", "aria-label": "Your message" }),
+    offersChange && button("Change…", write),
+    button(label, refuse, { class: offersChange && "quiet", "aria-disabled": String(isOff(item)), "data-answer": "N" }),
+    takesWords && !sharedBox && !isPlan(item) && !drafts.has(box) && button("Say why not…", write, { class: "quiet" }),
+  ];
+}
+
+function controls(item, answering, box) {
+  if (!may("answer")) return h("p.hint", "This login may look, but not answer. For one that may, run: hivemesh dashboard");
   const [allow, answer, deny] = ["allow", "answer", "deny"].map((name) => possible(item, name));
   const choices = pickedOf(item).map((numbers) => numbers.join(","));
   const words = item.asked.map((_, at) => draft(wordsName(item, at)).trim());
   const given = choices.map((numbers, at) => Boolean(numbers || words[at]));
   // Until something else is chosen or typed, the bright button is the usual yes.
   const yes = allow?.usual && !given.some(Boolean) ? allow : (answer ?? allow);
-  const send = (body, done) => answering.run(() => post(path("inbox", item.id), { digest: item.digest, ...body }), { body, done });
-  const perform = (one, more) => (!one.warning || confirm(one.warning)) && send({ ...one.send, ...more }, one.done);
+  const perform = (one, more) => (!one.warning || confirm(one.warning)) && send(item, { ...one.send, ...more }, one.done);
   // Who has answered each question need not read the other choices.
   const isAnswered = given.length > 0 && given.every(Boolean) && !item.rest;
   const unread = !isAnswered && unreadText(item);
-  const guardedButton = (label, act, props) => {
-    const name = `${item.id} ${item.digest} ${label}`;
-    const inert = () => off || props.unready || Boolean(unread) || !isArmed(name);
-    return button(label, () => inert() || act(), { key: label, "data-guard": name, "aria-disabled": String(inert()), class: props.class, "data-answer": props.key });
-  };
+  const needsYes = !(yes === answer && takesOneTap(item) && !item.asked[0].words);
   const further = item.actions.filter((one) => !one.refused && ![allow, answer, deny].includes(one));
   const deniesByChoice = answer && item.asked.some((one) => one.choices.some((choice) => choice.action));
-  const reason = `reason ${item.id}`;
   const secret = answering.error?.reason === "needs_yes";
   return [
     !yes && h("p.hint", whyNot(item)),
@@ -142,14 +191,13 @@ function controls(item, over, answering) {
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
       yes && unread && button("Read on ↓", () => unread.scrollBy(0, 0.85 * unread.clientHeight), { "data-answer": "y" }),
-      yes && !unread && guardedButton(yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
-        { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", key: "y", unready: yes === answer && !given.every(Boolean) }),
-      deny && !deniesByChoice && button(deny.label, () => off || perform(deny, { reason: draft(reason) || undefined }),
-        { "aria-disabled": String(off), "data-answer": "N" }),
-      further.map((one) => guardedButton(one.label, () => perform(one), { class: one.send.mode === "accept-edits" ? "edits" : "quiet" })),
-      deny?.needs === "text" && !answer && field("input.reason", reason, { placeholder: "Why not?", "aria-label": "Reason, if you deny", onkeydown: pressing("N") })),
+      yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
+        { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", "data-answer": "y", unready: yes === answer && !given.every(Boolean) }),
+      deny && !deniesByChoice && denial(item, deny, box),
+      further.map((one) => guardedButton(item, one.label, isPlan(item) ? one.label.replace("Allow", "Approve") : one.label, () => perform(one),
+        { class: one.send.mode === "accept-edits" ? "edits" : "quiet", unready: unread }))),
     problem(secret ? { message: answering.error.message } : answering.error),
-    secret && h("div", guardedButton("Send it anyway", () => send({ ...answering.sent.body, secret: true }, answering.sent.done), {})),
+    secret && h("div", guardedButton(item, "secret", "Send it anyway", () => send(item, { ...answering.sent.body, secret: true }, answering.sent.done, answering.sent.box))),
   ];
 }
 
@@ -165,27 +213,36 @@ function source(item) {
   // A dialog at an agent's start has no session yet; its item has the terminal's id as its task.
   const [label, key, id] = item.session ? ["Session", "session", item.session] : ["Terminal", "terminal", item.task];
   const row = id && state.sessions.find((one) => one.node === item.node && one[key] === id);
-  const name = id && `${label} ${id.slice(0, 8)}`;
+  const name = id && `${label} ${shortId(id)}`;
   return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, (row?.title || row?.terminal_name) && ` “${sessionTitle(row)}”`);
 }
 
+/** The item of a task names its agent, its project and its requester only in its sentence. */
+function asker(item) {
+  const [, agent = item.agent, work = ""] = /^(\w+)(, working on [^,]+,)/.exec(item.what) ?? [];
+  return agent && agentName({ agent }) + work;
+}
+
 /** One request. All of its text stands above its buttons, and none is folded. It scrolls by itself only if it is docked below its conversation. */
-export function request({ item, overAt }, level = "h3", isDocked = false) {
-  const answering = action(`answer ${item.id} ${item.digest}`);
+export function request({ item, overAt }, level = "h3", isDocked = false, box = null) {
+  const answering = answerAction(item);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
+  // A text that takes its final form gets a new box, whose end has not been in sight.
+  const content = text(item);
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(item.actionable ? "needs_you" : ""), h(level, isDocked ? requestTitle(item).replace(` in ${item.project}`, "") : requestTitle(item)), h("span.dim.number", age(item.since))),
+    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.title), h("span.dim.number", age(item.since))),
     !isDocked && source(item),
-    h("div.asked", isDocked && { key: item.digest, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, text(item)),
+    item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
+    h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),
     item.effect && h("p", item.effect),
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
     item.advice && advice(item),
-    h("p.where", "on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
+    h("p.where", !isDocked && asker(item), " on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
-    controls(item, over, answering),
+    controls(item, answering, box),
     over && h("p.outcome", { role: "status" }, outcome(answering)));
 }
 

@@ -5,7 +5,7 @@ import { h } from "../dom.js";
 import { age, counted, cut, dollars, duration, link, words } from "../format.js";
 import { readReady } from "../live.js";
 import { resource } from "../resource.js";
-import { away, drafts, machineName, may, projectName, state } from "../state.js";
+import { away, drafts, machineName, may, projectName, state, agentName } from "../state.js";
 import { action, badge, button, confirmation, detail, dot, draft, empty, facts, field, heading, lazy, loading, matching, meta, paged, problem, search, tabs, tone, unheard } from "../widgets.js";
 import { listed, request } from "./inbox.js";
 import { newJob } from "./start.js";
@@ -95,7 +95,7 @@ function stepDetail(job, step) {
   return h("div.inside",
     step.reason && h("p.banner", { class: tone(step.state) }, step.reason),
     facts({
-      Agent: [step.agent, step.model, step.effort].filter(Boolean).join(" "),
+      Agent: [agentName(step), step.model, step.effort].filter(Boolean).join(" "),
       Size: step.size,
       After: step.after.join(", "),
       Owns: step.owns?.join(", "),

@@ -8,7 +8,7 @@ import { codeBlock } from "./code.js";
 
 const DEPTH_MAX = 6;
 const FENCE = /^\s*(`{3,}(?!.*`)|~{3,})/;
-const HEADING = /^ {0,3}(?:#{2,6} +|(?=# ))(.*)/; // A single # may begin a comment.
+const HEADING = /^ {0,3}(?:#{2,6} +|(?=# ))(.*)/s; // A single # may begin a comment.
 const RULE = /^ {0,3}([-*_])(?: *\1){2,} *$/;
 const QUOTE = /^ {0,3}>(?: |$)/;
 const ITEM = /^( *)([-*+]|\d{1,9}[.)]) +/;
@@ -92,8 +92,8 @@ function blocks(lines, depth) {
       at += 1;
       if (fence) {
         const code = takeWhile((one) => !(one.trim().startsWith(fence) && /^[`~]+$/.test(one.trim())));
-        const language = line.trim().slice(fence.length).trim().split(/\s/)[0];
-        found.push(codeBlock(code.map((one) => one.slice(Math.min(indent(one), indent(line)))).join("\n"), language));
+        const info = line.trim().slice(fence.length).trim();
+        found.push(codeBlock(code.map((one) => one.slice(Math.min(indent(one), indent(line)))).join("\n"), info));
         at += 1;
       } else if (HEADING.test(line)) {
         found.push(h("p.strong", inline(HEADING.exec(line)[1])));

@@ -24,6 +24,7 @@ export function outcome(sent) {
     const { error } = resource(url, async () => Object.assign(sent, await get(url)), { maxAgeMs: AGAIN_MS });
     return error ? `It is not known whether the message still waits: ${error.message}` : `Queued: ${sent.reason?.replace("`hivemesh inbox`", "the inbox") ?? "it waits for the agent"}.`;
   }
+  if (sent.reason?.startsWith("dropped from ")) return "The message was withdrawn.";
   if (sent.state === "dropped") return `The message was dropped: ${sent.reason}.`;
   if (sent.approval_note) return `Sent, but ${sent.approval_note}${sent.reason ? `; ${sent.reason}` : ""}.`;
   if (sent.state in STATES && sent.reason) return `${STATES[sent.state].slice(0, -1)}: ${sent.reason}.`;
@@ -71,7 +72,7 @@ function attachButton(to) {
   const onchange = ({ target }) => (attach(to, [...target.files]), (target.value = ""));
   return [
     h("input", { type: "file", multiple: true, hidden: true, onchange }),
-    button("Attach", (event) => event.target.previousSibling.click(), { title: "A picture or a file of up to 20 MB" }),
+    button("Attach", (event) => event.target.previousSibling.click(), { class: "quiet", title: "A picture or a file of up to 20 MB" }),
   ];
 }
 
@@ -98,8 +99,15 @@ function keepDraft(name) {
   stored(() => (kept.size ? storage().setItem(DRAFTS, JSON.stringify([...kept].slice(-DRAFTS_MAX))) : storage().removeItem(DRAFTS)));
 }
 
-export function sayBox(to) {
-  const name = `say ${to.name}`;
+// For browsers without `field-sizing`; the others fit the box exactly.
+const rowsFor = (text) => text.split("\n").reduce((rows, line) => rows + 1 + Math.floor(line.length / (Math.min(innerWidth, 800) / 10)), 0);
+
+export const boxName = (to) => `say ${to.name}`;
+
+/** `request` is the inbox item that is open above the box. Only its own buttons answer it. */
+export function sayBox(to, request) {
+  const name = boxName(to);
+  const holdsTurn = ["dialog", "there"].includes(request?.mode) && !request.wakes;
   keepDraft(name);
   const saying = action(name);
   const said = saying.result && outcome(saying.result);
@@ -120,9 +128,10 @@ export function sayBox(to) {
     to.isAtLimit && h("p.hint", "A spending limit is reached. No tool call can run until you ", h("a", { href: link("inbox") }, "allow more"), "."),
     filesOf(to).map((file) => fileRow(to, file)),
     h("div", to.filesTo && fileHandlers(to),
-      field("textarea", name, { rows: 1, placeholder: "Write to the agent", "aria-label": "Message to the agent", "data-key": "i" }),
+      field("textarea", name, { rows: rowsFor(draft(name)), placeholder: "Write to the agent", "aria-label": "Message to the agent", "data-key": "i" }),
       to.filesTo && attachButton(to),
-      h("button.primary", { "aria-disabled": String(isOff()) }, "Send")),
+      h("span.hint.grow", request && draft(name) && `Send does not answer the request${holdsTurn ? ": the message waits for the turn's end" : ""}.`),
+      h("button", { class: !request && "primary", "aria-disabled": String(isOff()) }, "Send")),
     problem(saying.error),
     h("p.hint", { role: "status" }, !draft(name) && said));
 }

@@ -4,18 +4,21 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { age, clock, compact, dollars, healthOf, link, sessionLink, sessionTitle, statusOf } from "../format.js";
 import { resource } from "../resource.js";
-import { machineName, may, projectName } from "../state.js";
-import { action, badge, button, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
+import { agentName, belongsTo, machineName, may, projectName, redraw } from "../state.js";
+import { action, badge, button, changedLines, detail, empty, facts, lazy, loading, meta, problem, refusal, tabs } from "../widgets.js";
 import { applyControls, branchButton } from "./apply.js";
 import { conversation } from "./conversation.js";
 import { listed, request } from "./inbox.js";
-import { recipient, sayBox } from "./say.js";
+import { boxName, recipient, sayBox } from "./say.js";
 import { backgroundLine, stopButtons } from "./stop.js";
 
 const SWAP_MS = 1000;
+const wide = matchMedia("(width >= 1400px)");
 const diffView = lazy("diff", "diffView", (text) => text);
 const continueBox = lazy("start", "continueBox", () => null);
 const terminalView = lazy("terminal", "terminalView", (text) => text);
+
+wide.addEventListener("change", redraw);
 
 function roleButton(row) {
   const setting = action(`role ${row.session}`);
@@ -67,48 +70,54 @@ function endButton(row) {
 }
 
 /** The session's first request. One that is over stays for a moment, so that a second tap does not answer the next. */
-function docked(requests) {
+function docked(requests, to) {
   const waiting = requests.filter((place) => place.overAt === undefined);
   const first = requests.find((place) => performance.now() - place.overAt < SWAP_MS) ?? waiting[0] ?? requests[0];
-  return first && h("div.requests.docked", request(first, "h3", true),
+  return first && h("div.requests.docked", request(first, "h3", true, to.refused === "" && boxName(to)),
     waiting.length > 1 && h("a.hint", { href: "#/inbox" }, `${waiting.length - 1} more in the inbox`));
 }
 
 /** `part` is "diff", "terminal", or the time of the message to show. */
 export function sessionDetail(listedRow, id, part, searching) {
   const row = listedRow ?? (searching ? undefined : unlisted(id));
-  if (!row) return detail({ key: id, title: "Session", close: "#/sessions" }, row === undefined ? loading() : empty("This session is not listed", "It has ended long ago, or its machine has left."));
+  if (!row) return detail({ key: id, title: "Session", close: "#/sessions" }, row === undefined ? loading() : empty("This session is not listed", "It has ended long ago, or its machine has left. Search for words of its conversation."));
   const to = recipient("sessions", row.session ?? id, row);
   const hasDiff = refusal(row, "diff") !== null || (Boolean(row.git || (row.sandboxed && row.session)) && !row.task);
   const hasTerminal = Boolean(row.terminal) && may("terminal");
   const shown = part === "diff" ? part : hasTerminal && (part === "terminal" || !row.session) ? "terminal" : "conversation";
   const tab = (label, name, key) => [label, name === "conversation" ? sessionLink(row) : sessionLink(row, name), shown === name, key];
   const top = [
-    h("div.state", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(row.agent, age(row.since))),
+    h("div.state", badge(row.status === "unknown" && !row.session ? "open" : statusOf(row)), healthOf(row).map((word) => badge(word, "red")), meta(agentName(row), age(row.since))),
     h("div.tools.controls", stopButtons(row), endButton(row)),
     h("div.tools.sections",
       (hasDiff || (hasTerminal && row.session)) &&
-        tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab("Diff", "diff", "d")),
+        tabs(row.session && tab("Conversation", "conversation", "c"), hasTerminal && tab("Terminal", "terminal", "e"), hasDiff && tab(["Diff", row.git?.added + row.git?.removed > 0 && changedLines(row.git)], "diff", "d")),
       figures(row)),
   ];
   // A terminal's own changes are fetched as a result is, which costs too much for every step of its agent.
   const worked = [row.status, row.stale, row.git?.at, refusal(row, "diff") === null && row.last_active].join();
   const started = action("start session").result;
-  const requests = listed().filter(({ item }) => item.node === row.node && (item.session ? item.session === row.session : item.task && item.task === row.terminal));
+  const requests = listed().filter(({ item }) => belongsTo(item, row));
   const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
     : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("The agent is starting")
     : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
+  const talk = () => [
+    said(),
+    !row.stale && docked(requests, to),
+    !(row.stale && to.refused) && sayBox(to, requests.find((place) => place.overAt === undefined)?.item),
+    row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
+  ];
+  const changes = () => [
+    row.apply_on && !(may("always") && refusal(row, "diff") === "") && [h("p.hint", "These changes are in a copy. ", howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
+    row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
+    diffView(to, path("sessions", id, "diff"), worked, row.stale),
+  ];
   return detail({ key: row.terminal ?? id, title: sessionTitle(row), close: "#/sessions", top, look: "of-session" },
     row.stale && h("p.banner.grey", `${row.name} is asleep or out of reach. This is the last that was heard of it.`),
     !row.stale && (row.findings ?? []).map((finding) => h("p.banner", row.health.includes(finding.check) ? { class: "red" } : { class: "grey advice", tabindex: -1 }, finding.text)),
     row.session && backgroundLine(row),
     started?.terminal === id && started.notes.map((note) => h("p.hint", note)),
-    shown === "diff" && row.apply_on && !(may("always") && refusal(row, "diff") === "") && [h("p.hint", "These changes are in a copy. ", howToApply(row)), row.sandboxed && may("start") && branchButton(row)],
-    shown === "diff" && row.terminal && refusal(row, "diff") === "" && applyControls(row.terminal),
-    shown === "diff" ? diffView(to, path("sessions", id, "diff"), worked, row.stale) : shown === "terminal" ? terminalView(row.terminal, started?.terminal === id && part === "terminal") : [
-      said(),
-      !row.stale && docked(requests),
-      !(row.stale && to.refused) && sayBox(to),
-      row.status === "ended" && row.session && !row.task && !row.shared_by && may("start") && continueBox(row),
-    ]);
+    shown === "conversation" && talk(),
+    shown === "terminal" && terminalView(row.terminal, started?.terminal === id && part === "terminal"),
+    shown === "diff" && (wide.matches && row.session ? h("div.beside", h("div.pane", talk()), h("div.pane", changes())) : changes()));
 }

@@ -1,19 +1,18 @@
-// The first view: who needs me, then all sessions by status. On a wide screen the machines, the cost and the tasks stand beside them.
+// The first view: all sessions by status, and first those that need me. On a wide screen the machines, the cost and the tasks stand beside them.
 
 import { get, path } from "../api.js";
-import { briefCall, requestTitle } from "../calls.js";
+import { briefCall } from "../calls.js";
 import { h } from "../dom.js";
-import { age, dollars, healthOf, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
+import { age, dollars, healthOf, link, sessionId, sessionLink, sessionTitle, statusOf, words } from "../format.js";
 import { resource } from "../resource.js";
-import { away, machineName, may, projectName, redraw, state, waitingCount } from "../state.js";
+import { agentName, away, belongsTo, machineName, may, projectName, redraw, state, waitingCount } from "../state.js";
 import { BOLD } from "../text.js";
-import { badge, button, dot, draft, empty, heading, lazy, loading, matching, meta, paged, problem, search, unheard } from "../widgets.js";
-import { listed, request } from "./inbox.js";
+import { isUnread } from "../unread.js";
+import { badge, button, changedLines, dot, draft, empty, heading, lazy, loading, matching, meta, paged, problem, search, unheard } from "../widgets.js";
 import { readyRows, waitingRow } from "./ready.js";
 import { stopAllButton } from "./stop.js";
 
 const ORDER = ["needs_you", "stuck", "limited", "your_turn", "stopping", "working", "unknown", "ended"];
-const REQUESTS_SHOWN = 2;
 const NO_ALARM = ["stuck", "no_growth", "tool_or_permission"];
 const wide = matchMedia("(width >= 1200px)");
 const sessionDetail = lazy("session", "sessionDetail");
@@ -27,27 +26,37 @@ wide.addEventListener("change", redraw);
 const rank = (row) => (ORDER.includes(statusOf(row)) ? ORDER.indexOf(statusOf(row)) : ORDER.indexOf("unknown"));
 // A row moves only when its status changes. Of those that need you the oldest is first, else the newest.
 const inOrder = (a, b) => rank(a) - rank(b) || (rank(a) ? -1 : 1) * ((Date.parse(a.since) || 0) - (Date.parse(b.since) || 0));
-const texts = (row) => [sessionTitle(row), machineName(row), row.project, projectName(row), row.branch, row.agent, words(statusOf(row)), row.cwd, sessionId(row), row.waiting_for, row.doing];
+const texts = (row) => [sessionTitle(row), machineName(row), row.project, projectName(row), row.branch, agentName(row), words(statusOf(row)), row.cwd, sessionId(row), row.waiting_for, row.doing];
 
 function contextMeter(percent) {
   const label = `${Math.round(percent)}% of its context is used`;
   return h("svg.meter", { role: "img", "aria-label": label, class: percent >= 80 ? "red" : "grey" }, h("title", label), h("rect", { width: `${percent}%`, height: "100%" }));
 }
 
-function sessionRow(row, chosen) {
+/** What a session asks, does or has last said. */
+function says(row) {
+  if (row.item) return row.item.kind === "question" ? row.item.summary : row.item.title;
   const call = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing;
-  const says = call ? (row.waiting_for?.startsWith("question") ? call : briefCall(call)) : row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
+  if (call) return row.waiting_for?.startsWith("question") ? call : briefCall(call);
+  return row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
+}
+
+function sessionRow(row, chosen) {
+  const alarms = healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2);
+  const href = row.item && !row.session ? link("inbox", row.item.id) : sessionLink(row);
   return h("li", { key: `${row.node} ${sessionId(row)}` },
-    h("a.row.session", { href: sessionLink(row), "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
+    h("a.row.session", { href, "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
       dot(row.stale ? "" : statusOf(row)),
       h("span.what",
-        h("span.title", h("span.line", sessionTitle(row)), row.stale && badge("machine away"), healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2).map((word) => badge(word, "red"))),
-        meta(row.role, projectName(row), row.branch, says)),
-      h("span.machine.line", machineName(row)),
-      h("span.agent.dim.line", row.agent),
-      h("span.extra", row.context_pct != null && contextMeter(row.context_pct)),
-      h("span.cost.number", dollars(row.cost_usd)),
-      h("span.age.dim.number", age(row.since))));
+        h("span.title",
+          h("span.line", sessionTitle(row)),
+          !chosen && isUnread(row) && h("span.unread", { role: "img", "aria-label": "unread", title: "Unread" }),
+          row.stale && badge("machine away"),
+          alarms.map((word) => badge(word, "red")),
+          h("span.sums", row.git?.added + row.git?.removed > 0 && changedLines(row.git), h("span.age.dim.number", age(row.since)))),
+        h("span.second", h("span.says.line", { class: row.item && "toned amber" }, says(row)), meta(row.role, projectName(row), machineName(row)))),
+      h("span.extra.what.dim", h("span.line", agentName(row)), h("span.line.hint", row.branch)),
+      h("span.extra.what", h("span.cost.number", dollars(row.cost_usd)), row.context_pct != null && contextMeter(row.context_pct))));
 }
 
 function groups(shown, all, chosen) {
@@ -61,17 +70,19 @@ function groups(shown, all, chosen) {
 }
 
 // A Codex that waits behind the gate has ended its turn, and still needs the person.
-const withRequests = (row) => (row.session && !row.stale && state.inbox.some((item) => item.node === row.node && item.session === row.session) ? { ...row, status: "needs_you" } : row);
+function withRequests(row) {
+  const item = !row.stale && state.inbox.find((waiting) => belongsTo(waiting, row));
+  return item ? { ...row, item, status: "needs_you" } : row;
+}
 
+/** One row for all that waits without a session, so that the sessions stay in sight. */
 function waiting() {
-  const all = listed();
-  const brief = ({ item }) => waitingRow(item.id, "#/inbox", requestTitle(item), [machineName(item), item.summary !== item.what && item.summary], "to answer", item.since);
-  const rows = [...all.slice(REQUESTS_SHOWN).filter((place) => place.overAt === undefined).map(brief), ...readyRows()];
-  return [
-    all.length + rows.length > 0 && h("h2.unseen", "Waiting for you"),
-    all.length > 0 && h("div.requests.pair", all.slice(0, REQUESTS_SHOWN).map((place) => request(place))),
-    rows.length > 0 && paged("waiting", rows, (shown) => h("ul.panel.list", shown)),
-  ];
+  const items = state.inbox.filter((item) => !state.sessions.some((row) => !row.stale && belongsTo(item, row)));
+  const [first, ...more] = [...items, ...state.ready];
+  if (!first) return null;
+  if (!items.length && !more.length) return h("ul.panel.list", readyRows());
+  const facts = [machineName(first), more.length > 0 && `and ${more.length} more`];
+  return h("ul.panel.list", waitingRow("inbox", link("inbox"), first.title, facts, "in the inbox", first.since));
 }
 
 function tally(rows) {

@@ -13,14 +13,14 @@ let wasHeld = false;
 
 addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
-// A device without the right gets the button too, since the node's refusal says how to give it.
 function control(label, url, question, props, body, row) {
   const acting = action(url);
+  if (url.endsWith("/resume") && !may("manage")) return may("answer") && button("How to resume", () => alert(noResume()), { class: "quiet" });
   function press() {
     if (question && !confirm(question)) return;
     shown = url;
     acting.run(async () => {
-      const pending = url.endsWith("/resume") && may("manage") && (await import("./pending.js"));
+      const pending = url.endsWith("/resume") && (await import("./pending.js"));
       return !pending || (await pending.reviewBeforeResume(row)) ? post(url, body) : null;
     });
   }
@@ -28,7 +28,7 @@ function control(label, url, question, props, body, row) {
 }
 
 // Said before a pause, because its owner may be far from any machine that could end it.
-const noResume = () => `This device cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
+const noResume = () => `This phone cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
 
 function questionBefore(one, row) {
   if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command goes on. ${noResume()}`;
@@ -73,14 +73,14 @@ export function stopButtons(row) {
 }
 
 export function stopAllButton() {
-  const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this device may not cancel them. ${noResume()}`;
+  const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this phone may not cancel them. ${noResume()}`;
   const commands = may("manage") ? "end" : "go on";
   return control("Stop all", path("stop"), `Stop all agents? Sessions pause, their running commands ${commands}, and no task starts. Delegated agents ${tasks}`, { class: "danger", "data-key": "E" }, NOW);
 }
 
 export const resumeAllButton = () =>
   state.hold?.holds.some((hold) => hold.scope !== "project") &&
-  control("Resume all", path("resume"), may("manage") && "Resume all sessions, and let tasks start?", { "data-key": "U" });
+  control("Resume all", path("resume"), "Resume all sessions, and let tasks start?", { "data-key": "U" });
 
 /** What the last stop or resume has done, and what it could not do. */
 export function stopOutcome() {

@@ -2,7 +2,7 @@
 
 import { h } from "../dom.js";
 import { age, counted, cut, dollars, isOver, link, taskTitle, words } from "../format.js";
-import { machineName, projectName } from "../state.js";
+import { agentName, machineName, projectName } from "../state.js";
 import { dot, meta, tone } from "../widgets.js";
 
 export const stateWord = (task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
@@ -26,7 +26,7 @@ export function taskRow(task, chosen) {
       dot(task.state),
       h("span.what",
         h("span.line", { class: task.prompt || task.job ? "title" : "mono" }, cut(taskTitle(task), 200)),
-        meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), task.agent, task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), dollars(task.cost_usd))),
+        meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), agentName(task), task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), dollars(task.cost_usd))),
       h("span.toned.number", { class: tone(task.state) }, stateWord(task)),
       h("span.dim.number", age(task.ended_at ?? task.started_at ?? task.created_at))));
 }

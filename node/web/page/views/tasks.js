@@ -4,7 +4,7 @@ import { get, path, post } from "../api.js";
 import { h } from "../dom.js";
 import { counted, cut, dollars, duration, isOver, link, shardOf, taskTitle } from "../format.js";
 import { resource } from "../resource.js";
-import { machineName, may, now, projectName, redraw, state } from "../state.js";
+import { agentName, machineName, may, now, projectName, redraw, state } from "../state.js";
 import { action, badge, button, detail, draft, empty, facts, heading, lazy, loading, matching, meta, paged, problem, refusal, search, tabs, tone } from "../widgets.js";
 import { agentOutput } from "./agent_output.js";
 import { applyControls } from "./apply.js";
@@ -43,7 +43,7 @@ function taskDetail(id, shown) {
   const cancelling = action(`cancel ${id}`);
   const cancel = () => confirm("End this task and all its processes?") && cancelling.run(() => post(path("tasks", id, "cancel")));
   const requests = listed().filter(({ item }) => [item.task, item.session].includes(id));
-  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), task.agent, id.slice(0, 12), attemptWord(task)));
+  const top = h("div.tools", badge(stateWord(task), tone(task.state)), meta(machineName(task), projectName(task), agentName(task), id.slice(0, 12), attemptWord(task)));
   const hasAgent = task.kind === "agent";
   const hasDiff = task.result?.files_changed > 0 || (task.kind === "terminal" && refusal(task, "diff") === "");
   return detail({ key: id, title: cut(title, TITLE_CHARS), close: "#/tasks", top },

@@ -21,5 +21,7 @@ async def test_files_before_the_first_commit_are_shown_and_the_index_stays(tmp_p
     await trio.run_process(["git", "init", "-q", top := tmp_path / "shop"])
     for name in (":(x) *.txt", ".env"):
         (top / name).write_text("new\n")
-    diff, left_out = await read_diff(CheckoutGit(tmp_path / "private", os.environ, 60), TreeFinder().nearest(str(top)))
+    diff, left_out = await read_diff(
+        CheckoutGit(tmp_path / "private", os.environ, 60), TreeFinder().nearest(str(top)), "", set()
+    )
     assert (diff.count(b"+new\n"), left_out, (top / ".git/index").exists()) == (1, 1, False)

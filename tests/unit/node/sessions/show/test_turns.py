@@ -18,6 +18,8 @@ from mesh.base.clock import read_clock
 from mesh.base.db import Database
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX
 from node.base.agents.calls import tool_call
+from node.base.agents.claude import transcript as claude
+from node.base.agents.codex import transcript as codex
 from node.base.agents.transcript import Kind, Row, ToolResult
 from node.base.messages.sessions import ARGUMENT_BYTES_MAX, PARTS_MAX, SESSION_MESSAGES, TURNS_BYTES_MAX
 from node.cli.commands.session.turns import turn_lines
@@ -246,3 +248,25 @@ async def test_a_session_without_a_transcript_is_described_with_the_same_fields(
     found = await conversations.describe("claude", "heard")
     assert found.keys() == (await conversations.describe("claude", "written")).keys()
     assert (found["status_source"], found["transcript"]) == ("hook", None)
+
+
+def test_a_compaction_and_the_end_of_a_sub_agent_are_told_and_begin_no_turn() -> None:
+    news = '<task-notification>\n<summary>Agent "Count" finished</summary>'
+    queued = {"type": "queued_command", "commandMode": "task-notification", "prompt": news}
+    for reader, line, words in (
+        (claude, {"type": "system", "subtype": "compact_boundary"}, "compacted"),
+        (claude, {"parentUuid": None, "attachment": queued, "type": "attachment"}, '"Count" finished'),
+        (codex, {"timestamp": "2026-01-01T00:00:00Z", "type": "compacted", "payload": {}}, "compacted"),
+    ):
+        rows = [Row(Kind.REPLY, text="Done.", final=True), reader.parse_line_untrusted(json.dumps(line).encode())]
+        [turn] = turns_json(last_parts(rows, {}, redact, count=9, open_state="running"))
+        assert (turn["state"], words in turn["parts"][1]["text"]) == ("done", True)
+
+
+def test_answers_and_arguments_are_worded() -> None:
+    for tool, result in (
+        ("AskUserQuestion", 'Your questions have been answered: "A?"="Red", "B?"="a "b"". You can now continue.'),
+        ("request_user_input", json.dumps({"answers": {"a": {"answers": ["Red"]}, "b": {"answers": ['a "b"']}}})),
+    ):
+        assert call_turns(tool, {}, result)[-1]["parts"][0]["plain"] == 'Answered: Red; a "b"'
+    assert call_turns("Agent", {"description": "Count", "prompt": "All"})[-1]["parts"][0]["brief"] == "Count"

@@ -1,0 +1,101 @@
+"""The title of an inbox item. It comes from the call itself, since the agent's description of a call can be wrong."""
+
+from __future__ import annotations
+
+import json
+import re
+from collections.abc import Mapping
+from functools import lru_cache
+from typing import Any
+
+from hive.shell.invocation import Invocation
+from hive.shell.parts import HOME
+from hive.shell.pattern import tool_name
+from hive.shell.shell import read_line_untrusted
+from node.base.agents.registry import all_of, title_of
+from node.base.messages.inbox import PERMISSION, QUESTION
+from node.inbox.items.call_text import EDIT_TOOLS, PLAN_ACTION, PLAN_TOOL
+
+_WHOLE_CHARS = 40
+_PARSED_CHARS = 2_000
+_NAMED = 3
+_ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|({PLAN_ACTION})|(asks \w+ questions?))")
+"""Items of tasks and of older machines name their tool only in this sentence."""
+_PATCHED = re.compile(r"^\s{0,80}\*\*\* (Add|Update|Delete|Move) (?:File|to): (.+)", re.MULTILINE)
+_WORD = re.compile(r"\w[\w.+-]{0,23}", re.ASCII)
+_BY_TOOL = {
+    PLAN_TOOL: "Approve this plan?",
+    "WebFetch": "Fetch a web page?",
+    "WebSearch": "Search the web?",
+    "Agent": "Start a sub-agent?",
+}
+
+Row = Mapping[str, Any]
+
+
+def item_tool(row: Row) -> str | None:
+    """Return the tool that an item asks about, by its name in rules."""
+    action = _ACTION.match(row["what"]) if row["kind"] == PERMISSION else None
+    if action is None:
+        return None
+    return PLAN_TOOL if action[3] else action[2] and tool_name(action[2])
+
+
+def item_title(row: Row) -> str:
+    """Say what is at stake, such as ``Run git push?``."""
+    tool = item_tool(row)
+    if tool is None:
+        action = _ACTION.match(row["what"])
+        if action and action[4] and row["kind"] == QUESTION:
+            return f"{title_of(action[1])} {action[4]}"
+        first, space, rest = str(row["what"]).replace(f" ({row.get('cwd')})", "").partition(" ")
+        return (title_of(first) if first == row.get("agent") else first) + space + rest
+    # The start of a text says nothing about its end.
+    text = row["command"] if row["complete"] else ""
+    if tool == "Bash":
+        is_line = len(text) <= _PARSED_CHARS and not text.startswith('{"') and "\\u{" not in text
+        return f"Run {_commands(text if is_line else '')}?"
+    if tool in EDIT_TOOLS or tool == "Read":
+        return _file_title(tool if tool in ("Read", "Write") else "Edit", text)
+    server, _, name = tool.removeprefix("mcp__").rpartition("__")
+    return _BY_TOOL.get(tool, f"Use {name} of {server}?" if server else f"Use {tool}?")
+
+
+@lru_cache(256)
+def _commands(line: str) -> str:
+    """Name all programs of a line or none, so that a harmless start cannot stand for the rest."""
+    if 0 < len(line) <= _WHOLE_CHARS and not re.search(r"[\n#]", line):
+        return line
+    reading = read_line_untrusted(line, "/", {"HOME": HOME})
+    commands = [command for command in reading.invocations if command.words and not command.is_guessed]
+    if reading.problem or not commands or not all(_WORD.fullmatch(command.program) for command in commands):
+        return "this command"
+    names = list(dict.fromkeys(map(_command_name, commands)))
+    named = all_of(names) if len(names) <= _NAMED else f"{len(commands)} commands"
+    writes = any(path != "/dev/null" for command in reading.invocations for path in command.writes)
+    return f"{named}, and write to a file" if writes else named
+
+
+def _command_name(command: Invocation) -> str:
+    count = 2 if command.words[1:] and _WORD.fullmatch(command.words[1]) else 1
+    name = " ".join(command.words[:count])
+    return f"{name} …" if command.words[count:] else name
+
+
+def _file_title(verb: str, text: str) -> str:
+    if text.startswith("--- "):
+        paths = [text.partition("\n")[0].removeprefix("--- ")]
+    elif patched := _PATCHED.findall(text):
+        paths = [path for _, path in patched]
+        changes = {change for change, _ in patched}
+        if "Delete" in changes:
+            verb = "Delete" if len(changes) == 1 else "Edit or delete"
+    else:
+        try:
+            paths = [str(json.loads(text)["file_path"])]
+        except (ValueError, KeyError, TypeError, RecursionError):
+            return f"{verb} files?"
+    names = all_of([path.rpartition("/")[2] for path in paths])
+    if len(names) > _WHOLE_CHARS or not names.isprintable():
+        names = f"{len(paths)} files" if paths[1:] else "a file"
+    return f"{verb} {names}?"
