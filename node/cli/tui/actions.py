@@ -248,7 +248,7 @@ class Actions(TaskActions, StopActions):
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
         if not machines:
-            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh pair", error=True)
+            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh machine pair", error=True)
             return
 
         def move(values: dict[str, str]) -> None:

@@ -109,13 +109,13 @@ def test_without_a_hit_the_best_sessions_of_all_machines_are_shown_but_not_piped
 
 
 def test_few_hits_are_filled_up_but_not_in_a_pipe(world: World) -> None:
-    answer = world.laptop.ask("session", "search", "twelve", "pelicans")
+    answer = world.laptop.ask("session", "search", "feed", "pelicans")
     hits, ranked = ([hit["session"] for hit in answer[part]] for part in ("hits", "ranked"))
     assert (len(hits), sorted(hits + ranked)) == (1, sorted(["new-1", CODEX, OLD]))
-    done = world.laptop.run("session", "search", "twelve", "pelicans")
+    done = world.laptop.run("session", "search", "feed", "pelicans")
     assert [session[:8] in done.out for session in hits + ranked] == [True, False, False]
     assert all(session[:8] in done.err for session in ranked)
-    assert world.laptop.ask("session", "search", "twelve", "pelicans", "--limit", "1")["ranked"] == []
+    assert world.laptop.ask("session", "search", "feed", "pelicans", "--limit", "1")["ranked"] == []
 
 
 def test_words_typed_during_a_turn_are_found_and_shown(world: World) -> None:

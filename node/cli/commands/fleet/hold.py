@@ -77,6 +77,8 @@ def _hold(arguments: argparse.Namespace, console: Console) -> int:
     if word == "on" and arguments.sessions:
         require_sessions(found)
     console.show(found, _print_holds, word)
+    if arguments.session and word == "off" and not (found["ended"] or found["resumed"] or console.as_json):
+        console.note("if a spending limit has stopped it, allow more in: hivemesh inbox")
     if arguments.session and arguments.word is None and word == "status" and not console.as_json:
         console.note(f"nothing was changed; to pause it: hivemesh stop {shown(arguments.session)}")
     return 0
