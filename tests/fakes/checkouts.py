@@ -77,7 +77,7 @@ class User:
     async def state(self, tree: Path | WorkTree) -> tuple[object, ...]:
         """Read a checkout as the node does: branch, ahead, behind, changed, untracked, conflicts."""
         git = CheckoutGit(self.home / "private", self.environ, 60)
-        return astuple(await read_state(git, tree if isinstance(tree, WorkTree) else WorkTree(str(tree)), 0))[:-1]
+        return astuple(await read_state(git, tree if isinstance(tree, WorkTree) else WorkTree(str(tree)), 0))[:6]
 
 
 def write(folder: Path, files: dict[str, str]) -> None:

@@ -418,11 +418,8 @@ def _brief(part: TurnPart) -> str | None:
     """Word a call without a main argument, whose text is JSON."""
     if not part.input or not part.text.startswith('{"'):
         return None
-    values = {argument.name: argument.value for argument in part.input if not argument.value.startswith(("{", "["))}
-    if part.kind == "agent" and (name := values.get("description") or values.get("task_name")):
-        return name
-    named = ", ".join(f"{name}: {value}" for name, value in values.items())
-    return one_line(named or ", ".join(argument.name for argument in part.input), 300)
+    worded = (arg.name if arg.value.startswith(("{", "[")) else f"{arg.name}: {arg.value}" for arg in part.input)
+    return one_line(", ".join(worded), 300)
 
 
 def _plain(part: TurnPart) -> str | None:

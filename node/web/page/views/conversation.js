@@ -46,9 +46,11 @@ function call(part, row, isWaiting) {
   const word = isWaiting ? "waiting" : part.outcome !== "ok" && part.outcome;
   const isFile = isFileTool(part.tool);
   const subject = isFile ? inProject(part.text, row) : part.text;
-  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(part.brief ?? subject, 300)), word && badge(word)];
+  const isPlan = toolName(part.tool) === "Plan";
+  const brief = part.brief ?? (isPlan ? subject.split("\n")[0].replace(/^#+ /, "") : subject);
+  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(brief, 300)), word && badge(word)];
   return [
-    h("details.call", h("summary", line), toolName(part.tool) === "Plan" ? markdown(subject) : h("pre", subject),
+    h("details.call", h("summary", line), isPlan ? markdown(subject) : h("pre", subject),
       part.diff && h("pre", fileDiff(part.diff, subject)), (part.ok || part.plain == null) && part.result && unwrapped(part.result)),
     part.plain && !isWaiting && h("p.hint.cause", part.plain),
   ];

@@ -162,7 +162,7 @@ function denial(item, deny, sharedBox) {
   const label = reason ? `${isPlan(item) ? "Send back" : "Deny"} with message` : deny.label;
   return [
     takesWords && !sharedBox && drafts.has(box) && field("textarea.reason", box, { placeholder: "What should happen instead?", "aria-label": "Your message" }),
-    offersChange && button("Change…", write),
+    offersChange && button("Change…", write, { class: "change" }),
     button(label, refuse, { class: offersChange && "quiet", "aria-disabled": String(isOff(item)), "data-answer": "N" }),
     takesWords && !sharedBox && !isPlan(item) && !drafts.has(box) && button("Say why not…", write, { class: "quiet" }),
   ];

@@ -124,7 +124,8 @@ export function sayBox(to, request) {
     detach(to, files);
     return sent;
   }
-  return form("say", () => isOff() || saying.run(send),
+  const isUsed = drafts.has(name) || saying.busy || saying.result?.state === "queued";
+  return form(isUsed ? "say" : "say.unused", () => isOff() || saying.run(send),
     to.isAtLimit && h("p.hint", "A spending limit is reached. No tool call can run until you ", h("a", { href: link("inbox") }, "allow more"), "."),
     filesOf(to).map((file) => fileRow(to, file)),
     h("div", to.filesTo && fileHandlers(to),

@@ -269,4 +269,4 @@ def test_answers_and_arguments_are_worded() -> None:
         ("request_user_input", json.dumps({"answers": {"a": {"answers": ["Red"]}, "b": {"answers": ['a "b"']}}})),
     ):
         assert call_turns(tool, {}, result)[-1]["parts"][0]["plain"] == 'Answered: Red; a "b"'
-    assert call_turns("Agent", {"description": "Count", "prompt": "All"})[-1]["parts"][0]["brief"] == "Count"
+    assert call_turns("drop", {"table": "a", "rows": [1]})[-1]["parts"][0]["brief"] == "table: a, rows"
