@@ -76,11 +76,13 @@ class WaitingRecords:
 
     def of_others(self) -> list[tuple[NodeId, WaitingBody]]:
         """List the requests of other machines that this one can read, each with its machine."""
-        return [
-            (entry.author, body)
-            for entry in self._records.entries(WAITING_KIND)
-            if entry.author != self._directory.me.node and (body := self.read(entry)) is not None
-        ]
+        found = []
+        for entry in self._records.entries(WAITING_KIND):
+            author = self._directory.member(entry.author)
+            is_other = entry.author != self._directory.me.node and not (author and author.left)
+            if is_other and (body := self.read(entry)) is not None:
+                found.append((entry.author, body))
+        return found
 
     async def publish(self, body: WaitingBody) -> None:
         """Publish a request, or publish it again before its record expires."""

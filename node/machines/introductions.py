@@ -120,7 +120,8 @@ class Introductions:
         else:
             await self._trust.apply(machine, {}, dict.fromkeys(self._trust.inherited(machine), "yes"))
             await self._trust.mark_decided(machine.node)
-        return "to see or change rights: hivemesh machine trust"
+        outcome = "" if is_allowed else f"{title(machine)} must ask from now on; "
+        return f"{outcome}to see or change rights: hivemesh machine trust"
 
     async def _dismiss(self, machine: Member) -> str:
         await self._trust.mark_decided(machine.node)

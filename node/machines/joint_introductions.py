@@ -42,25 +42,28 @@ class JointIntroductions:
     async def run(self) -> None:
         """Keep the items current until cancelled."""
         with self._replica.changes({WAITING, MEMBER_CHANGED}) as changes:
-            async for _ in changes:
+            while True:
                 async with self._busy:
                     await self._ask()
+                await changes.receive()
 
     async def _ask(self) -> None:
         me = self._replica.me
         items = {(item.node, item.body.request): item for item in self._inbox.core.items()}
         self._answered &= items.keys()  # Their records stay for a moment after the answer.
         groups: dict[bytes, list[_Part]] = defaultdict(list)
+        grouped = set(self._answered)
         for key, item in items.items():
             request = item.body.of_session
             if request is None or not request.introduces or key in self._answered:
                 continue
             host = me if item.node == me.node else self._replica.member(item.node)
             may_answer = host is me or (request.takes_lasting and me.node[:4] in request.answerers)
-            if host is not None and host.state == "live" and may_answer:
+            if request.introduces == me.node:
+                grouped.add(key)  # It cannot answer about itself.
+            elif host is not None and may_answer:
                 groups[request.introduces].append((host, item))
         keys = set()
-        grouped = set(self._answered)
         for node, parts in groups.items():
             new = self._replica.member(NodeId(node))
             if new is not None and len(parts) > 1:

@@ -173,6 +173,9 @@ class Terminals:
 
     def refusal(self, act: str, terminal: Terminal, peer: NodeId) -> Refused | None:
         """Check the right of a machine on a terminal of this one; see :func:`node.terminals.rights.refusal`."""
+        task = self._tasks.get(terminal.id)
+        if ("terminals", peer) in self.access().must_ask and not (task and task.request):
+            terminal = replace(terminal, opener=self.context.me)  # It opened this one unasked, before the no.
         return refusal(act, terminal, self.context.directory.me, self.member(peer), self.access())
 
     def check_machine(self, peer: NodeId) -> None:

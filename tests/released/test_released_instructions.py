@@ -62,6 +62,11 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         laptop.program = PROGRAM
         laptop.environ["PYTHONPATH"] = PYTHONPATH
         laptop.up(listen=laptop.facts["listen"][0])
+        [notice] = until("it says that it is the only admin", lambda: laptop.ask("inbox"))
+        assert "machine key promote mini" in notice["command"]
+        laptop.run("deny", notice["id"])
+        laptop.end()
+        laptop.up(listen=laptop.facts["listen"][0])
         assert until("it serves", served) == {"README.md", "docs/agents.md"}
         assert "faked" in laptop.run("share", "index", "ask", "shop", "export").out
         until("the update says so", lambda: "no longer serve agents' instruction files" in warnings())
@@ -73,5 +78,6 @@ def test_the_update_withholds_them_until_one_is_named(tmp_path: Path) -> None:
         assert "the whole repository" in build({"web/.gitattributes": "AGENTS.md query-include\n"})
         assert served() == {"README.md", "docs/agents.md", "web/AGENTS.md"}
         assert "instruction files" not in warnings()
+        assert laptop.ask("inbox") == []
         laptop.run("share", "remove", "--outsider", "shop", "--yes")
         assert "docs/ (1), web/ (1)\n  README.md\n" in laptop.run("share", "add", "shop", "--outsider").err

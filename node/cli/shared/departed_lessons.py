@@ -28,7 +28,7 @@ def import_departed(console: Console, machine: str) -> int:
     rows: Any = call(console.home, "hive.departed", {"machines": [machine]})
     if not rows:
         hint = "" if machine == "all" else "for every machine that is gone: hivemesh lesson import --from all"
-        raise Usage(f"no saved lesson of {shown(machine)!r} is out of use here", reason=NOT_FOUND, hint=hint)
+        raise Usage("this machine has no such lesson to bring back", reason=NOT_FOUND, hint=hint)
     kept = _keep(console, rows)
     if not kept:
         raise Refused("no lesson was kept", reason="declined")

@@ -194,6 +194,8 @@ class NodeQuestions:
             settle = partial(one.decide, answerer, allowed, answer.reason)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
+            if one.item.request.introduces == answerer.node:
+                raise Refused(f"a machine cannot answer about itself; do it on {me.name}", reason="requester")
             if allowed and one.item.gives_right and (refusal := lasting_refusal(me, answerer, self._rights)):
                 raise refusal
             remote = one.settle_remote if answerer.node != me.node else None

@@ -146,7 +146,7 @@ class DoctorHandler:
         found = "only this machine can invite, approve, expel and renew; if it is lost, the others cannot replace it"
         mend = f"hivemesh machine key promote {own[0].unique_name}"
         if not (self.node.home.identity_dir / "root.key").exists():
-            mend = f"with the root key's words: {mend}; without them, keep a backup: hivemesh self backup"
+            mend = f"with the root key's words: {mend}; without them, keep a backup: hivemesh self backup FILE"
         return [Check("admins", "warn", found, mend)]
 
     def _root(self) -> list[Check]:

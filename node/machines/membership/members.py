@@ -122,7 +122,7 @@ class MemberHandlers:
         """
         me = self.replica.me
         others = [m for m in self.replica.members() if m.is_in]
-        doubts = [f"{busy} tasks or jobs are unfinished"] if (busy := self.busy()) else []
+        doubts = [f"{busy} tasks or jobs are unfinished (hivemesh task list)"] if (busy := self.busy()) else []
         if "admin" in me.roles and others and not self._has_successor(others):
             is_last = not any("admin" in member.roles for member in others)
             doubts.append(
@@ -329,7 +329,7 @@ def _checklist(member: Member, others: bool) -> list[str]:
         f"{member.unique_name} is an admin machine and can expel this one too; only the root key prevents that, "
         "if you have it or its words: "
         f"hivemesh machine key root sign expel {member.unique_name} --out FILE; hivemesh machine key root apply FILE",
-        "if the root key is lost, no further admin can be made; so keep a backup of this one: hivemesh self backup",
+        "if the root key is lost, no further admin can be made; so back this one up: hivemesh self backup FILE",
     ]
     return [
         *(final if "admin" in member.roles else []),

@@ -98,7 +98,8 @@ class UnclaimedWork:
                 command = redact(b" ".join(task.spec.argv)[:4096].decode(errors="replace"))
                 started = str(rfc3339(task.created_ms))[:16].replace("T", " ")
                 what = task.terminal.name if task.terminal else command
-                line = ", ".join(filter(None, (kind, task.state, task.spec.project, f"{started} UTC", what)))
+                whose = f"{kind} of {requester.name}" if requester else kind
+                line = ", ".join(filter(None, (whose, task.state, task.spec.project, f"{started} UTC", what)))
                 lines[task.key.task] = truncate(one_line(line, 160), 160)
         return UnclaimedList(tuple(lines)[:LISTED_MAX], tuple(lines.values())[:LISTED_MAX], len(lines))
 

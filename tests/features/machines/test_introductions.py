@@ -15,7 +15,7 @@ from node.cli.console import Console
 from node.cli.shared.right_questions import inherited_by
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, until
-from tests.process.terminals import ask
+from tests.process.terminals import ask, needs_tmux
 
 
 @pytest.fixture
@@ -48,9 +48,11 @@ def test_only_a_person_who_has_a_shell_there_allows_it(nodes: list[Node]) -> Non
     laptop, mini = nodes
     mini.run("machine", "trust", "laptop", "--terminals", "mine", "--sessions", "no")
     third = add(laptop, "third")
+    item = only_item(laptop, "May third")
+    assert not item["can_answer"]
+    until("third knows it, unlisted", lambda: ask(third, "inbox", covered=True) and not ask(third, "inbox"))
+    assert third.fault("deny", item["id"], code=5)["reason"] == "requester"
     for node in (third, laptop):
-        item = only_item(node, "May third")
-        assert not item["can_answer"]
         assert node.fault("allow", item["id"], code=5)["reason"] == "not_named"
     assert "phones" in item["command"]
 
@@ -177,6 +179,28 @@ def test_the_denial_of_who_may_not_say_yes_only_closes_the_item(nodes: list[Node
     assert rights(mini, third) == ["yes", "ask", "ask", "no", "yes"]
     follow(mini, note)
     assert rights(mini, third) == ["ask", "ask", "ask", "no", "no"]
+
+
+@needs_tmux
+def test_a_no_closes_the_shell_that_was_opened_before_it_but_not_an_approved_one(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    mini.run("machine", "trust", "--terminals", "mine")
+    before = laptop.ask("terminal", "new", "mini")["terminal"]
+    laptop.run("terminal", "rename", before, "first")
+    mini.run("machine", "trust", "laptop", "--must-ask", "yes")
+    laptop.run("terminal", "rename", before, "second", code=5)
+    opening = laptop.begin("terminal", "new", "mini", "--name", "asked")
+    mini.run("allow", only_item(mini, "laptop")["id"])
+    laptop.finish(opening)
+    laptop.run("terminal", "rename", "asked", "approved")
+
+
+def test_the_items_of_a_machine_that_left_go_with_it(nodes: list[Node]) -> None:
+    laptop, mini = nodes
+    add(laptop, "third")
+    only_item(laptop, "May third")
+    mini.run("machine", "leave", "--yes")
+    until("it is gone", lambda: not laptop.ask("inbox"))
 
 
 def test_the_joint_item_lets_one_choose(nodes: list[Node]) -> None:
