@@ -18,15 +18,16 @@ from node.terminals.terminal import Terminal
 
 RETRY = "retry"
 CONTINUE = "continue"
-CutShort = Cause | Literal["died", "lost", "limit"]
+CutShort = Cause | Literal["died", "lost", "limit", "limit_and_end"]
 _HEADLINES: dict[CutShort, str] = {
     "outage": "{agent} has stopped: its model's service or the network failed",
     "login": "{agent} needs a new login on {machine}",
     "refusal": "{agent} has stopped: its model's service refused the content",
     "other": "{agent} has stopped at an error of its model's service",
     "died": "{agent} died during a turn on {machine}",
-    "lost": "{agent} lost its terminal during a turn on {machine}",
+    "lost": "{agent} lost its terminal during a turn",
     "limit": "{agent} was stopped by a limit that no longer holds",
+    "limit_and_end": "{agent} was stopped by a limit, and its process has ended since",
 }
 
 
@@ -68,6 +69,8 @@ def broken_turn(body: SessionBody, evidence: Evidence) -> BrokenTurn | None:
     if cause == "died" or cause == "lost":
         is_ended_by_script = seen.person is False and body.source == "hook"
         return None if is_ended_by_script else BrokenTurn(body, cause, at_ms)
+    if cause == "limit" and (body.status, body.source) == ("ended", "process") and seen.person:
+        return BrokenTurn(body, "limit_and_end", at_ms)
     if not cause or body.turn_status != "your_turn":
         return None
     return BrokenTurn(body, cause, at_ms, "" if cause == "limit" else seen.failure or body.last_words or "")

@@ -255,6 +255,14 @@ def test_a_raised_limit_needs_one_tap(site: Site, agent: str) -> None:
         finish(run)
 
 
+def test_a_session_that_dies_at_a_limit_can_be_continued(site: Site) -> None:
+    with rules(site.laptop, "limit tokens=2500 per=session then=pause"):
+        run = run_into_limit(site, "claude", "killed")
+        run.window.kill()
+    [item] = until("it asks", lambda: [item for item in run.items() if item["starts"]])
+    assert (item["options"], site.is_called_done("killed")) == (["continue", "dismiss"], False)
+
+
 @pytest.mark.parametrize("agent", ["codex", *soak_only("claude")])
 def test_after_midnight_a_session_waits_for_its_own_yes(tmp_path: Path, agent: str) -> None:
     with open_site(tmp_path) as site:

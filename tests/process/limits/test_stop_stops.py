@@ -183,7 +183,7 @@ def test_what_a_stop_prints_is_what_happens(request: pytest.FixtureRequest, way:
         else:
             for number in range(FURTHER_CALLS):
                 run.release(number)
-            way_on = "raises the limit" if how == "limit" else "hivemesh session resume"
+            way_on = "a person answers in" if how == "limit" else "hivemesh session resume"
             run.window.until("its window names the way on", lambda: run.shows(way_on), CALL_END_S)
             run.wait_row("it stands still", lambda row: row["status"] == "your_turn" and not row.get("stopping"))
             time.sleep(QUIET_S)
