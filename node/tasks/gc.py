@@ -26,14 +26,14 @@ from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
 from node.tasks.state.context import TaskContext
-from node.tasks.state.lease import UNFETCHED_D_MAX, known_until_ms
+from node.tasks.state.lease import UNFETCHED_D_MAX
 from node.tasks.state.result import applied_ref_of
 from node.tasks.state.task import FOLDER_CHARS, FOLDER_PATTERN, OUTPUT_ONLY, REQUESTED, WORKED, Task, folder_name
 from node.tasks.worker.left_work import has_files, has_restored_files, has_work
 from node.tasks.worker.listed_paths import move_files
 from node.tasks.worker.setup_cache import HALF
 from node.tasks.worker.uncollected import clear_work, is_kept, kept_parts, sweep_uncollected
-from node.tasks.worker.workspace.discard import delete_old_notes, discard_taken, save_discarded
+from node.tasks.worker.workspace.discard import delete_old_notes, discard_taken, known_until_ms, save_discarded
 from node.tasks.worker.workspace.output import list_files
 from node.tasks.worker.workspace.stable_folder import WORKSPACE_NAME
 from node.tasks.worker.workspace_parts import IGNORED_FILES, WORKSPACE
@@ -46,7 +46,6 @@ BATCH = 100
 ORPHAN_S = 10.0
 """Longest wait for the content of a directory that may be an orphan; then it is left for the next start."""
 MANY, START_S = 10_000, 2.0
-_EXPIRED = "its log and its result were deleted"
 
 _log = logging.getLogger(__name__)
 
@@ -187,7 +186,7 @@ async def _delete(context: TaskContext, tasks: list[Task], *, keeps_records: boo
             names = {path.name for path in folder.glob("*")}
             await remove_parts(folder, names - {WORKSPACE_NAME, APPLIED_FILES}, task.inode)
             emptied = dataclasses.replace(task, result=None, result_bytes=0, output_bytes=0, agent=None, answers=())
-            await context.store.put(dataclasses.replace(emptied, reason=OUTPUT_ONLY, detail=_EXPIRED))
+            await context.store.put(dataclasses.replace(emptied, reason=OUTPUT_ONLY, detail=""))
             continue
         await remove_folder(folder, task.inode)
         if task.key.side == WORKED:

@@ -504,7 +504,7 @@ class TaskHandlers:
 
     def readable_task(self, call: Call, text: str) -> Task:
         """Find a task that the caller may read by the start of its id; raises Usage or Refused."""
-        task = self.tasks.task(text)
+        task = self.tasks.task(text, with_expired=call.operation == "apply.artifacts")
         if not may_read_task(call, self.tasks, task):
             call.check_read(None, "this task")
         return task

@@ -217,11 +217,12 @@ class Tasks:
         """Submit a task to another machine; see :meth:`node.tasks.requester.submit.TaskSubmitter.start`."""
         return await self._submitter.start(run_request)
 
-    def task(self, text: str) -> Task:
+    def task(self, text: str, *, with_expired: bool = False) -> Task:
         """Find a task by the start of its id.
 
         Args:
             text: Start of the id as typed; case and dashes are ignored.
+            with_expired: Also find one of which only the output is left.
 
         Returns:
             The newest attempt, with the size of the output stored so far.
@@ -240,7 +241,11 @@ class Tasks:
                     "For a job, see hivemesh job --help"
                 ),
             )
-        return self._counted(max(found, key=lambda task: (task.key.attempt, not task.is_echo)))
+        task = max(found, key=lambda task: (task.key.attempt, not task.is_echo))
+        if task.reason == OUTPUT_ONLY and not with_expired:
+            hint = f"for files that it left: hivemesh apply {task.text_id[:12]} --artifact PATH"
+            raise Usage("that task has expired, with its log and its result", reason=NOT_FOUND, hint=hint)
+        return self._counted(task)
 
     def listed(self, *, all_: bool = False, with_kept: bool = False) -> list[Task]:
         """List the runs of both sides, newest first, at most 1000: unfinished ones and those of the last

@@ -110,8 +110,8 @@ def adopt(
     names = sorted(manifest["files"], key=lambda name: -sizes.get(name, 0))
     about = {"what": what, "project": project, "path": path, "by": "hivemesh", "is_budgeted": True}
     about |= {"series": series, "is_announced": True}
-    replace_file(f"{folder}/manifest.json", dumps(manifest).encode(), durable=False)
-    write_object(f"{folder}/about.json", about | {"files": names[:NAMES_MAX], "files_count": len(names)}, durable=False)
+    replace_file(f"{folder}/manifest.json", dumps(manifest).encode(), durable=True)
+    write_object(f"{folder}/about.json", about | {"files": names[:NAMES_MAX], "files_count": len(names)}, durable=True)
     id_ = merged[0][0].id if merged else new_id()
     at_ms = max([now_ms, *(copy.at_ms + 1 for copy, *_ in merged)])
     os.makedirs(store, 0o700, exist_ok=True)

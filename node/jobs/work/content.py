@@ -24,7 +24,7 @@ from node.tasks.executor.output_log import STDOUT
 from node.tasks.requester.validate import checked_command
 from node.tasks.state.agent_spec import check_prompt
 from node.tasks.state.context import TaskContext
-from node.tasks.state.task import REQUESTED
+from node.tasks.state.task import OUTPUT_ONLY, REQUESTED
 from node.tasks.step.step_files import is_file_name
 
 INLINE_BYTES_MAX = 8 * 1024
@@ -65,7 +65,10 @@ async def content_of(context: TaskContext, site: JobSite, action: RunAgent | Run
             (
                 one
                 for one in quotes
-                if one.kind != "diff" and one.task and not one.text and not context.store.find(one.task)
+                if one.kind != "diff"
+                and one.task
+                and not one.text
+                and all(task.reason == OUTPUT_ONLY for task in context.store.find(one.task))
             ),
             None,
         )

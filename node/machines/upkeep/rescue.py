@@ -55,6 +55,8 @@ To get all files of any ref in a bundle, in the repository that it came from:
     git fetch FILE.bundle 'refs/*:refs/rescued/*'
     git for-each-ref refs/rescued
     git worktree add --detach NEW_FOLDER REF
+
+For a ref named `artifacts`, the last step is `git archive -o artifacts.zip REF`.
 """,
     ("*/changes.patch", "*/files/changes.patch"): """\
 If your repository lacks the commits that a task's bundle builds on, its changes are also a patch:

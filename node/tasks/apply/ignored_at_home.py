@@ -5,12 +5,14 @@ from __future__ import annotations
 import os
 from collections.abc import Sequence
 from pathlib import Path
+from unicodedata import normalize
 
 from trio.to_thread import run_sync
 
+from mesh.base.errors import Refused
 from node.base.git.command import Git
 from node.base.git.repository import Repository
-from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss
+from node.hooks.undo.loss import Loss
 from node.tasks.apply.plan import name_some
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
@@ -20,7 +22,7 @@ _BATCH = 100
 
 
 async def find_endangered(git: Git, repository: Repository, commit: str) -> tuple[bytes, ...]:
-    """List the ignored files in the way of a commit, or of one before it that HEAD lacks."""
+    """List the paths of a commit, or of one before it that HEAD lacks, at or below which the user has ignored files."""
     top = repository.top
     commits = await git.run(["rev-list", commit, "--not", *filter(None, [repository.head]), "--"], cwd=top)
     args = ["diff-tree", "--stdin", "-r", "-m", "--root", "-z", "--name-only", "--no-commit-id", "--diff-filter=d"]
@@ -32,7 +34,9 @@ async def find_endangered(git: Git, repository: Repository, commit: str) -> tupl
         # The disk may ignore the case of names.
         specs = [f":(literal,icase){path}" for path in taken[at : at + _BATCH]]
         found.update((await git.run(["ls-files", "-zoi", "--exclude-standard", "--", *specs], cwd=top)).split(b"\0"))
-    return tuple(sorted(found - {b""}))
+    ignored = {normalize("NFC", os.fsdecode(path)).lower() for path in found}
+    ignored |= folders_of(ignored)
+    return tuple(sorted({os.fsencode(path) for path in taken if normalize("NFC", path).lower() in ignored}))
 
 
 def _taken_places(top: Path, paths: Sequence[str]) -> list[str]:
@@ -50,15 +54,14 @@ async def move_away_hint(git: Git, repository: Repository, commit: str) -> str:
 
 
 async def save_endangered(context: TaskContext, repository: Repository, commit: str) -> str:
-    """Save those files before a commit goes on a branch, and return the warning; empty if there are none.
-
-    Raises:
-        Refused: Reason ``not_saved``.
-    """
+    """Save those files before a commit goes on a branch, and return the warning; empty if there are none."""
     files = await find_endangered(context.own_git, repository, commit)
     if not files:
         return ""
-    loss = Loss([f"{repository.top}/{os.fsdecode(path)}" for path in files], DELETED | {BUILD_OUTPUT}, ignored=())
-    copy = await keep_only_copies(context.undo_dir, loss, "a branch that would replace ignored files")
-    saved = f"; saved for 14 days: hivemesh undo {copy.id}" if copy else ""
+    loss = Loss([f"{repository.top}/{os.fsdecode(path)}" for path in files], ignored=())
+    try:
+        copy = await keep_only_copies(context.undo_dir, loss, "a branch that would replace ignored files")
+    except Refused:  # The branch itself replaces nothing.
+        copy = None
+    saved = f"; saved for 14 days: hivemesh undo {copy.id}" if copy else "; it could not be saved"
     return f"a merge of this branch replaces your ignored {name_some(files)}, so move that away first{saved}"

@@ -52,13 +52,11 @@ from node.tasks.state.task import FOLDER_CHARS, REQUESTED, WORKED, Task, folder_
 from node.tasks.worker.left_work import untaken_result
 from node.tasks.worker.standalone import borrowed_mirrors
 from node.tasks.worker.uncollected import MARK, is_kept
-from node.tasks.worker.workspace.discard import DISCARDED
+from node.tasks.worker.workspace.discard import DISCARDED, WORKSPACE_UNUSED_D
 from node.tasks.worker.workspace.state import read_state
 
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""
-WORKSPACE_UNUSED_D = 7
-"""Days after which an unused workspace is deleted."""
 SESSION_UNUSED_D = 1
 """The same for the workspace of an agent's session, in case its end is never reported."""
 _LABEL = "project"

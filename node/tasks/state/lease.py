@@ -88,14 +88,3 @@ class LastSeen(Generic[Name]):
     def keep_only(self, names: set[Name]) -> None:
         """Delete all other entries."""
         self._at_s = {name: at_s for name, at_s in self._at_s.items() if name in names}
-
-
-def known_until_ms(task: Task, keep_d: int) -> int:
-    """Return the time until which a task's record stays for ``apply --artifact``.
-
-    Its files wait 7 days in a workspace or ``keep_d`` days as artifacts, and then 14 days in a copy. A last day is for
-    the notice of their end.
-    """
-    if not task.final:
-        return 1 << 62
-    return (task.ended_ms or 0) + (max(keep_d, 7) + 14 + 1) * DAY_MS

@@ -11,6 +11,7 @@ import os
 import stat
 from contextlib import suppress
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 from trio.to_thread import run_sync
@@ -67,8 +68,9 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
             inside = {}
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
-        ignored = await run_sync(_set_aside, context, task, inside, folder / IGNORED_FILES, shared)
-        other = await run_sync(_set_aside, context, task, outside, folder / OTHER_FILES, {"tree", "home", "tmp"})
+        set_aside = partial(_set_aside, context, task, event)
+        ignored = await run_sync(set_aside, inside, folder / IGNORED_FILES, shared)
+        other = await run_sync(set_aside, outside, folder / OTHER_FILES, {"tree", "home", "tmp"})
         left = replace(left, home=_without(left.home, list(outside)))  # A workspace has named them as deleted.
     except (OSError, NotSaved) as error:
         why = error.strerror if isinstance(error, OSError) else error.why
@@ -114,26 +116,27 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
     spec, started_ns = task.spec, _started_ns(folder)
     made = read_made(folder)
     inside = find_output(folder / "tree", set(made[0] if made else ()), roots) if roots != set() else {}
-    for name in inside.keys() & tracked_files(folder, task) if inside else ():
-        del inside[name]
+    if inside:
+        for name in inside.keys() & tracked_files(folder, task):
+            del inside[name]
     if spec.artifacts and not is_kept(folder):
         start = start_folder(folder / "tree", spec.folder).relative_to(folder / "tree")
         is_returned = matcher(from_top(spec.artifacts, bytes(start)))
         inside = {name: state for name, state in inside.items() if not is_returned(name)}
     home = find_home_files(folder, context.settings.keep, with_conversation=False)
     outside = {path.removeprefix(f"{folder}/"): state for path, state in home.files.items() if not is_tool_file(path)}
-    for name in spec.step.letters if spec.step else ():
-        outside.pop(f"home/{name}", None)
+    if spec.step:
+        for name in spec.step.letters:
+            outside.pop(f"home/{name}", None)
     unreadable = [name for name, state in inside.items() if stat.S_ISDIR(state.st_mode)]
     unreadable += [path.removeprefix(f"{folder}/") for path in home.left_out]
 
     def written(found: Found) -> Found:
-        # In the clock's tick of the start, a quick command may have written, and the node its own hidden files.
+        # In the clock's tick of the start, a quick command may have written, and the node its own files.
         own = ("home/.", *context.settings.carry)
+        new = {name: found[name] for name in sizes_since(found, started_ns - 1)}
         return {
-            name: state
-            for name, state in found.items()
-            if stat.S_ISREG(state.st_mode) and state.st_ctime_ns >= started_ns + name.startswith(own)
+            name: state for name, state in new.items() if state.st_ctime_ns > started_ns or not name.startswith(own)
         }
 
     return written(inside), written(outside), unreadable
@@ -147,7 +150,9 @@ def _started_ns(folder: Path) -> int:
     return 0
 
 
-def _set_aside(context: TaskContext, task: Task, found: Found, place: Path, shared: set[str]) -> OutputCopy | None:
+def _set_aside(
+    context: TaskContext, task: Task, event: WorkerEvent, found: Found, place: Path, shared: set[str]
+) -> OutputCopy | None:
     """Move files to the store, with those that were on their way there. None if there is nothing to name."""
     spec, store, files = task.spec, str(context.undo_dir), place.with_name(f"{place.name}.part") / "files"
     source = place.parent / "tree" if place.name == IGNORED_FILES else place.parent
@@ -162,7 +167,9 @@ def _set_aside(context: TaskContext, task: Task, found: Found, place: Path, shar
     mark = place.with_name(f"{place.name}.saved")
     if found:
         mark.mkdir(exist_ok=True)
-        command = (place.name, task.key.requester, spec.repository, spec.project, spec.folder, spec.argv)
+        # What a failed run has left may be cut off, so it replaces nothing of a run that ended otherwise.
+        ending = (event.outcome, event.code) if isinstance(event, Exited) else None
+        command = (place.name, ending, task.key.requester, spec.repository, spec.project, spec.folder, spec.argv)
         series = "" if spec.agent else digest(repr(command))
         what = f"the end of task {task.text_id[:12]}"
         id_ = adopt(store, str(files.parent), found, path=str(place), what=what, project=spec.project, series=series).id

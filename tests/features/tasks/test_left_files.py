@@ -5,6 +5,7 @@ from __future__ import annotations
 import json
 import re
 import shlex
+import shutil
 import time
 from collections.abc import Iterator
 from dataclasses import dataclass
@@ -20,6 +21,7 @@ from node.tasks.space.keeper import SpaceKeeper
 from tests.fakes.months import ShiftedClock
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
+from tests.process.terminals import needs_tmux
 
 
 @dataclass
@@ -91,6 +93,40 @@ def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: 
     assert pair.fetch(late, "ckpt/last") == "2\n"
 
 
+def test_a_real_home_is_left_alone(pair: Pair):
+    pair.mini.ask("config", "set", "terminals.allow", "mine")
+    task = pair.run("mkdir ckpt; echo 1 > ~/real.pt; echo ~ > ckpt/home", "--as-me")
+    assert Path(pair.fetch(task, "ckpt/home").strip(), "real.pt").read_text() == "1\n"
+    assert saved_files(pair.mini) == []
+
+
+@needs_tmux
+def test_a_full_disk_names_ended_terminals_and_kept_trees(pair: Pair, monkeypatch: pytest.MonkeyPatch):
+    laptop, mini = pair.laptop, pair.mini
+    mini.ask("config", "set", "terminals.allow", "mine")
+    pair.run("git init -q clone; seq 300000 > clone/data")
+    terminal = laptop.ask("terminal", "new", "mini", "--agent", "shell", "--yes", cwd=pair.top)["terminal"]
+    until("it runs", lambda: list(mini.home.glob(f"tasks/{terminal[:16]}*/birth")))
+    [tree] = mini.home.glob(f"tasks/{terminal[:16]}*/tree")
+    (tree / "node_modules").mkdir()
+    (tree / "node_modules/all.js").write_bytes(b"x" * 5_000_000)
+    assert "terminals" not in mini.run("self", "disk").out
+    mini.run("terminal", "kill", terminal, "--yes")
+    until("it is listed", lambda: f"terminal remove {terminal[:12]}" in laptop.run("self", "disk").err)
+
+    usage = shutil.disk_usage
+    with monkeypatch.context() as patch:
+        full = usage(mini.home)._replace(free=150_000_000)
+        patch.setattr(shutil, "disk_usage", lambda path: full if Path(path).is_relative_to(mini.home) else usage(path))
+        refusal = pair.run("true", code=125)["detail"]
+        for text in (refusal, mini.run("doctor").out):
+            assert "ended terminals take 5 MB" in text
+            assert "kept trees and unapplied results take 2 MB" in text
+    for command in re.findall(r"for the largest: hivemesh ([^;]*)", refusal):
+        mini.run(*command.split(), "--yes")
+    assert list(mini.home.glob("tasks/*/tree")) == []
+
+
 def test_a_jobs_step_keeps_its_ignored_files(pair: Pair, tmp_path: Path):
     plan = tmp_path / "plan.toml"
     plan.write_text('[[task]]\nname = "train"\non = "mini"\nrun = "mkdir ckpt; echo 1 | tee ckpt/last b.txt"\n')
@@ -113,8 +149,10 @@ def test_outside_a_repository_files_come_into_the_current_folder(pair: Pair, tmp
 
 def test_only_what_the_same_command_saved_again_is_an_older_version(pair: Pair):
     checkpoint = pair.run("mkdir out; echo 1 > out/app")
-    build = "mkdir out; seq 300000 > out/app; echo 2 > out/$HIVEMESH_TASK"
+    build = "mkdir out; touch out/app; test ! -e broken; seq 300000 > out/app; echo 2 > out/$HIVEMESH_TASK"
     first, _, last = (pair.run(build) for _ in range(3))
+    (pair.top / "broken").touch()
+    pair.run(build, code=1)
     pair.mini.ask("config", "set", "tasks.kept_bytes_max", "1MB")
     pair.clean_up()
     assert "deleted for a limit" in pair.refusal(first, "out/app")
@@ -149,6 +187,8 @@ def test_output_outlasts_its_task_and_its_end_is_told_at_home(pair: Pair, monkey
     clock.advance(7 * 24 + 1)
     pair.clean_up()
     assert (laptop.ask("task", "list", "--all"), list(laptop.home.glob("tasks/*/log"))) == ([], [])
+    assert "has expired" in laptop.run("logs", fetched["task"], code=2).err
+    assert "no task" in laptop.run("wait", fetched["task"], code=125).err
     assert saved_files(laptop) == ["out/late", "out/never"]
     clock.advance(7 * 24 - 2)
     pair.clean_up()
@@ -198,4 +238,4 @@ def test_a_branch_saves_each_ignored_file_in_its_way(pair: Pair, own: str, scrip
     (pair.top / own).parent.mkdir(exist_ok=True)
     (pair.top / own).write_text("mine")
     made = pair.laptop.ask("apply", pair.run(script)["task"], "--branch", "new", cwd=pair.top)
-    assert (made["command"], own in made["warning"], saved_files(pair.laptop)) == (None, True, [own])
+    assert (made["command"], "ignored local," in made["warning"], saved_files(pair.laptop)) == (None, True, [own])

@@ -15,6 +15,7 @@ from typing import Any
 
 import pytest
 
+from node.cli.console import Console
 from node.web.tokens import ORDINARY_ONLY, Token
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.checkouts import write
@@ -200,7 +201,7 @@ def test_through_a_relay_a_session_runs_in_a_copy_from_its_start_to_the_other_ag
     models.scripts.clear()
 
 
-def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_branch(scene: Scene):
+def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_branch(scene: Scene, monkeypatch):
     laptop, mini, phone = scene.laptop, scene.mini, scene.far
     folder, key = scene.project(mini, "home")
     started = scene.get(phone, "/api/start", {"node": "mini", "project": key, "agent": "claude", "prompt": "SAY begun"})
@@ -229,7 +230,10 @@ def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_br
     work("first")
     assert terminal not in git(mini, folder, "for-each-ref")
     assert f"on mini, type there: hivemesh apply {terminal[:12]}" in laptop.run("fleet", "report", "--since", "1h").out
-    assert "has changes to apply on mini" in laptop.run("inbox").out
+    assert terminal[:12] not in laptop.run("inbox").out, "a script asks whether a prompt waits"
+    with monkeypatch.context() as patch:
+        patch.setattr(Console, "on_terminal", True)
+        assert "has changes to apply on mini" in laptop.run("inbox").out
     assert terminal not in mini.run("inbox", "--json").out + mini.run("inbox", "--state", "result", "--json").out
 
     assert phone.ask(route, {"branch": "main"})[0] == 400
@@ -240,7 +244,11 @@ def test_work_in_a_copy_on_another_machine_is_listed_and_a_phone_puts_it_on_a_br
     work("second")
     laptop.run("inbox", "dismiss", terminal[:12])
     assert not is_listed()
-    assert scene.get(phone, route, {})["branch"] == f"{branch}-2"
+    write(folder, {".git/info/exclude": "work.txt\n", "work.txt": "mine"})
+    made = scene.get(phone, route, {})
+    assert (made["branch"], "replaces your ignored work.txt" in made["notes"][-1]) == (f"{branch}-2", True)
+    for name in (".git/info/exclude", "work.txt"):
+        (folder / name).unlink()
     assert git(mini, folder, "show", f"{branch}:work.txt", f"{branch}-2:work.txt") == "firstsecond"
 
     work("third")

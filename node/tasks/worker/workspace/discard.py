@@ -30,7 +30,7 @@ from node.base.system.cache import set_aside
 from node.hooks.undo.output_copies import adopt
 from node.hooks.undo.store import KEPT_MS, RESTORED, copy_ids
 from node.tasks.state.context import TaskContext
-from node.tasks.state.lease import known_until_ms
+from node.tasks.state.lease import DAY_MS
 from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
 from node.tasks.state.task import Task
 from node.tasks.worker.listed_paths import move_files
@@ -39,6 +39,8 @@ from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import not_output, read_state
 from node.tasks.worker.workspace_parts import CHANGED, DROPPED, WORKSPACE
 
+WORKSPACE_UNUSED_D = 7
+"""Days after which an unused workspace is deleted."""
 DISCARDED = ".out"
 REASONS = {
     "artifact": "run --artifact",
@@ -183,10 +185,15 @@ def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy,
     return tuple(with_live_task(context, copy) for copy in copies if copy.id in ids)
 
 
+def known_until_ms(task: Task, keep_d: int) -> int:
+    """Return until when an ended task's record stays: a day longer than the copy of its workspace or artifacts."""
+    return (task.ended_ms or 0) + max(keep_d, WORKSPACE_UNUSED_D) * DAY_MS + KEPT_MS + DAY_MS
+
+
 def with_live_task(context: TaskContext, copy: OutputCopy) -> OutputCopy:
     """Take the task out of a copy's note, unless this machine knows that task until the end of the copy's term."""
     tasks = context.store.find(copy.task) if copy.task else []
-    is_live = any(known_until_ms(task, context.settings.keep_d) >= copy.until_ms for task in tasks)
+    is_live = any(not task.final or known_until_ms(task, context.settings.keep_d) >= copy.until_ms for task in tasks)
     return copy if is_live else replace(copy, task="")
 
 

@@ -18,12 +18,15 @@ import trio
 from mesh.base.errors import OurFault
 from node.base.messages.terminals import TerminalSpec
 from node.base.storage.disk_budget import CACHES, FIXED
+from node.hooks.undo.output_copies import adopt
 from node.hooks.undo.store import list_copies
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.requester.submit import RunRequest
 from node.tasks.service import Tasks
+from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key
+from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
 from tests.fakes.machines import Fleet
@@ -167,6 +170,61 @@ async def test_a_result_is_set_aside_as_a_bundle_unless_the_requester_has_it(
         undo(context.undo_dir)
         git(tmp_path / "other", "fetch", "-q", str(context.folder_of(stuck.key) / BUNDLE), "result")
         assert git(tmp_path / "other", "show", "FETCH_HEAD:a.txt") == "stuck"
+
+
+@pytest.mark.parametrize("has_tree", [True, False])
+async def test_artifacts_that_nobody_has_fetched_are_set_aside(tmp_path: Path, has_tree: bool):
+    async with pair(tmp_path) as p:
+        over, context = await p.run("mkdir out; echo 1 > out/a", artifacts=("out",), tree=has_tree), p.works._context
+        folder = context.folder_of(key := Key(WORKED, p.laptop.node, over.key.task, 1))
+        await until(lambda: (folder / FETCHED).exists() and not (folder / "tree").exists())
+        (folder / FETCHED).unlink()
+        await context.store.forget([key])
+        await context.store.put(dataclasses.replace(task(1, "done", 1), key=key, result_bytes=1))
+        await sweep_old(context)
+        undo(context.undo_dir)
+        git(tmp_path, "init", "-q", "other")
+        git(tmp_path / "other", "fetch", "-q", str(folder / BUNDLE), "tag", "artifacts")
+        assert git(tmp_path / "other", "show", "artifacts:out/a") == "1"
+
+
+@pytest.mark.parametrize("is_saved", [False, True])
+async def test_a_node_that_stops_while_it_saves_a_runs_files_still_names_them(
+    tmp_path: Path, monkeypatch, is_saved: bool
+):
+    class Killed(Exception):
+        pass
+
+    def die(*args, **options) -> None:
+        if is_saved:
+            adopt(*args, **options)
+        raise Killed
+
+    async def keep_twice(*args):
+        with monkeypatch.context() as patch:
+            patch.setattr("node.tasks.worker.left_files.adopt", die)
+            with pytest.raises(Killed):
+                await keep_left_files(*args)
+        return await keep_left_files(*args)
+
+    monkeypatch.setattr("node.tasks.worker.runner.keep_left_files", keep_twice)
+    async with pair(tmp_path) as p:
+        over = await p.run("mkdir out; echo 1 > out/a")
+        assert [left.path for left in over.left.tree.largest] == [b"out/a"]
+        assert [copy.files for copy in list_copies(str(p.works._context.undo_dir))] == [("out/a",)]
+
+
+async def test_the_files_of_another_persons_run_are_named_and_not_kept(tmp_path: Path, monkeypatch):
+    async def keep_as_foreign(*args):
+        with monkeypatch.context() as patch:
+            patch.setattr(TaskContext, "is_mine", lambda *_: False)
+            return await keep_left_files(*args)
+
+    monkeypatch.setattr("node.tasks.worker.runner.keep_left_files", keep_as_foreign)
+    async with pair(tmp_path) as p:
+        over = await p.run("mkdir out; echo 1 > out/a")
+        assert "deleted on the worker: out/a" in over.detail
+        assert (over.left, list_copies(str(p.works._context.undo_dir))) == (None, [])
 
 
 async def test_the_tree_of_a_task_whose_executor_was_killed_stays(tmp_path: Path):
