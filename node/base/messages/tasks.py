@@ -682,6 +682,11 @@ def has_setup(spec: TaskSpec) -> bool:
     return bool(spec.setup) or spec.auto_setup is not None
 
 
+def is_trusted_command(spec: TaskSpec) -> bool:
+    """Return whether a task is a plain run on the worker itself, without ``--isolated``."""
+    return not (spec.agent or spec.step or spec.terminal or spec.cluster or spec.access.isolated)
+
+
 def leading_assignments(argv: Sequence[bytes]) -> list[bytes]:
     """List the words ``NAME=value`` at the start of a command."""
     return list(takewhile(re.compile(rb"[A-Za-z_]\w*=").match, argv))

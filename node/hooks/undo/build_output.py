@@ -117,7 +117,7 @@ def is_tool_folder(path: str) -> bool:
 
 def is_tool_file(path: str) -> bool:
     """Return whether a path ends as only a tool's intermediate files do."""
-    return path.endswith((*_TOOL_SUFFIXES, ".husky/_"))
+    return path.endswith((*_TOOL_SUFFIXES, ".husky/_", ".phpunit.result.cache"))
 
 
 def is_output_file(path: str, mode: int) -> bool:

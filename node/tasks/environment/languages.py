@@ -10,7 +10,7 @@ from pathlib import Path
 
 from node.base.config.sandbox_paths import is_below
 from node.base.messages.place import Versions
-from node.base.messages.tasks import TaskSpec, program_words
+from node.base.messages.tasks import SETUP_PATH, TaskSpec, program_words
 from node.base.system.files import opened_user_folder, read_plain
 from node.hooks.gate.read_only import PROGRAMS as READING_PROGRAMS
 from node.tasks.environment.detect import tools_for, upwards
@@ -61,14 +61,16 @@ def languages_of(programs: Iterable[str]) -> set[str]:
     return of_scripts | {key for key, known in LANGUAGES.items() if not names.isdisjoint(known)}
 
 
-def usable_programs(paths: Iterable[str], commands: str) -> set[str]:
-    """Name the programs that a project could use, by the names of its files and the words of some commands."""
+def usable_programs(top: Path, paths: Iterable[str]) -> set[str]:
+    """Name the programs that a project could use, by the names of its files and the words of its scripts. It blocks."""
     names = {path.rpartition("/")[2] for path in paths}
-    usable = set(re.findall(r"\w+", commands))
+    with opened_user_folder(top) as tree:
+        scripts = [read_linked(tree, name, 1 << 20) or b"" for name in (SETUP_PATH, "Makefile", *_BUILD_FILES)]
+    usable = set(re.findall(r"\w+", os.fsdecode(b" ".join(scripts))))
     languages = languages_of(usable) | {key for key in LANGUAGES if tools_for(names, key)}
     usable.update(*(LANGUAGES[key] for key in languages))
     usable.update(*(programs for name, programs in _BUILD_FILES.items() if name in names))
-    return usable
+    return usable | {"JAVA_HOME"} if "java" in usable else usable
 
 
 def installed_languages(spec: TaskSpec) -> set[str]:

@@ -91,6 +91,7 @@ class Toolchains:
         binds: Read-only mounts.
         env: Variables that the programs need.
         notes: Sentences for the user about pinned versions that are missing.
+        missing: The languages of those.
     """
 
     programs: dict[str, str] = field(default_factory=dict)
@@ -98,19 +99,16 @@ class Toolchains:
     binds: list[Bind] = field(default_factory=list)
     env: dict[str, str] = field(default_factory=dict)
     notes: list[str] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
 
     def stamps(self) -> dict[str, str]:
         """Describe each known program so that another version gives another text."""
         known = {name: os.path.realpath(path) for name, path in sorted(self.programs.items()) if name in KNOWN}
-        stamps = {name: f"{path} {os.stat(path).st_mtime_ns}" for name, path in known.items() if os.path.exists(path)}
-        for name, variable in (("java", "JAVA_HOME"), ("rustup", "RUSTUP_HOME"), ("python3", "PYTHONUSERBASE")):
-            stamps[name] = stamps.get(name, "") + self.env.get(variable, "")
-        return stamps
+        return {name: repr((path, os.stat(path).st_mtime_ns)) for name, path in known.items() if os.path.exists(path)}
 
     def fingerprint(self) -> bytes:
-        """Describe all programs at once, as the workspaces of version 0.6.0 and older ones do."""
-        known = (os.path.realpath(path) for name, path in sorted(self.programs.items()) if name in KNOWN)
-        return repr([(path, os.stat(path).st_mtime_ns) for path in known if os.path.exists(path)]).encode()
+        """Describe all of them at once."""
+        return f"[{', '.join(self.stamps().values())}]".encode()
 
 
 def folder_of(variable: str, own: Mapping[str, str]) -> str:
@@ -165,6 +163,7 @@ def find_toolchains(
         if pin and not pin.version:
             found.notes.append(f"{pin_note(language, pin, chosen)}. ")
         elif pin and (chosen is None or pin.fit(chosen.version, chosen.lts) < 2) and not is_quiet:
+            found.missing.append(language)
             advice = _advice(language, pin, own)
             way = f"to install it on {machine}: `{advice}`" if advice else f"install such a version on {machine}"
             found.notes.append(f"{pin_note(language, pin, chosen)}; {way}. ")

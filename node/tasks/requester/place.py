@@ -65,10 +65,11 @@ def place_notes(task: Task, worker: str) -> Iterator[str]:
             yield f"{language} is {theirs} on {worker}, and {ours} here"
 
 
-def way_to_make_folder(task: Task, run: Sequence[str]) -> str:
-    """Say how a task's folder is usually made; ``run`` starts a command in the same workspace, if that is possible."""
+def way_to_make_folder(task: Task, run: Sequence[str], named: str = "") -> str:
+    """Say how a task's folder, or a named one, is made; ``run`` starts a command in the same workspace, or is empty."""
     top = Path(os.fsdecode(task.origin))
-    folders = [top / folder for folder in upwards(os.fsdecode(task.spec.folder))]
+    start = os.fsdecode(task.spec.folder)
+    folders = [top / folder for folder in upwards(named or start)]
     build = next(filter(is_configured_build, folders[:-1]), folders[0])
     tools = {"CMakeLists.txt": ["cmake", "-B"], "meson.build": ["meson", "setup"]}
     if (build / "meson-private").exists():
@@ -79,8 +80,9 @@ def way_to_make_folder(task: Task, run: Sequence[str]) -> str:
         for manifest, words in tools.items():
             if not (source / manifest).exists():
                 continue
-            up, make = os.path.relpath(source, folders[0]), [*words, os.path.relpath(build, source)]
-            if run:
-                return f"to make it: (cd {up} && {shlex.join([*run, '--', *make])})"
-            return f"start in {up}/, and begin the command with `{shlex.join(make)}`"
+            up, make = os.path.relpath(source, top / start), [*words, os.path.relpath(build, source)]
+            command = shlex.join([*run, "--", *make])
+            if not run:
+                return f"start in {up}/, and begin the command with `{shlex.join(make)}`"
+            return f"to make it: {command}" if up == "." else f"to make it: (cd {shlex.quote(up)} && {command})"
     return "start in the project's top folder, with a command that makes it"

@@ -41,6 +41,7 @@ from node.base.messages.tasks import (
     TaskSpec,
     TtySpec,
     is_from_plain_folder,
+    is_trusted_command,
 )
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.operations.caller import CallingAgent
@@ -495,8 +496,7 @@ class TaskSubmitter:
             spec = dataclasses.replace(spec, place=Place(rule))
         elif request.without_folder != IN_TOP and request.cwd and top in request.cwd.parents:
             raise Usage(f"a task cannot start in a folder whose path has over {FOLDER_BYTES_MAX} bytes")
-        is_other = request.calling_agent or spec.agent or spec.terminal or spec.cluster or spec.access.isolated
-        if is_other or not context.is_mine(request.node):
+        if request.calling_agent or not is_trusted_command(spec) or not context.is_mine(request.node):
             return spec
         place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell, request.is_typed)
         return dataclasses.replace(spec, place=place)

@@ -51,5 +51,5 @@ def _link_notes(spec: TaskSpec, snapshot: Snapshot) -> list[str]:
     if relative:
         notes.append(f"these links lead to files that are not sent: {some_paths(relative)}; --with PATH sends them")
     if absolute:
-        notes.append(f"these links are absolute, so they do not lead to your files there: {some_paths(absolute)}")
+        notes.append(f"these links are absolute, so they may not lead to your files there: {some_paths(absolute)}")
     return notes

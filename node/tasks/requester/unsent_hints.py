@@ -44,10 +44,22 @@ def _output_to_explain(context: TaskContext, task: Task) -> bytes | None:
         return read_tail(at, task.output_bytes, SEARCHED_BYTES)
 
 
+def _clues(context: TaskContext, task: Task) -> Clues:
+    paths = TreePaths(task.spec.project, os.fsdecode(task.origin))
+    return find_clues_untrusted(paths.replace(_output_to_explain(context, task) or b""))
+
+
+def missing_build(context: TaskContext, task: Task) -> str:
+    """Return the build folder that a failed command's output calls missing, and that exists here; else nothing."""
+    top = Path(os.fsdecode(task.origin))
+    paths = (os.path.relpath(top / os.fsdecode(task.spec.folder) / named, top) for named in _clues(context, task).paths)
+    return next((path for path in paths if not path.startswith("..") and is_configured_build(top / path)), "")
+
+
 async def unsent_hint(context: TaskContext, task: Task) -> str:
     """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one."""
     top = os.fsdecode(task.origin)
-    clues = find_clues_untrusted(TreePaths(task.spec.project, top).replace(_output_to_explain(context, task) or b""))
+    clues = _clues(context, task)
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
         if (clues.paths or clues.variables) and (repository := await find_repository(context.own_git, Path(top))):
             return await _find_unsent(context, task, repository, clues)
@@ -61,8 +73,9 @@ async def sandbox_tip(context: TaskContext, task: Task) -> str:
     if output is None or is_explained or not task.caps.sandbox or task.spec.cluster or _names_own_path(task):
         return ""
     # Most failed assertions have other causes, so they must not use up the tip for a program that cannot start.
+    occasion = "failed assertion" if b"assert" in output.lower() else "other failure"
     with suppress(MeshError):
-        if await is_first_note(context.store, task.origin, f"sandbox {b'assert' in output.lower()}"):
+        if await is_first_note(context.store, task.origin, occasion):
             return "it ran isolated from your home and services there; if it needs them, add --as-me"
     return ""
 

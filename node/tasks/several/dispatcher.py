@@ -16,10 +16,12 @@ import trio
 from mesh.base.errors import MeshError
 from mesh.base.names import NodeId
 from mesh.base.ports import Member
+from node.base.messages.place import NO_FOLDER
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.base.wakeup import Wakeup
 from node.tasks.handlers import TaskHandlers
+from node.tasks.requester.place import way_to_make_folder
 from node.tasks.requester.series import Series, open_series
 from node.tasks.requester.submit import Draft, RunRequest
 from node.tasks.several.parts import SILENT_S_MAX, PartEvent, send_events
@@ -363,6 +365,8 @@ def _changed_between(earlier: Task, later: Task) -> list[str]:
 
 def _why_unfit(task: Task, misses: int) -> str:
     """Return why the machine of an ended part would fail the next one too, faster than the others can run it."""
+    if task.reason == NO_FOLDER:
+        return f"{task.detail}; {way_to_make_folder(task, ())}"
     if task.reason == "unreachable":
         return f"{misses} parts in a row did not reach it" if misses >= MISSES_MAX else ""
     if task.state == "cancelled":

@@ -13,6 +13,8 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.messages.place import IN_EMPTY, IN_TOP, NO_FOLDER
+from node.base.messages.tasks import is_trusted_command
+from node.tasks.environment.detect import upwards
 from node.tasks.environment.languages import find_versions, used_languages
 from node.tasks.environment.time_zone import zone_file, zone_name, zone_rule
 from node.tasks.launcher.bwrap import SHARED_FOLDERS, SYSTEM_FOLDERS, SandboxSpec, is_system
@@ -20,15 +22,14 @@ from node.tasks.launcher.mounts import Bind
 from node.tasks.state.builds import is_bare_folder
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
+from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths
 from node.tasks.worker.project_environment import WRAPPERS, load_environment, project_path, shown_binds, visible_path
 from node.tasks.worker.tree_folders import make_tree_folder
 
 
 def is_persons_command(context: TaskContext, task: Task) -> bool:
     """Check that this machine's owner gave a command in person, for code that they trust."""
-    spec = task.spec
-    is_other = task.agent_depth or spec.agent or spec.step or spec.terminal or spec.cluster or spec.access.isolated
-    return not is_other and context.is_mine(task.key.requester)
+    return is_trusted_command(task.spec) and not task.agent_depth and context.is_mine(task.key.requester)
 
 
 def require_folder(context: TaskContext, task: Task) -> None:
@@ -45,6 +46,15 @@ def require_folder(context: TaskContext, task: Task) -> None:
         return
     machine = task.spec.cluster or context.directory.me.name
     raise Refused(f"{machine} has nothing in {escaped_exactly(folder)}/ yet", reason=NO_FOLDER)
+
+
+def drop_empty_folder(tree: Path, task: Task) -> None:
+    """Delete a start folder that stayed empty, in which a later ``ctest --test-dir`` would pass. It blocks."""
+    folder = os.fsdecode(task.spec.folder)
+    if is_bare_folder(tree / folder):
+        with suppress(OSError):
+            delete_paths(tree, [f"{folder}/Testing/Temporary"])
+            delete_empty_folders(tree, upwards(f"{folder}/Testing")[:-1])
 
 
 def home_paths(context: TaskContext, task: Task) -> list[str]:
@@ -108,10 +118,10 @@ def zone_and_versions(context: TaskContext, task: Task) -> tuple[str, tuple[str,
     own = context.shell.variables() if spec.access.as_me else context.environment
     has_other_zone = _takes_zone(context, task) or re.search(rb"\bTZ=", b" ".join(spec.argv))
     zone = "" if has_other_zone else zone_name(own.get("TZ") or None)
-    languages = used_languages(spec) if spec.place.versions else set()
-    if not languages:
+    if not spec.place.versions:
         return zone, ()
     project = load_environment(folder)
+    languages = used_languages(spec).difference(project.missing)
     path = project.path or own.get("PATH", "")
     if context.sandbox != "none":
         path = visible_path(context, path, [*project.binds, *shown_binds(context)])

@@ -97,11 +97,11 @@ class ProjectEnvironment:
         hosts: ``HOST:PORT`` of the mirrors to which the proxy is open.
         installs: Those of the task for which this machine has the tools.
         keep: Folders that are cached after the setup.
-        key: The package settings of this machine, which decide what the setup installs.
-        stamps: The versions of its known programs, which decide that too if the project uses them.
-        whole_key: Both of these together.
+        key: Everything of this machine that decides what the setup installs.
+        stamps: The parts of that key, by the names of programs and variables.
         skipped: Sentences for the task's user about the other installs, and about mirrors that were left out.
         versions: Sentences about a Python or Node that is not the pinned or usual one.
+        missing: The languages for which these name a missing version.
         wrapped: The programs that the scripts in WRAPPERS start, by name.
     """
 
@@ -114,9 +114,9 @@ class ProjectEnvironment:
     keep: list[str] = field(default_factory=list)
     key: str = ""
     stamps: dict[str, str] = field(default_factory=dict)
-    whole_key: str = ""
     skipped: list[str] = field(default_factory=list)
     versions: list[str] = field(default_factory=list)
+    missing: list[str] = field(default_factory=list)
     wrapped: dict[str, str] = field(default_factory=dict)
 
     def variables(self, env: Mapping[str, str], home: str) -> dict[str, str]:
@@ -385,6 +385,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         (folder / WRAPPERS / name).chmod(0o755)
         project.wrapped[name] = tools.programs[name]
     project.versions = tools.notes
+    project.missing = tools.missing
     if spec.access.as_me:  # Its tools read the user's own settings, with their logins.
         project.path = f"{folder / WRAPPERS}:{shell.variables()['PATH']}"
     else:
@@ -401,9 +402,9 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         for host in dict.fromkeys(registries.hosts)
         if int(host.rpartition(":")[2]) not in context.settings.closed_ports
     ]
-    project.stamps = tools.stamps()
-    project.key = repr(({} if spec.access.as_me else registries.env, project.files, registries.maven_mirrors))
-    project.whole_key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
+    mirrors = repr((registries.env, registries.files, registries.maven_mirrors))
+    project.stamps = tools.stamps() if spec.access.as_me else {**tools.stamps(), **tools.env, "mirrors": mirrors}
+    project.key = repr((tools.fingerprint(), project.env, project.files, registries.maven_mirrors))
     index = registries.python_index.rstrip("/").encode()
     if index and any(one.tool == "uv" and index not in read(posixpath.join(one.folder, "uv.lock")) for one in installs):
         project.env["UV_NO_SYNC"] = "1"

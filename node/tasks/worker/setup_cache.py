@@ -53,7 +53,6 @@ from node.hooks.gate.projects.identity import short_id
 from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.gate.projects.stored_by_name import CARRY, is_stored_for
 from node.tasks.environment.installers import INSTALLERS, is_input
-from node.tasks.environment.languages import usable_programs
 from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.environment.tree_files import decode, read_linked, resolve
 from node.tasks.state.context import TaskContext
@@ -439,9 +438,6 @@ def cache_key(context: TaskContext, task: Task, project: ProjectEnvironment, pat
         own = " ".join(one.command for one in project.installs if one.tool not in INSTALLERS)
         named = [os.path.normpath(word).encode() for word in re.findall(r"[\w./-]+", own)]
         sandboxed = context.sandbox != "none"
-        paths = list(_find_inputs(tree, "") if paths is None else filter(is_input, paths))
-        usable = usable_programs(filter(_is_searched, paths), decode(content))
-        around += os.fsencode("".join(stamp for name, stamp in project.stamps.items() if name in usable))
         return setup_key(tree, content, around, project.keep, sandboxed=sandboxed, paths=paths, named=named)
 
 

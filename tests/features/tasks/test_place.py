@@ -18,7 +18,7 @@ from node.cli.console import Console
 from tests.fakes.trees import write
 from tests.features.fleet import open_network
 from tests.features.tasks.test_ignored_files import Fleet
-from tests.process.nodes import git
+from tests.process.nodes import git, until
 
 pytestmark = pytest.mark.skipif(not shutil.which("bwrap"), reason="needs bubblewrap")
 PATH = "/usr/bin:/bin"
@@ -94,13 +94,14 @@ def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_sta
     assert red
     fleet.sh(top, "echo kept >model")
     fleet.sh(top / "build", "ctest", "--yes", code=125)
-    fleet.sh(top / "build", "ctest", "--split --parts 2", code=125)
+    assert "cmake -B build" in fleet.sh(top / "build", "ctest", "--split --parts 2", code=125).err
     fleet.laptop.run("wait", fleet.sh(top / "build", "ctest", "-d").out.strip(), code=125)
     assert person.asked.count("Start in an empty folder? [y/N]") == 1
 
     person.agrees_to = ("empty folder",)
     assert fleet.sh(top / "build", "ctest -Q; cat ../model").out == "kept\n"
     person.agrees_to = ()
+    assert "-- cmake -B build" in fleet.sh(top, "ctest --test-dir build", code=1).err
     refusal = fleet.sh(top / "build", "ctest", code=125).err
     up, command = re.search(r"\(cd (\S+) && hivemesh .*?(run .*)\)", refusal).groups()
     fleet.laptop.run(*shlex.split(command), cwd=top / "build" / up)
@@ -269,13 +270,20 @@ def test_an_environment_among_the_sent_files_does_not_block_later_installs(fleet
 
 
 def test_a_new_program_discards_only_the_builds_that_could_use_it(fleet: Fleet):
-    files = {"c": {".hivemesh/setup": "true"}, "js": {"a/b/c/package.json": "{}"}, "typed": {}}
+    files = {
+        "c": {".hivemesh/setup": "true"},
+        "js": {"a/b/c/package.json": "{}"},
+        "script": {"Makefile": "a:\n\tnpx b"},
+    }
     tops = {name: fleet.project(f"tool-{name}", {}, "*.o") for name in files}
     for name, top in tops.items():
         write(top, files[name])
-        fleet.sh(top, "touch a.o" + "; : npx" * (name == "typed"), "--auto-setup --yes")
+        fleet.sh(top, "touch a.o", "--auto-setup --yes")
     program(fleet.mini.user / "bin/pnpm", "")
     assert [name for name, top in tops.items() if "a.o" in fleet.sh(top, "ls", "--auto-setup").out] == ["c"]
+    assert "a.o" in fleet.sh(tops["c"], "ls", "--auto-setup").out
+    program(fleet.mini.user / "bin/pnpm", "echo newer")
+    assert "a.o" not in fleet.sh(tops["c"], "ls", "--auto-setup").out
 
 
 def test_notes_are_about_the_command(fleet: Fleet):
@@ -292,3 +300,32 @@ def test_other_suspects_do_not_hide_the_sandbox(fleet: Fleet, monkeypatch: pytes
     write(top, {"composer.json": "{}"})
     notes = fleet.sh(top, "cat config.ini.php", "--auto-setup", code=1).err
     assert all(words in notes for words in ("composer.json was not", "add --with config.ini.php", "add --as-me")), notes
+
+
+def test_after_a_no_to_the_setup_an_environment_is_sent(fleet: Fleet, person: Person, monkeypatch: pytest.MonkeyPatch):
+    monkeypatch.setattr(person, "answer", lambda _: "n\n")
+    top = fleet.project("declined", {})
+    write(top, {"env/pyvenv.cfg": "", "env/bin/python": ""})
+    assert there(fleet, top, "ls env") == here(top, "ls env")
+
+
+def test_a_folder_that_the_setup_makes_is_asked_about_once(fleet: Fleet, person: Person):
+    top = fleet.project("made", {"build/a": ""}, "build")
+    write(top, {".hivemesh/setup": "mkdir -p build; touch build/a"})
+    person.agrees_to = ("empty folder",)
+    assert [fleet.sh(top / "build", "ls", "--yes").out for _ in range(2)] == ["a\n", "a\n"]
+    assert len(person.asked) == 1
+
+
+def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fleet):
+    top = fleet.project("large", {}, "*.local")
+    write(top, {f"src/:p[{number % 9}]/deep/{number}": "" for number in range(900)})
+    git(fleet.laptop, top, "add", "-A")
+    fleet.sh(top, "mkdir src/d.local; touch src/d.local/a src/d.local/b 'src/:p[1]/a.local' gone.local")
+    expected = {"src/d.local/", "src/:p[1]/a.local"}
+    assert set(fleet.differences(top)) == {*expected, "gone.local"}
+    (survey,) = until("it is put back", lambda: list(fleet.mini.home.glob("**/*.ws/git/survey")))
+    kept = survey.parents[1] / "tree"
+    (kept / "gone.local").rename(kept / "src/:p[2]/deep/new.local")
+    write(top, {"src/:p[3]/deep/3": "edited"})
+    assert set(fleet.differences(top)) == {*expected, "src/:p[2]/deep/new.local"}

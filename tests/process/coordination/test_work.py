@@ -187,6 +187,17 @@ def test_a_command_runs_elsewhere_in_one_call_as_it_does_here(session: Session):
     assert ask_machines(control_address(find_home(str(session.node.home), {}))) == ["mini"]
 
 
+def test_the_tool_does_not_start_outside_the_sessions_folder(fleet: Fleet, session: Session):
+    build = session.folder / "build"
+    build.mkdir()
+    (build / ".gitignore").write_text("*")
+    inside = fleet.session(session.node, build)
+    there = inside.tool("run", command="echo ran", on="mini")
+    inside.kill()
+    assert (there["exit_code"], there["output"]) == (125, "")
+    assert "nothing in build/" in str(there)
+
+
 def test_the_agents_own_denials_hold_for_a_command_elsewhere(fleet: Fleet, session: Session):
     denials = [
         "Read(./keys/**)",

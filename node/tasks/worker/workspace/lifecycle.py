@@ -30,6 +30,7 @@ from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS
 from node.base.agents.registry import get_agent
 from node.base.messages.ignored import Build
 from node.base.messages.output import LeftOutput, LeftPath
+from node.base.messages.place import IN_EMPTY
 from node.base.messages.private_paths import unpack_masks
 from node.base.system.cache import remove_aside
 from node.base.system.files import opened_folder, read_inner
@@ -37,7 +38,6 @@ from node.base.system.processes import boot_id
 from node.base.system.remove import remove_parts
 from node.tasks.environment.installers import INSTALLERS
 from node.tasks.environment.languages import usable_programs
-from node.tasks.environment.toolchains import KNOWN
 from node.tasks.launcher.executor_handle import ExitStatus, has_executor, has_started, read_exit
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
@@ -50,6 +50,7 @@ from node.tasks.worker.extra_files import lasting_versions, withdraw_extra_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, find_states, move_files
+from node.tasks.worker.place import drop_empty_folder
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
 from node.tasks.worker.setup_cache import (
     SetupState,
@@ -164,13 +165,10 @@ class Workspaces:
             await tree.check_out()
             await tree.set_modes(unpack_masks(task.spec.private_paths))
             setup = await restore_setup(self._context, task)
-            state = WorkspaceState(name, boot_id(), note=note)
+            project = load_environment(tree.folder)
+            state = WorkspaceState(name, boot_id(), _tools(project), note=note, key=project.key, stamps=project.stamps)
             if await self._take_restored(task, tree, name) and setup is not None:
                 setup = replace(setup, entry=None)  # Files of a workspace must not shape the shared cache.
-        project = load_environment(tree.folder)
-        state.tools, state.stamps = _tools(project.whole_key), _stamps(project)
-        named = usable_programs((), os.fsdecode(b" ".join(task.spec.argv)))
-        state.commands = sorted(named.intersection(KNOWN).union(state.commands))
         state.setup, state.carried = setup.key if setup else "", list(self._context.settings.carry)
         if setup is not None and (setup.has_step or not state.is_warm):
             state.setup_saw = sent_names(task)
@@ -216,6 +214,8 @@ class Workspaces:
             return None
         left: list[LeftPath] = []
         lost: list[LeftPath] = []
+        if task.spec.place.without_folder == IN_EMPTY:
+            await run_sync(drop_empty_folder, tree.path, task)
         try:
             if has_started(tree.folder):
                 left = await self._find_written(task, tree, state)
@@ -446,8 +446,11 @@ class Workspaces:
     async def _resume_setup(self, task: Task, tree: KeptTree, state: WorkspaceState) -> SetupState | None:
         """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""
         project = await prepare_tree(self._context, task)
-        if _tools(project.whole_key) != state.tools and await _could_use_changed_tool(tree, state, project):
+        if state.key not in ("", project.key) and await _has_only_gained_other_tools(tree, state, project):
+            project.key = state.key
+        if _tools(project) != state.tools:
             raise UnusableWorkspace("its toolchains changed")
+        state.key, state.stamps = project.key, project.stamps
         if not (task.spec.setup or project.installs):
             if state.setup:
                 await run_sync(delete_paths, tree.path, state.installed)
@@ -525,21 +528,16 @@ def _artifacts(task: Task, tree: KeptTree) -> list[str]:
     return from_top(task.spec.artifacts, bytes(start_folder(tree.path, task.spec.folder).relative_to(tree.path)))
 
 
-def _tools(key: str) -> str:
-    return digest(os.fsencode(key), system_release()).hex()
+def _tools(project: ProjectEnvironment) -> str:
+    return digest(os.fsencode(project.key), system_release()).hex()
 
 
-def _stamps(project: ProjectEnvironment) -> dict[str, str]:
-    return {"": _tools(project.key), **project.stamps}
-
-
-async def _could_use_changed_tool(tree: KeptTree, state: WorkspaceState, project: ProjectEnvironment) -> bool:
-    changed = {name for name, _ in state.stamps.items() ^ _stamps(project).items()}
-    paths = await tree.sent_paths()
-    with opened_folder(tree.path) as at:
-        scripts = [read_inner(at, name, 1 << 20) or b"" for name in (b"Makefile", b"justfile", b"CMakeLists.txt")]
-    commands = " ".join((*state.commands, *map(os.fsdecode, scripts)))
-    return "" in changed or not changed.isdisjoint(await run_sync(usable_programs, paths, commands))
+async def _has_only_gained_other_tools(tree: KeptTree, state: WorkspaceState, project: ProjectEnvironment) -> bool:
+    """Check that the project has no use for the new programs. Any script may have used one that changed or is gone."""
+    if not state.stamps.items() <= project.stamps.items():
+        return False
+    new = project.stamps.keys() - state.stamps.keys()
+    return not new or new.isdisjoint(await run_sync(usable_programs, tree.path, await tree.sent_paths()))
 
 
 def _has_ended_cleanly(exit_: ExitStatus) -> bool:

@@ -23,8 +23,8 @@ class WorkspaceState:
         name: Name of its tasks' folder.
         boot: The start of the machine during which it was made.
         tools: Hash of the system and the toolchains that built its files.
-        stamps: The same for each program, and with an empty name for the rest; empty up to version 0.6.0.
-        commands: The words in its tasks' commands that name such programs.
+        key: The environment's key in that hash; empty up to version 0.6.0.
+        stamps: The environment's stamps at its last task.
         setup: Cache key of the setup that has finished in it, or is about to run; else empty.
         setup_saw: The paths of ``--with`` that were there when a part of that setup last ran.
         repeats_installs: That setup wrote into the tree, or failed in part; counts only if its record has no outcomes.
@@ -73,7 +73,7 @@ class WorkspaceState:
     wrote_ns: int = 0
     makers: dict[str, str] = field(default_factory=dict)
     stamps: dict[str, str] = field(default_factory=dict)
-    commands: list[str] = field(default_factory=list)
+    key: str = ""
 
 
 def load_state(folder: Path) -> WorkspaceState | None:

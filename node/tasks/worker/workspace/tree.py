@@ -49,7 +49,7 @@ UNIGNORED_DEPTH_MAX = 64
 _FEW_FILES = 100
 """Git compares each named file with every entry of the index, so for more files a whole checkout is faster."""
 _SURVEY = "survey"
-"""File with what the cleaning of a large tree saw; it holds for each folder whose change time is older."""
+"""File with what the cleaning of a large tree saw; it holds for each folder whose change time is the same."""
 _LARGE_INDEX_BYTES = 128 << 10
 _REPORT_S = 0.03
 """Time for the report of a task's end to leave, which would wait for Python's lock while a large index is read."""
@@ -99,12 +99,9 @@ class KeptTree:
     async def unsent_paths(self) -> list[str] | None:
         """List the other files in the tree, and as ``NAME/`` the folders without sent files; None if git cannot."""
         with suppress(OSError, ValueError, GitFailed):
-            cleaned_ns, folders, others = json.loads((self.repository / _SURVEY).read_bytes())
+            earlier, others = json.loads((self.repository / _SURVEY).read_bytes())
             (self.repository / _SURVEY).unlink()  # Once a task has run, git must not read its objects.
-            top = f"{self.path}/"
-            touched = await run_sync(
-                lambda: {name for name in folders if os.lstat(top + name).st_ctime_ns >= cleaned_ns}
-            )
+            touched = {name for name, _ in earlier.items() - (await run_sync(self._change_times, earlier)).items()}
             if len(touched) <= _FEW_FILES:
                 return await self._list_again(touched, others)
         args = ["ls-files", "-z", "--others", "--directory"]
@@ -113,6 +110,10 @@ class KeptTree:
         with trio.move_on_after(IGNORED_S_MAX), suppress(GitFailed):
             return _split(await self.git.run(args, cwd=self.path, env=env, stdout_bytes_max=LISTED_BYTES_MAX))
         return None
+
+    def _change_times(self, folders: Iterable[str]) -> dict[str, int]:
+        top = self.path
+        return {name: os.lstat(f"{top}/{name}").st_ctime_ns for name in folders}
 
     async def _list_again(self, folders: set[str], others: list[str]) -> list[str]:
         """Bring the unsent paths that :meth:`clean` saw up to date in some folders."""
@@ -199,10 +200,11 @@ class KeptTree:
         sent = await run_sync(self.sent_files)
         cleaned_ns = self._disk_time_ns()
         altered, others = await run_sync(files.delete_altered, self.path, sent)
-        if len(sent) > _FEW_FILES * (len(others) + 1):
-            (self.repository / _SURVEY).write_text(
-                json.dumps((cleaned_ns, ["", *await run_sync(folders_of, sent)], others))
-            )
+        if len(sent) > _FEW_FILES * (len(others) + 1) and not altered:
+            times_ns = await run_sync(lambda: self._change_times({"", *folders_of(sent)}))
+            # A further change within the same tick would keep a folder's time.
+            settled = {name: at_ns if at_ns < cleaned_ns else 0 for name, at_ns in times_ns.items()}
+            (self.repository / _SURVEY).write_text(json.dumps((settled, others)))
         if any(stat.S_ISLNK(mode_of(sent[path])) for path in altered):
             raise UnusableWorkspace("the task changed a symbolic link")
         # Without its rules nothing can be judged, so that waits for the next update.

@@ -149,7 +149,7 @@ async def test_the_links_that_work_only_at_home_are_named(tmp_path: Path, shop: 
         (shop / name).symlink_to(target)
     git(shop, "add", "-A")
     (shop / "rows").symlink_to("data/rows")
-    absolute = f"these links are absolute, so they do not lead to your files there: absolute -> {shop}/src/a"
+    absolute = f"these links are absolute, so they may not lead to your files there: absolute -> {shop}/src/a"
     async with pair(tmp_path) as two:
         two.mini.revision = REVISION
         relative = "these links lead to files that are not sent: rows -> data/rows, samples -> ../store; "

@@ -66,3 +66,11 @@ def test_a_workspace_of_pnpm_is_read_through_its_links_but_not_beyond_the_tree(t
 def test_a_list_that_was_cut_is_refused():
     with pytest.raises(Malformed):
         unpack_packages_untrusted(pack({0: {f"p{n}": Package("1", False, False) for n in range(99)}})[:100])
+
+
+@pytest.mark.parametrize("form", ['{{\n  "virtualStoreDir": "{}"\n}}', "virtualStoreDir: {}\r\n"])
+@pytest.mark.parametrize("store", [".pnpm", "../../.local/share/pnpm/store/v10/links", "/store/v10/links"])
+def test_the_global_store_of_pnpm_is_recognised(tmp_path: Path, form: str, store: str):
+    write(tmp_path, {"node_modules/.modules.yaml": form.format(store)})
+    with opened_folder(tmp_path) as tree:
+        assert Installed(Install("pnpm", "", "install"), tree, tree).is_in_global_store() == (store != ".pnpm")
