@@ -31,7 +31,8 @@ class Place:
         paths: Absolute paths of the work tree: the real one, and the shell's if that leads through a link.
         zone: Time zone of the requester's system.
         tz: The caller's variable TZ, or empty.
-        takes_zone: A sandbox gets these two.
+        is_typed: A person typed the command, so a sandbox gets these two.
+        term: The variable TERM of a typed command, or empty.
     """
 
     without_folder: Annotated[int, Range(0, 255)] = IN_TOP
@@ -39,8 +40,9 @@ class Place:
     paths: Annotated[tuple[PlacePath, ...], Count(2)] = ()
     zone: Zone = ""
     tz: Zone = ""
-    takes_zone: bool = False
+    is_typed: bool = False
     versions: Versions = ()
+    term: Annotated[str, Size(0, 64)] = ""
 
 
 NO_PLACE = Place()

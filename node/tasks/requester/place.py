@@ -10,6 +10,7 @@ from pathlib import Path
 
 from trio.to_thread import run_sync
 
+from mesh.base.printable import escaped_exactly
 from node.base.git.snapshot import Snapshot
 from node.base.git.unpack import list_tree
 from node.base.messages.place import IN_EMPTY, NOT_AT_ALL, PLACE_PATH_BYTES_MAX, Place
@@ -47,7 +48,8 @@ def own_place(context: TaskContext, spec: TaskSpec, top: Path, shell: Mapping[st
         paths=tuple(alias for alias in paths if len(alias) <= PLACE_PATH_BYTES_MAX),
         zone=zone_name(None),
         tz=zone_name(shell["TZ"]) if "TZ" in shell else "",
-        takes_zone=is_typed,
+        is_typed=is_typed,
+        term=escaped_exactly(shell.get("TERM", ""))[:16] if is_typed else "",
         versions=find_versions(context.shell, spec, languages, top, {**shell, "PATH": path}),
     )
 
@@ -81,8 +83,12 @@ def way_to_make_folder(task: Task, run: Sequence[str], named: str = "") -> str:
             if not (source / manifest).exists():
                 continue
             up, make = os.path.relpath(source, top / start), [*words, os.path.relpath(build, source)]
+            line = shlex.join(make)
+            if words[0] == "cmake":  # Unlike `meson test`, ctest builds nothing.
+                line += f" && cmake --build {shlex.quote(make[-1])}"
+                make = ["sh", "-c", line]
             command = shlex.join([*run, "--", *make])
             if not run:
-                return f"start in {up}/, and begin the command with `{shlex.join(make)}`"
+                return f"start in {up}/, and begin the command with `{line}`"
             return f"to make it: {command}" if up == "." else f"to make it: (cd {shlex.quote(up)} && {command})"
     return "start in the project's top folder, with a command that makes it"

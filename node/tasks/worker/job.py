@@ -123,6 +123,8 @@ def build_job_spec(
     }
     if tty := task.spec.tty if task.spec.kind == KIND_TTY else None:
         own["TERM"] = known_term(tty.term)
+    elif task.spec.place.term and is_persons_command(context, task):
+        own["TERM"] = known_term(task.spec.place.term)
     binds, network = (
         (*task_binds(str(folder)), *sibling_binds(context, task), *project.binds, *granted.binds, *agent_setup.binds),
         task.caps.network_of(settings.network),

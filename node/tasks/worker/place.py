@@ -96,7 +96,7 @@ def guard_binds(context: TaskContext, task: Task) -> list[Bind]:
 
 def _takes_zone(context: TaskContext, task: Task) -> bool:
     place = task.spec.place
-    is_wanted = place.takes_zone and context.sandbox != "none" and is_persons_command(context, task)
+    is_wanted = place.is_typed and context.sandbox != "none" and is_persons_command(context, task)
     return is_wanted and bool(zone_rule(place.tz or place.zone))
 
 

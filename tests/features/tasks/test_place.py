@@ -101,7 +101,7 @@ def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_sta
     person.agrees_to = ("empty folder",)
     assert fleet.sh(top / "build", "ctest -Q; cat ../model").out == "kept\n"
     person.agrees_to = ()
-    assert "-- cmake -B build" in fleet.sh(top, "ctest --test-dir build", code=1).err
+    assert "cmake -B build" in fleet.sh(top, "ctest --test-dir build", code=1).err
     refusal = fleet.sh(top / "build", "ctest", code=125).err
     up, command = re.search(r"\(cd (\S+) && hivemesh .*?(run .*)\)", refusal).groups()
     fleet.laptop.run(*shlex.split(command), cwd=top / "build" / up)
@@ -176,6 +176,12 @@ def test_the_zone_of_the_system_travels_without_a_variable(
     assert there(fleet, top, "echo ${TZ-unset}; env -i date +%z") == (0, "unset\n+0900\n")
     for option in ("--isolated", "--as-me", "--no-tree"):
         assert there(fleet, top, "date +%z", option) == (0, "+0000\n")
+
+
+def test_a_typed_run_has_the_type_of_the_terminal(fleet: Fleet, person: Person):
+    top = fleet.project("term", {})
+    assert there(fleet, top, "echo $TERM", TERM="vt100") == (0, "vt100\n")
+    assert there(fleet, top, "echo $TERM", "--isolated", TERM="vt100") == (0, "dumb\n")
 
 
 def test_a_script_keeps_the_workers_zone_and_hears_that_once(fleet: Fleet):
@@ -329,3 +335,11 @@ def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fl
     (kept / "gone.local").rename(kept / "src/:p[2]/deep/new.local")
     write(top, {"src/:p[3]/deep/3": "edited"})
     assert set(fleet.differences(top)) == {*expected, "src/:p[2]/deep/new.local"}
+
+
+@pytest.mark.skipif(not shutil.which("npm", path=PATH), reason="needs npm")
+def test_a_failed_install_of_another_language_does_not_stop_a_typed_run(fleet: Fleet, person: Person):
+    top = fleet.project("two-languages", {})
+    write(top, {"package.json": "{"})
+    assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
+    assert there(fleet, top, "npm test") == (125, "")
