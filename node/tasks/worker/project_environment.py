@@ -352,6 +352,7 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         )
         for name in TITLES
     }
+    unused = [name for name, pin in pins.items() if pin and _is_unused_at_home(task, name, pin)]
     if pins[PYTHON] is None and spec.auto_setup and re.fullmatch(r"3\.[0-9]+", spec.auto_setup.python):
         pins[PYTHON] = Pin(spec.auto_setup.python, "your virtual environment")
     wanted = "" if "/" in _program(task) else _program(task)
@@ -359,7 +360,6 @@ def _add_own_tools(project: ProjectEnvironment, context: TaskContext, task: Task
         read(SETUP_PATH)[:SETUP_BYTES_MAX]
     )
     hidden = hidden_folders(context)
-    unused = [name for name, pin in pins.items() if pin and _is_unused_at_home(task, name, pin)]
     tools, registries = (
         find_toolchains(shell, pins, wanted, uses_uv=uses_uv, machine=context.directory.me.name, unused=unused),
         read_registries(shell.variables(), hidden),

@@ -202,7 +202,7 @@ def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
         window = windows.open([*words, "false"], scene.laptop.environ)
         window.wait("exit=1")
         assert "not sent to mini: .env" in window.screen()
-        assert "--as-me" not in window.screen(), "the difference is the likelier cause"
+        assert "--as-me" in window.screen(), "the difference is only a guess at the cause"
         (shop / ".env").unlink()
         for line, has_tip in (("echo AssertionError; false", False), ("false", True), ("false", False)):
             window = windows.open([*words, line], scene.laptop.environ)
