@@ -204,7 +204,7 @@ def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
         assert "not sent to mini: .env" in window.screen()
         assert "--as-me" in window.screen(), "the difference is only a guess at the cause"
         (shop / ".env").unlink()
-        for line, has_tip in (("echo AssertionError; false", False), ("false", True), ("false", False)):
+        for line, has_tip in (("false", False), ("echo AssertionError; false", True), ("echo assert; false", False)):
             window = windows.open([*words, line], scene.laptop.environ)
             window.wait("exit=1")
             assert ("--as-me" in window.screen()) == has_tip
