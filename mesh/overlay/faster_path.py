@@ -22,8 +22,10 @@ AGAIN_S = 600.0
 """Time after which a route that was not faster is tried again, unless the present one has become clearly slower."""
 
 
-def time_to_beat_s(round_trip_s: float) -> float:
-    """Return the round trip below which a path is clearly faster than the present one; negative if none can be."""
+def time_to_beat_s(round_trip_s: float, *, has_fewer_relays: bool = False) -> float:
+    """Return the round trip below which a path is better than the present one; negative if none can be."""
+    if has_fewer_relays:  # Each relay can fail, so it is enough not to be clearly slower.
+        return max(round_trip_s / SHARE_MAX, round_trip_s + GAIN_S_MIN)
     return min(round_trip_s * SHARE_MAX, round_trip_s - GAIN_S_MIN)
 
 

@@ -289,7 +289,7 @@ class RelayService:
         return self._links[node].link.round_trip_s
 
     async def _run_trials(self, nursery: trio.Nursery) -> None:
-        """Move the circuits that this machine has opened to clearly faster routes."""
+        """Move the circuits that this machine has opened to shorter or clearly faster routes."""
         lost: dict[Route, LostTrial] = {}
         while True:
             await trio.sleep(TRIAL_S)
@@ -299,7 +299,7 @@ class RelayService:
             if route is None:
                 continue
             present = self._links[route[-1]].link
-            to_beat_s = time_to_beat_s(present.round_trip_s)
+            to_beat_s = self._to_beat_s(route)
             lost[route] = LostTrial(to_beat_s, now_s)
             if await present.announce_switch():
                 try:
@@ -309,13 +309,17 @@ class RelayService:
                 else:
                     nursery.start_soon(self._run_inside, link, route)
 
+    def _to_beat_s(self, route: Route) -> float:
+        held = self._links[route[-1]]
+        return time_to_beat_s(held.link.round_trip_s, has_fewer_relays=len(route[1:-1]) < len(held.via))
+
     def _promising_route(self, lost: Mapping[Route, LostTrial], now_s: float) -> Route | None:
         """Find a route whose first relay is near enough; how far the rest is, only a trial shows."""
         for target, held in self._links.items():
             if not held.via or not held.link.initiator or now_s - held.since.steady_s < TRIAL_S:
                 continue
-            to_beat_s = time_to_beat_s(held.link.round_trip_s)
             for route in self._routes(target, now_s):
+                to_beat_s = self._to_beat_s(route)
                 is_tried = route in lost and lost[route].still_holds(to_beat_s, now_s)
                 if route[1:-1] != held.via and self._round_trip_s(route[1]) < to_beat_s and not is_tried:
                     return route

@@ -135,3 +135,18 @@ def test_a_slow_line_behind_a_relay_is_used_and_messages_still_overtake():
             nursery.cancel_scope.cancel()
 
     play_scene(script, 3, apart=lambda *pair: set(pair) == {1, 2})
+
+
+def test_a_detour_ends_when_the_shorter_route_is_back_although_that_is_no_faster():
+    async def script(vps: Machine, bystander: Machine, laptop: Machine, far: Machine) -> None:
+        network = laptop.world.network
+        network.latency_s = lambda a, b: 0.0005 if {a.name, b.name} == {vps.name, bystander.name} else 0.010
+        cuts = {(laptop.name, vps.name), (vps.name, laptop.name)}
+        network.cuts |= cuts
+        laptop.overlay.links[vps.id].link.abort("cut")
+        await until(lambda: way(laptop, far) == (bystander.name, vps.name))
+        network.cuts -= cuts
+        await until(lambda: way(laptop, vps) == ())
+        await until(lambda: way(laptop, far) == (vps.name,))
+
+    play_scene(script, 4, apart=lambda *pair: 3 in pair and 0 not in pair)

@@ -257,7 +257,11 @@ class ReachHandlers:
                     for at in range(0, len(data), PIECE_BYTES_MAX):
                         await send(channel, Piece(data[at : at + PIECE_BYTES_MAX]))
                 await send(channel, Piece(b""))
-            stored = await receive(channel, FileStored, FILE_S)
+            try:
+                stored = await receive(channel, FileStored, FILE_S)
+            except Unreachable as lost:
+                message = f"{self._names(terminal)['name']} has not confirmed the file: {lost.message}"
+                raise Unreachable(message, hint="see hivemesh machine list, then repeat the command") from None
         return self._names(terminal) | {"path": os.fsdecode(stored.path), "bytes": size_bytes}
 
     def _names(self, terminal: Terminal) -> dict[str, object]:

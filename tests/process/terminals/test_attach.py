@@ -676,3 +676,17 @@ def test_an_ended_program_that_wanted_focus_events_ends_no_other_terminal(
     assert ending.id not in tmux(tower, "list-sessions")
     shell.run("echo $((40+2))")
     shell.wait("42")
+
+
+def test_a_viewer_ends_when_the_terminals_machine_is_removed(tmp_path: Path) -> None:
+    with open_terminal_network(tmp_path) as network, open_windows() as windows:
+        laptop, tower = network.node("laptop").up(), network.node("tower").up("--runs", "mine")
+        network.pair(laptop, tower)
+        tower.run("machine", "trust", "--terminals", "mine")
+        terminal = ask(tower, "terminal.new", cwd=str(tmp_path), agent="shell", cols=80, rows=24)["terminal"]
+        until("the terminal is known", lambda: row_of(laptop, terminal))
+        window = windows.attach(laptop, terminal)
+        until("it is attached", lambda: ask(tower, "fleet")[0]["attached"])
+        with stopped(tower.process.pid):
+            laptop.run("machine", "remove", "tower", "--yes")
+            window.wait("exit=2")
