@@ -159,7 +159,7 @@ class AttachView:
 
     def _lose(self, error: MeshError) -> None:
         now_ms = steady_ms()
-        if error.kind in ("unknown_terminal", "usage"):  # The latter if its machine was removed.
+        if error.kind in ("unknown_terminal", "unknown_machine"):  # The latter if its machine was removed.
             self._unknown_ms = self._unknown_ms or now_ms
             if now_ms - self._unknown_ms > UNKNOWN_MS:
                 raise error
