@@ -133,4 +133,5 @@ def test_agents_a_task_and_a_job_work_side_by_side_and_no_denied_command_runs(tm
             (limit,) = laptop.ask("spend")["limits"]
             assert 0 < limit["used_usd"] < limit["limit_usd"] == 20
             assert (limit["unchecked"], limit["unheard"]) == (None, [])
-            assert phone.ask("/api/inbox") == (200, [])
+            status, items = phone.ask("/api/inbox")
+            assert (status, [item["what"] for item in items]) == (200, ["Only laptop can add and remove machines"])

@@ -44,7 +44,9 @@ def test_nothing_is_shared_without_a_yes_and_one_answer_gives_a_working_link(tmp
         share(windows, mini, mini.user, "kettle").wait("run this in the repository of kettle")
         window = share(windows, mini, top)
         window.wait(QUESTION)
-        assert len(window.screen().strip().splitlines()) <= 1 + 4
+        served, _, question = window.screen().partition(".queryignore.")
+        assert "guide.md" in served
+        assert len(question.strip().splitlines()) <= 4
         window.type(b"\r", "exit=5")
         assert not list(mini.home.glob("index/*.db"))
 

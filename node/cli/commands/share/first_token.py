@@ -79,15 +79,15 @@ def prepare(console: Console, project: str, *, wants_index: bool, wants_server: 
     if needs_index and tree is None:
         raise Usage(f"{project} has no index yet", hint=f"run this in the repository of {project}")
 
-    console.warn(
-        f"With the link, anyone can read the committed documents, doc comments and public signatures of "
-        f"{shown(project)}, but no other code."
-    )
     if needs_index and tree is not None:
         root, git = locate(Path(tree.top))
         if commit := commit_of(git):
             files = ProjectFiles(console.home.index_dir, project)
             name_served(console, preview_files(git, files, IndexMeta(project, commit, str(root), 0)))
+    console.warn(
+        f"With the link, anyone can read the committed documents, doc comments and public signatures of "
+        f"{shown(project)}, but no other code."
+    )
     place = _ask_place(console, Place(_best_host(), next(filter(_is_free, PORTS), PORTS[0]))) if needs_server else None
     is_agreed = place is not None if needs_server else console.ask("Share them?")
     if not is_agreed:
