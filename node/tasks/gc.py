@@ -20,8 +20,10 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
+from node.base.messages.output import NOTHING_LEFT
 from node.base.system.remove import remove_folder, remove_parts
 from node.hooks.undo.output_copies import adopt
+from node.hooks.undo.store import KEPT_MS
 from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
@@ -126,8 +128,7 @@ def _is_in_use(context: TaskContext, task: Task) -> bool:
 
 def _has_output(context: TaskContext, task: Task) -> bool:
     """Return whether ``apply --artifact`` may still find files of a task."""
-    has_artifacts = task.key.side == REQUESTED and task.spec.artifacts
-    may_have = task.started_ms is not None and bool(task.left or task.spec.workspace or has_artifacts)
+    may_have = task.started_ms is not None and bool(task.left or task.spec.workspace)
     return may_have and context.now_ms() < known_until_ms(task, context.settings.keep_d)
 
 
@@ -141,7 +142,7 @@ def _save_artifacts(context: TaskContext, task: Task) -> None:
         what = f"the artifacts of task {task.text_id[:12]}"
         store, path, project = str(context.undo_dir), str(folder / IGNORED_FILES), task.spec.project
         copy = adopt(store, str(files.parent), found, path=path, what=what, project=project, series=folder.name)
-        sentence = f"{what} were never applied, and stay for 14 more days: hivemesh undo {copy.id}"
+        sentence = f"{what} stay for 14 more days: hivemesh apply {task.text_id[:12]} --artifact PATH"
         context.evicted.append((context.now_ms(), sentence, copy.id))
 
 
@@ -182,10 +183,13 @@ async def _delete(context: TaskContext, tasks: list[Task], *, keeps_records: boo
         folder = context.folder_of(task.key)
         await _delete_applied_ref(context, task)
         discard_taken(context, folder, "evicted")
-        if keeps_records and _has_output(context, task):
+        emptied = dataclasses.replace(task, result=None, result_bytes=0, output_bytes=0, agent=None, answers=())
+        if task.result and task.result.artifacts:  # The term of their copy begins now, however long the node was down.
+            left = dataclasses.replace(task.left or NOTHING_LEFT, until_ms=context.now_ms() + KEPT_MS)
+            emptied = dataclasses.replace(emptied, left=left)
+        if keeps_records and _has_output(context, emptied):
             names = {path.name for path in folder.glob("*")}
             await remove_parts(folder, names - {WORKSPACE_NAME, APPLIED_FILES}, task.inode)
-            emptied = dataclasses.replace(task, result=None, result_bytes=0, output_bytes=0, agent=None, answers=())
             await context.store.put(dataclasses.replace(emptied, reason=OUTPUT_ONLY, detail=""))
             continue
         await remove_folder(folder, task.inode)

@@ -15,7 +15,7 @@ from tests.bench.bench_ignored import nodes_s, own_s
 from tests.process.nodes import Node, open_network, repository, until
 from tests.released.installation import V0_6_0, Installation, build
 
-ROUNDS = 21
+ROUNDS = 11
 BUILDS = {
     "only writes": "open(name, 'w').write(text)",
     "compiles 20 lines for each file": "marshal.dump(compile(text, name, 'exec'), open(name, 'wb'))",

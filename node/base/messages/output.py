@@ -152,4 +152,5 @@ class DeletionNotice:
     is_last: bool = field(default=False, metadata=LATER)
 
 
+NOTHING_LEFT = LeftOutput(LeftPaths(), LeftPaths(), ())
 OUTPUT_MESSAGES = Registry({420: WantFiles, 421: FileStart, 422: FileChunk, 423: FilesEnd, 424: DeletionNotice})

@@ -162,7 +162,7 @@ def stored_bytes(store: str) -> int:
 
 def deleted_entry(copy: Copy, reason: str, now_ms: int) -> Deleted:
     """Describe a copy for the list of deleted ones."""
-    project = copy.project or os.path.basename(copy.path)
+    project = copy.project or ("" if copy.series else os.path.basename(copy.path))
     return Deleted(
         copy.id,
         now_ms,

@@ -124,16 +124,16 @@ async def ended_of(context: TaskContext, action: str, task: Task, report: StepRe
 
 
 def _left_out(task: Task) -> str:
-    """Name the ignored files of a step that do not look like build output, with the command that fetches them."""
+    """Name the ignored files of a step, but not an agent's build output, with the command that fetches them."""
     left = task.left.tree.largest if task.left else ()
-    paths = [one for one in left if not is_named_like_output(os.fsdecode(one.path))]
+    paths = [one for one in left if not task.spec.agent or not is_named_like_output(os.fsdecode(one.path))]
     if not paths:
         return ""
     options = [word for one in paths for word in ("--artifact", pattern_of(one, task.spec.folder))]
     command = shlex.join(["hivemesh", "apply", task.text_id[:12], *options])
     more = " and others" if task.left and task.left.tree.more else ""
     names = ", ".join(escaped_exactly(os.fsdecode(one.path)) for one in paths)
-    term = f" until {str(rfc3339(task.left.until_ms))[:10]}" if task.left and task.left.until_ms else ""
+    term = f" until {str(rfc3339(task.left.until_ms))[:16]}Z" if task.left and task.left.until_ms else ""
     return f"git ignores {names}{more}; to fetch{term}: {command}"
 
 

@@ -406,7 +406,7 @@ class SpaceKeeper:
         # Snapshots of calls that destroyed nothing reach their own limit on every busy day.
         early = [entry for entry in entries if entry.reason == OVER_BUDGET or (entry.reason == OVER_BOUND and entry.id)]
         self._unseen = [_deleted_sentence(early)] if early else []
-        self._unseen += received_lines(self._context, since_ms)
+        self._unseen += received_lines(self._context, since_ms, with_own=not early)
 
     def warnings(self) -> list[str]:
         """Return the lines for ``status``: one for each machine that deleted copies, and one about the budget."""

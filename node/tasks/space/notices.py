@@ -39,7 +39,7 @@ from node.base.storage.disk_budget import (
     Deletion,
 )
 from node.base.system.disk import make_folders, replace_file
-from node.hooks.undo.deleted import DELETED, LISTED_D, list_deleted
+from node.hooks.undo.deleted import DELETED, LISTED_D, list_deleted, seen_ms
 from node.hooks.undo.output_copies import file_sizes, read_manifest
 from node.hooks.undo.store import read_copy
 from node.hooks.undo.stored_items import files_of_part
@@ -194,19 +194,25 @@ async def _take(context: TaskContext, worker: NodeId, notice: DeletionNotice) ->
     is_applied = applied and all(os.fsdecode(file.path) in applied for file in notice.deleted.paths.largest)
     is_early = notice.deleted.reason in (OVER_BOUND, OVER_BUDGET) and worker != context.directory.me.node
     if is_early or (notice.is_last and not is_applied):
+        # Until the person has seen it, a small file must not hide the loss of a large one.
+        unseen = [notice.deleted.paths]
+        for _, member, earlier in _saved(context, "from"):
+            is_alike = member.node == worker and earlier.is_last == notice.is_last
+            if is_alike and earlier.deleted.at_ms > seen_ms(str(context.undo_dir)):
+                unseen.append(earlier.deleted.paths)
+        paths = max(unseen, key=lambda paths: sum(file.size_bytes for file in paths.largest))
         # Whether the person has seen it is told by this machine's clock.
-        await _save(
-            context, f"from-{worker.hex()}", replace(notice, deleted=replace(notice.deleted, at_ms=context.now_ms()))
-        )
+        deleted = replace(notice.deleted, at_ms=context.now_ms(), paths=paths)
+        await _save(context, f"from-{worker.hex()}", replace(notice, deleted=deleted))
 
 
-def received_lines(context: TaskContext, since_ms: int) -> list[str]:
+def received_lines(context: TaskContext, since_ms: int, *, with_own: bool) -> list[str]:
     """Return a line for ``status`` about each worker that has deleted output since some time."""
     return [
         f"{member.label} deleted saved output {'after' if notice.is_last else 'before'} its term, "
         f"such as {name_largest(notice.deleted.paths)}; all of it: hivemesh self disk --deleted"
         for _, member, notice in _saved(context, "from")
-        if notice.deleted.at_ms > since_ms
+        if notice.deleted.at_ms > since_ms and (with_own or member.node != context.directory.me.node)
     ]
 
 

@@ -279,7 +279,7 @@ class TaskContext:
 
         lines = list(dict.fromkeys(current(self.set_aside)))
         if evicted := current(self.evicted):
-            lines.append(evicted[-1] + (" (without the id, it lists the earlier ones)" if len(evicted) > 1 else ""))
+            lines.append(evicted[-1] + (" (hivemesh undo lists the earlier ones)" if len(evicted) > 1 else ""))
         return lines
 
     def folder_of(self, key: Key) -> Path:

@@ -49,6 +49,8 @@ repositories inside the tree.
 """
 LEFT_OUT_BYTES_MAX = 4_096
 """Size of that file; further names are cut off."""
+RESULT_INDEX = "RESULT_INDEX"
+"""File in the task's repository with the index of its result, if that has changes."""
 STATUS = "STATUS"
 """File in the task's repository with the script's ``git status``, which also lists the ignored files."""
 STATUS_BYTES_MAX = 4 << 20
@@ -317,6 +319,7 @@ printf 'hivemesh-result 1\n'
 [ -z "$tip" ] || printf 'tip %s\n' "$tip"
 [ -z "$strays" ] || printf 'strays %s\n' "$strays"
 [ -z "$artifacts" ] || printf 'artifacts %s\n' "$artifacts"
+[ -z "$tip" ] || mv -f "$scratch/index" "$repo/RESULT_INDEX" 2>/dev/null
 printf "$left\n"
 [ -z "$tip$strays$artifacts" ] || cat "$scratch/pack"
 """  # noqa: E501

@@ -18,7 +18,7 @@ from trio.to_thread import run_sync
 
 from mesh.base.known_secrets import secret_paths
 from mesh.base.printable import escaped_exactly
-from node.base.messages.output import NAMED_MAX, LeftOutput, LeftPaths, OutputCopy
+from node.base.messages.output import NAMED_MAX, NOTHING_LEFT, LeftPaths, OutputCopy
 from node.base.storage.checksummed import digest
 from node.base.system.files import opened_folder, read_inner
 from node.hooks.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_file
@@ -31,7 +31,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.events import Exited, WorkerEvent
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import Task
-from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
+from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.listed_paths import move_files, with_whole_folders
@@ -42,8 +42,6 @@ from node.tasks.worker.workspace.output import HOME_BYTES_MIN, Found, find_outpu
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
-_NOTHING = LeftOutput(LeftPaths(), LeftPaths(), ())
-
 
 async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) -> WorkerEvent:
     """Set aside the files of a task that has ended, and return the event of its end with their names."""
@@ -52,7 +50,7 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
     if is_check or spec.terminal or not has_started(folder, task.inode):
         return event
     folder = folder.parent.resolve() / folder.name
-    left = (event.left if isinstance(event, Exited) else None) or _NOTHING
+    left = (event.left if isinstance(event, Exited) else None) or NOTHING_LEFT
     ignored = other = None
     note = ""
     try:
@@ -93,11 +91,11 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
         left = replace(left, set_aside=(*left.set_aside, other))
     elif other:
         _tell(context, task, other)
-    return replace(event, left=None if left == _NOTHING else left, note=note + event.note)
+    return replace(event, left=None if left == NOTHING_LEFT else left, note=note + event.note)
 
 
 async def _ignored_roots(context: TaskContext, task: Task, folder: Path) -> set[str] | None:
-    """List the files and folders of a tree that neither its result nor a workspace has; None stands for all."""
+    """List the files and folders of a tree that may have what its result and a workspace lack; None stands for all."""
     if workspace_name(folder):
         return set()
     if task.spec.tree is None:
@@ -106,8 +104,8 @@ async def _ignored_roots(context: TaskContext, task: Task, folder: Path) -> set[
         roots = ignored_in(read_inner(at, f"repo/{STATUS}".encode(), STATUS_BYTES_MAX) or b"")
     if task.spec.agent:
         roots = {str(Path(path).relative_to(folder / "tree")) for path in await list_ignored(context, folder)}
-    if roots is None or "." in roots:  # As after a commit. Then untracked files of the result are kept twice.
-        return None if context.is_mine(task.key.requester) else set()
+    if roots is None or "." in roots:  # As after a commit.
+        return None
     return {path for path in roots if os.path.basename(path) not in TOOL_FOLDERS}
 
 
@@ -117,7 +115,8 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
     made = read_made(folder)
     inside = find_output(folder / "tree", set(made[0] if made else ()), roots) if roots != set() else {}
     if inside:
-        for name in inside.keys() & tracked_files(folder, task):
+        in_result = tracked_files(folder, task, RESULT_INDEX) or tracked_files(folder, task)
+        for name in inside.keys() & in_result:
             del inside[name]
     if spec.artifacts and not is_kept(folder):
         start = start_folder(folder / "tree", spec.folder).relative_to(folder / "tree")

@@ -270,9 +270,9 @@ async def list_ignored(context: TaskContext, folder: Path) -> list[str]:
     return [f"{folder}/tree"]
 
 
-def tracked_files(folder: Path, task: Task) -> Collection[str]:
+def tracked_files(folder: Path, task: Task, name: str = "index") -> Collection[str]:
     """List the files of the task's index, which are in the result even if a pattern ignores them."""
-    index = folder / "repo" / "index"
+    index = folder / "repo" / name
     with suppress(OSError, ValueError):  # Without the list, more is kept.
         if task.spec.tree and stat.S_ISREG((found := index.lstat()).st_mode) and found.st_size <= _INDEX_BYTES_MAX:
             return read_index(index, id_bytes=len(task.spec.tree) // 2)

@@ -12,6 +12,7 @@ from dataclasses import replace
 from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.config.task_environment import task_environment
+from node.base.storage.disk_budget import LARGE_BYTES
 from node.base.system.open_at import open_file, open_folder
 from node.base.system.remove import remove_parts
 from node.tasks.executor.job import JobSpec
@@ -47,6 +48,9 @@ async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[
     """
     assert task.spec.tree is not None
     own = context.folder_of(task.key)
+    if context.free_bytes(own) < LARGE_BYTES:  # The executor would wait for space.
+        hint = f"first delete a large file there, such as one in {own / 'tree'}"
+        raise Refused(f"the disk of {context.directory.me.name} is full", reason="disk_full", hint=hint)
     async with context.locks.hold(replace(task.key, attempt=0)):
         await remove_parts(own, [COLLECT_FOLDER], task.inode)
         prepare_folder(own / COLLECT_FOLDER)

@@ -16,6 +16,7 @@ from typing import Any
 import pytest
 import trio
 
+from node.cli.console import Console
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
 from tests.fakes.months import ShiftedClock
@@ -87,7 +88,7 @@ def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: 
     quiet = pair.laptop.run("-q", "run", "mini", "--", "sh", "-c", script, cwd=pair.top, code=3)
     assert (quiet.out, quiet.err) == ("1\n", "")
 
-    committed = pair.run("mkdir ckpt; echo 3 | tee b > ckpt/café; git add b; git switch -qc other")
+    committed = pair.run("mkdir ckpt; echo 3 | tee b c > ckpt/café; git add b; git switch -qc other")
     assert [left["path"] for left in committed["left"]["paths"]] == ["ckpt/café"]
     late = pair.run("mkdir ckpt; echo 2 > ckpt/last; sleep 600", "--timeout", "5s", code=124)
     assert pair.fetch(late, "ckpt/last") == "2\n"
@@ -122,6 +123,8 @@ def test_a_full_disk_names_ended_terminals_and_kept_trees(pair: Pair, monkeypatc
         for text in (refusal, mini.run("doctor").out):
             assert "ended terminals take 5 MB" in text
             assert "kept trees and unapplied results take 2 MB" in text
+        full = full._replace(free=0)
+        assert "is full" in laptop.fault("terminal", "remove", terminal, code=5)["message"]
     for command in re.findall(r"for the largest: hivemesh ([^;]*)", refusal):
         mini.run(*command.split(), "--yes")
     assert list(mini.home.glob("tasks/*/tree")) == []
@@ -187,6 +190,9 @@ def test_output_outlasts_its_task_and_its_end_is_told_at_home(pair: Pair, monkey
     clock.advance(7 * 24 + 1)
     pair.clean_up()
     assert (laptop.ask("task", "list", "--all"), list(laptop.home.glob("tasks/*/log"))) == ([], [])
+    with monkeypatch.context() as patch:
+        patch.setattr(Console, "on_terminal", True)
+        assert fetched["task"][:8] in laptop.run("task", "list", "--all").out
     assert "has expired" in laptop.run("logs", fetched["task"], code=2).err
     assert "no task" in laptop.run("wait", fetched["task"], code=125).err
     assert saved_files(laptop) == ["out/late", "out/never"]

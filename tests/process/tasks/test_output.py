@@ -53,7 +53,7 @@ def project(nodes: list[Node], tmp_path: Path) -> Project:
 def test_a_forgotten_artifact_is_named_set_aside_fetched_and_put_back(project: Project):
     laptop, mini, model = project.laptop, project.mini, project.top / "out/model.pt"
     first = project.run(TRAIN).err
-    assert re.search(r"left on mini: out/ \(1B\), until 20[-\d]+; hivemesh", first)
+    assert re.search(r"left on mini: out/ \(1B\), until 20[-\d :]+; hivemesh", first)
     assert "left on" not in project.run("true").err
     second = project.run("ls out", "--artifact", "out")
     assert (second.out, "saved for undo on mini" in second.err) == ("", True)

@@ -110,7 +110,8 @@ def _print_stored(console: Console, answer: Any) -> None:
         for row in machine["stored"]:
             if row["kind"] in REMOVALS and row["names"] and row["bytes"] >= LARGE_BYTES:
                 command = REMOVALS[row["kind"]][1].format(shown(quote(row["names"][0])))
-                console.note(f"for the largest of the {row['kind']}{_of(row)}, on {shown(machine['name'])}: {command}")
+                command = command.replace(_command(None), _command(machine["name"]))
+                console.note(f"for the largest of the {row['kind']}{_of(row)}: {command}")
     _warn_missing(console, answer)
     console.note("to free some: hivemesh self disk [MACHINE] --free KIND [--project NAME]")
 

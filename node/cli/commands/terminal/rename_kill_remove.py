@@ -96,6 +96,9 @@ def _remove(arguments: argparse.Namespace, console: Console) -> int:
                 )
             )
             console.flush()
+            if copy := found.get("set_aside"):
+                command = " ".join(filter(None, ("hivemesh self disk", found.get("name"), "--free", copy["id"])))
+                console.note(f"its saved work takes space for 14 days, or until: {shown(command)}")
             print_set_aside(console, found, found.get("name", ""))
     if console.as_json:
         console.json(removed)

@@ -187,7 +187,8 @@ def take_notes(context: TaskContext, names: Container[str]) -> tuple[OutputCopy,
 
 def known_until_ms(task: Task, keep_d: int) -> int:
     """Return until when an ended task's record stays: a day longer than the copy of its workspace or artifacts."""
-    return (task.ended_ms or 0) + max(keep_d, WORKSPACE_UNUSED_D) * DAY_MS + KEPT_MS + DAY_MS
+    usual_ms = (task.ended_ms or 0) + max(keep_d, WORKSPACE_UNUSED_D) * DAY_MS + KEPT_MS
+    return max(usual_ms, task.left.until_ms if task.left else 0) + DAY_MS
 
 
 def with_live_task(context: TaskContext, copy: OutputCopy) -> OutputCopy:
