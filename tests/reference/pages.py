@@ -19,11 +19,10 @@ from node.base.agents.abilities import ABILITIES, abilities_of
 from node.base.agents.all_records import guarded_paths
 from node.base.agents.registry import all_agents
 from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
-from node.base.command_names import SHOWN_AS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
-from node.cli.commands.help.texts import arguments_at, load_texts
+from node.cli.commands.help.texts import arguments_at, children, load_texts
 from node.cli.parser import shown_options
 from node.cli.tui import keys
 from node.hooks.gate import danger
@@ -86,8 +85,9 @@ def quantity(name: str, value: float) -> str:
 
 
 def commands() -> Iterator[str]:
-    rows = [(f"`{path}`", text.title or text.about) for path, text in load_texts().items()]
-    yield table(("command", "what it does"), rows)
+    texts = load_texts()
+    rows = [(f"`{name}`", texts[name].title or texts[name].about, code(children(name))) for name in children("")]
+    yield table(("command", "what it does", "sub-commands"), rows)
 
 
 def replies() -> Iterator[str]:
@@ -119,10 +119,6 @@ def _type_name(schema: dict[str, Any]) -> str:
     if schema["type"] == "array":
         return f"{_type_name(schema['items'])}[]"
     return schema["type"]
-
-
-def old_commands() -> Iterator[str]:
-    yield table(("before", "now"), ((f"`{old}`", f"`{new}`") for old, new in sorted(SHOWN_AS.items())))
 
 
 def old_options() -> Iterator[str]:
@@ -212,10 +208,13 @@ def dangers() -> Iterator[str]:
 
 
 def danger_patterns() -> Iterator[str]:
+    rows = []
     for row in danger.ROWS:
-        if lines := [line for one in danger.command_tables() for line in one.get(row, ())]:
-            yield f"### {row}"
-            yield "\n".join(["```text", *lines, "```"])
+        patterns = [pattern for by_row in danger.command_tables() for pattern in by_row.get(row, ())]
+        programs = {program for pattern in patterns for program in pattern.split()[0].split("|")}
+        if programs:
+            rows.append((f"`{row}`", code(sorted(programs))))
+    yield table(("id", "programs"), rows)
 
 
 def danger_paths() -> Iterator[str]:
@@ -230,19 +229,11 @@ def danger_paths() -> Iterator[str]:
 
 
 def tools() -> Iterator[str]:
+    rows = []
     for name, tool in TOOLS.items():
-        yield f"### {name}"
-        yield paragraph(tool.about, f"Effect: {tool.effect}.")
-        rows = [
-            (
-                f"`{argument}{'' if argument in tool.required else '?'}`",
-                code(schema.get("enum", ())) or schema["type"],
-                schema.get("description", ""),
-            )
-            for argument, schema in tool.arguments.items()
-        ]
-        if rows:
-            yield table(("argument", "value", "meaning"), rows)
+        arguments = code(argument if argument in tool.required else f"{argument}?" for argument in tool.arguments)
+        rows.append((f"`{name}`", arguments, tool.effect, tool.about))
+    yield table(("tool", "arguments", "effect", "description"), rows)
 
 
 def slash_commands() -> Iterator[str]:
@@ -266,7 +257,7 @@ BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
     "keys.md": (list_keys, prefix_keys, dashboard_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),
-    "old-spellings.md": (old_commands, old_options),
+    "old-spellings.md": (old_options,),
     "settings.md": (settings,),
     "tools.md": (tools, slash_commands),
 }

@@ -71,12 +71,12 @@ def spoil(path: Path) -> None:
 
 
 def table_row(key: str) -> str:
-    return f"| `{key}` | {' | '.join(TROUBLES[key])} |"
+    return f"| `{key}` | {TROUBLES[key]} |"
 
 
 def test_the_table_of_failures_is_that_of_the_code():
-    lines = (ROOT / "docs/reference/troubles.md").read_text().splitlines()
-    first = lines.index("| trouble | what you see | cause | what to do |") + 2
+    lines = (ROOT / "docs/guides/troubleshooting.md").read_text().splitlines()
+    first = lines.index("| trouble | cause |") + 2
     assert [*lines, ""][first : first + len(TROUBLES) + 1] == [*map(table_row, TROUBLES), ""]
 
 

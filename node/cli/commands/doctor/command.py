@@ -227,9 +227,9 @@ def _print(console: Console, checks: list[Check]) -> None:
     ]
     below, explained = [], set()
     for check in listed:
-        trouble = TROUBLES.get(check.trouble or "") if check.trouble not in explained else None
+        cause = TROUBLES.get(check.trouble or "") if check.trouble not in explained else None
         explained.add(check.trouble)
-        below.append([f"why: {trouble.cause}"] if trouble else [])
+        below.append([f"why: {cause}"] if cause else [])
         below[-1] += [f"{'later' if check.state == 'ok' else 'to fix'}: {check.mend}"] if check.mend else []
     if names := list(
         dict.fromkeys(_SHOWN.get(check.check, check.check) for check in passed if check.check not in troubled)

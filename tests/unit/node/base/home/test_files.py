@@ -20,9 +20,8 @@ def table_of_fates() -> list[str]:
     """Make the rows of the manual; files with the same entries share one."""
     rows: dict[str, list[str]] = {}
     for part, file in ((part, one) for part in PARTS for one in part.members if isinstance(one, DataFile)):
-        rows.setdefault(f"{file.if_damaged.value} | {file.lost} | {IN_BACKUP.get(part.in_backup, 'no')}", []).append(
-            f"`{file.name}`"
-        )
+        entries = f"{file.if_damaged.value} | {IN_BACKUP.get(part.in_backup, 'no')}"
+        rows.setdefault(entries, []).append(f"`{file.name}`")
     order = [fate.value for fate in type(REWRITE)]
     return [
         f"| {', '.join(rows[entries])} | {entries} |"
@@ -58,7 +57,7 @@ def test_a_backup_of_0_2_0_deletes_no_file_that_was_added_later() -> None:
 
 def test_the_manual_states_the_fate_of_every_file() -> None:
     lines, rows = (ROOT / "docs/reference/files.md").read_text().splitlines(), table_of_fates()
-    first = lines.index("| file | if damaged | what is lost | in a backup |") + 2
+    first = lines.index("| file | if damaged | in a backup |") + 2
     assert lines[first : first + len(rows) + 1] == [*rows, ""], "\n".join(["docs/reference/files.md needs:", *rows])
 
 
