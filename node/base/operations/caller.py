@@ -7,7 +7,7 @@ read are told the calling agent, and give it only its own project.
 
 Agents are recognised by process id and start time, or by environment variables that agents set for the
 commands they start. This is no security boundary: a process that clears its environment and detaches from its parents
-is not recognised (see ``docs/reference/security.md``). Elsewhere than on Linux and macOS only the user id is checked.
+is not recognised (see ``docs/internals/threats.md``). Elsewhere than on Linux and macOS only the user id is checked.
 
 An agent that creates a home for itself, for a demo or a test, may use all operations there, if it also started the
 node.

@@ -11,7 +11,8 @@ TROUBLES = {
     "port": "another program or node listens on the port for other machines",
     "http": "another program or node listens on the port of the HTTP interface",
     "unreachable": "its node does not run, or its addresses do not lead to it from here",
-    "no route": "it has only a private address of another network, or a public one that is not tried; or this machine is offline",
+    "no route": "it has only a private address of another network, or a public one that is not tried; "
+    "or this machine is offline",
     "firewall": "nothing comes back: the machine is off or asleep, or a firewall drops the packets",
     "local network": "macOS 15 and later keep a program that starts at login from the local network until you allow it",
     "refused": "a node answers there, but does not take this machine for a member of its mesh",

@@ -15,19 +15,22 @@ RELEASED_PAGES = {
         "job-files": "profile steps lead history",
         "jobs": "pull_requests",
         "lessons": "hive prompts claude-code",
+        "memory": "notes reference/notes",
         "one-machine": "hooks",
         "outsiders": "outsider access",
         "performance": "scale",
         "rules": "gate review model",
         "reference/machines": "projects",
         "screens-and-notices": "tui record dashboard",
-        "slurm": "cluster",
+        "slurm": "cluster clusters reference/clusters",
         "spending": "spend",
         "states": "sessions health transcripts",
         "stopping": "hold",
-        "tasks": "environment",
+        "tasks": "environment agent-files further-files task-access "
+        "reference/agent-files reference/further-files reference/task-access",
         "team": "sharing",
         "terminals": "move",
+        "troubleshooting": "troubles reference/troubles",
     }.items()
     for old in names.split()
 }
