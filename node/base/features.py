@@ -38,6 +38,7 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.on_demand import OnDemandChannels
 from node.base.peers.purposes import Purpose
 from node.base.peers.serving import serve
+from node.base.replies import Name, Reply
 from node.base.supervisor import Supervisor, contained, open_supervisor, require_own_files
 from node.base.system.build import IS_TRIAL
 
@@ -164,6 +165,10 @@ class Node:
 
         self._nursery.keep_running(feature.name, load)
 
+    def handler(self, operation: Name[Reply]) -> Callable[[Call], Awaitable[Reply]]:
+        """Return the handler of an operation with the type of its reply."""
+        return cast("Callable[[Call], Awaitable[Reply]]", self.handlers[str(operation)])
+
     def wrap(self, operation: str, wrapper: Wrapper) -> None:
         """Let a feature add to an operation of a lower one; the rights stay those of its declaration."""
         self.handlers[operation] = partial(wrapper, self.handlers[operation])
@@ -197,9 +202,10 @@ class Node:
 
     def _declare(self, feature: Feature[Any]) -> None:
         for operation in feature.operations:
-            assert operation.name not in self.operations, operation.name
-            self.operations[operation.name] = operation
-            self.handlers[operation.name] = partial(self._handle, feature, operation.handler)
+            name = str(operation.name)
+            assert name not in self.operations, name
+            self.operations[name] = operation
+            self.handlers[name] = partial(self._handle, feature, operation.handler)
         for purpose, handler in feature.serves.items():
             answer = partial(self._handle, feature, handler) if isinstance(handler, str) else partial(handler, self)
             self._nursery.keep_running(feature.name, serve, self.channels, self.replica, purpose, answer)

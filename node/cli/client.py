@@ -16,10 +16,15 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterator, Mapping
     from types import TracebackType
+    from typing import Any, Generic, Self
 
     from _typeshed import WriteableBuffer
 
     from node.base.home.paths import Home
+    from node.base.replies import Name, Reply
+else:  # Loading typing would slow every command.
+    Reply = None
+    Generic = {Reply: object}
 
 ANSWER_S = 60.0
 """Seconds that a command waits for the next line of an answer; then it fails."""
@@ -62,13 +67,13 @@ class _SocketReader(io.RawIOBase):
         return self._socket.recv_into(buffer)
 
 
-class Conversation:
+class Conversation(Generic[Reply]):
     """One request to the node, its events and its result; with ``sends_later`` its data follows by :meth:`send`."""
 
     def __init__(
         self,
         home: Home,
-        operation: str,
+        operation: Name[Reply],
         args: Mapping[str, object],
         timeout_s: float | None,
         data: bytes | None = None,
@@ -79,7 +84,7 @@ class Conversation:
         self._socket.settimeout(timeout_s)
         self._reader = _SocketReader(self._socket)
         self._file = io.BufferedReader(self._reader, 1 << 16)
-        self.result: object = None
+        self.result: Reply = None  # type: ignore[assignment]  # until the events have been read
         has_data = sends_later or data is not None
         request = {"v": VERSION, "verb": operation, "args": args, **({"data": True} if has_data else {})}
         try:
@@ -91,7 +96,7 @@ class Conversation:
             # The node may have refused the request before it read all of it; its answer has the reason.
             return
 
-    def events(self) -> Iterator[tuple[dict[str, object], bytes]]:
+    def events(self) -> Iterator[tuple[dict[str, Any], bytes]]:
         """Read events until the result arrives, which is then in ``result``.
 
         Yields:
@@ -147,7 +152,7 @@ class Conversation:
         except OSError:
             return
 
-    def __enter__(self) -> Conversation:
+    def __enter__(self) -> Self:
         return self
 
     def __exit__(
@@ -159,13 +164,13 @@ class Conversation:
 
 def call(
     home: Home,
-    operation: str,
+    operation: Name[Reply],
     args: Mapping[str, object] | None = None,
     *,
     timeout_s: float | None = ANSWER_S,
     on_event: Callable[[Mapping[str, object]], None] | None = None,
     data: bytes | None = None,
-) -> object:
+) -> Reply:
     """Call an operation of the node and wait for its result.
 
     Args:
@@ -192,7 +197,7 @@ def call(
         return conversation.result
 
 
-def stream(home: Home, operation: str, args: Mapping[str, object]) -> Conversation:
+def stream(home: Home, operation: Name[Reply], args: Mapping[str, object]) -> Conversation[Reply]:
     """Call an operation that sends events: iterate ``events()``, then read ``result``. The return value is a context
     manager.
 

@@ -14,12 +14,13 @@ from node.base.home.paths import find_home
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable, Iterable, Mapping
-    from typing import IO, Any, TextIO, TypeVarTuple
+    from typing import IO, TextIO, TypeVar, TypeVarTuple
 
     from node.base.home.paths import Home
     from node.base.system.tree_paths import TreePaths
     from node.cli.terminal_safe import TerminalFilter
 
+    Shown = TypeVar("Shown")
     More = TypeVarTuple("More")
 
 
@@ -182,7 +183,7 @@ class Console:
 
         return "\n".join(wrapped(text, columns, indent))
 
-    def show(self, result: object, print_text: Callable[[Console, Any, *More], None], *more: *More) -> int:
+    def show(self, result: Shown, print_text: Callable[[Console, Shown, *More], None], *more: *More) -> int:
         """Print a command's result: as JSON with ``--json``, else by ``print_text(console, result, *more)``.
 
         Returns:

@@ -18,6 +18,8 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any, TypeVar
 
+    from node.base import replies
+
     _Result = TypeVar("_Result")
 
 _AUTO = (
@@ -123,7 +125,7 @@ def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:
     return bool(args["as_me_answer"])
 
 
-def agrees_to_empty_folder(task: Any, args: dict[str, object], console: Console) -> bool:
+def agrees_to_empty_folder(task: replies.Task, args: dict[str, object], console: Console) -> bool:
     """Ask whether a command starts in an empty folder, where tests may pass because there are none."""
     console.warn(f"{shown(task['detail'])}; {shown(task['hint'])}")
     args["empty_folder"] = console.read_answer("Start in an empty folder? [y/N]").strip().lower() in ("y", "yes")

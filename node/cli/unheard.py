@@ -6,6 +6,7 @@ from collections.abc import Sequence
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.operations.unheard import absent_labels, away_names, unheard_note
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -26,7 +27,7 @@ def empty_note(console: Console, what: str, empty: str) -> str:
     owner's is down.
     """
     try:
-        peers: Any = call(console.home, "peers", {"members": True})
+        peers = call(console.home, replies.PEERS, {"members": True})
     except MeshError:  # The command has said that the node does not run.
         return empty
     labels = absent_labels(away_names(peers), known_machines(console))

@@ -3,9 +3,9 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping
-from typing import Any
 
 from mesh.base.errors import OurFault
+from node.base.replies import Name, Reply
 from node.cli.client import stream
 from node.cli.console import Console
 
@@ -15,10 +15,10 @@ _CLEAR = "\x1b[H\x1b[2J"
 
 def watch(
     console: Console,
-    operation: str,
+    operation: Name[Reply],
     args: Mapping[str, object],
-    select: Callable[[Any], Any],
-    draw: Callable[[Console, Any], None],
+    select: Callable[[Reply], Reply],
+    draw: Callable[[Console, Reply], None],
     begun: Callable[[], None] | None = None,
 ) -> int:
     """Follow an operation that sends the whole list after each change, as the event
@@ -53,12 +53,12 @@ def begin_screen(console: Console, title: str) -> None:
     console.line(f"{_CLEAR}{title}    Ctrl-C to stop\n")
 
 
-def updates(console: Console, operation: str, args: Mapping[str, object]) -> Iterator[Any]:
+def updates(console: Console, operation: Name[Reply], args: Mapping[str, object]) -> Iterator[Reply]:
     """Yield the list of an operation now and after each change.
 
     Raises:
         OurFault: The node stopped.
     """
     with stream(console.home, operation, {**args, "watch": True}) as conversation:
-        yield from (event[operation] for event, _ in conversation.events() if event.get("kind") == operation)
+        yield from (event[str(operation)] for event, _ in conversation.events() if event.get("kind") == operation)
     raise OurFault("the node stopped", hint="start it again: hivemesh up -d")

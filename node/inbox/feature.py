@@ -5,6 +5,7 @@ from __future__ import annotations
 from contextlib import AbstractAsyncContextManager
 
 from hive.redaction.redact import redact
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -39,7 +40,7 @@ INBOX: Feature[InboxService] = Feature(
     "the inbox",
     _open,
     operations=(
-        Operation("inbox", "handlers.inbox", agents="allowed"),
+        Operation(replies.INBOX, "handlers.inbox", agents="allowed"),
         Operation("inbox.hooks", "handlers.hooks", agents="allowed"),
         Operation("answer", "handlers.answer", agents="refused", shows_presence=True),
     ),

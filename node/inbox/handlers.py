@@ -16,6 +16,7 @@ from mesh.base.ports import Channels, Member, Sealer
 from mesh.base.printable import truncate
 from mesh.records.kinds import SESSION, WAITING
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.agents.plain_words import plain_reason
 from node.base.messages.inbox import DECISION, PERMISSION, QUESTION, QUESTIONS_MAX, SCREEN, THERE, Picks, SessionRequest
 from node.base.messages.tasks import GATE_ASKS, REASON_BYTES_MAX, RECORD_BYTES_MAX, WaitingBody
@@ -90,7 +91,7 @@ class InboxHandlers:
                 self._wholes = {key: body for key, body in self._wholes.items() if key in waiting}
                 self._shown &= waiting
 
-    async def inbox(self, call: Call) -> object:
+    async def inbox(self, call: Call) -> list[replies.InboxItem]:
         """List the inbox or the items whose id starts with ``id``, once or after each change.
 
         The caller promises to show texts of up to ``whole_bytes`` in full; only these are completed, and can then be
@@ -109,7 +110,7 @@ class InboxHandlers:
                 with trio.move_on_at(due_s):
                     await changes.receive()
 
-    def listed(self) -> list[dict[str, object]]:
+    def listed(self) -> list[replies.InboxItem]:
         """List the items as they are known here; nothing is fetched."""
         return [self._row(item) for item in self._items()]
 
@@ -120,7 +121,7 @@ class InboxHandlers:
         items = [item for item in items if (item.node, item.body.request) not in self.grouped]
         return self._causes.shown(items, self.replica.me.node, trio.current_time())
 
-    async def _rows(self, call: Call) -> list[dict[str, object]]:
+    async def _rows(self, call: Call) -> list[replies.InboxItem]:
         start, whole_bytes = (
             call.optional_text("id", bytes_max=128) or "",
             call.optional_integer("whole_bytes", low=0, high=1 << 31),
@@ -178,25 +179,22 @@ class InboxHandlers:
             if body.status == "needs_you" and body.source is None and body.task is None
         ]
 
-    def _row(self, item: InboxItem) -> dict[str, object]:
+    def _row(self, item: InboxItem) -> replies.InboxItem:
         me, more = self.replica.me, item.body.of_session or SessionRequest("", "", form="")
         machine = me if item.node == me.node else self.replica.member(item.node)
         reachable = machine is not None and (item.node == me.node or machine.linked or machine.state == "live")
-        texts = {
-            "agent": more.agent,
-            "project": more.project,
-            "cwd": more.folder,
-            "mode": more.mode,
-            "form": more.form,
-            "why": more.why,
-            "plain_why": plain_reason(more.why or item.body.what.partition(GATE_ASKS)[2]),
-            "agent_reason": more.agent_reason,
-            "subagent": more.subagent,
-            "starts": more.starts,
-            "effect": more.effect,
-        }
-        row = self.core.item_json(item) | {name: text or None for name, text in texts.items()}
-        row |= {
+        row = self.core.item_json(item) | {
+            "agent": more.agent or None,
+            "project": more.project or None,
+            "cwd": more.folder or None,
+            "mode": more.mode or None,
+            "form": more.form or None,
+            "why": more.why or None,
+            "plain_why": plain_reason(more.why or item.body.what.partition(GATE_ASKS)[2]) or None,
+            "agent_reason": more.agent_reason or None,
+            "subagent": more.subagent or None,
+            "starts": more.starts or None,
+            "effect": more.effect or None,
             "until": rfc3339(more.until_ms or None),
             "open": more.opener or None,
             "questions": more.questions or None,
@@ -234,7 +232,7 @@ class InboxHandlers:
             no_rule=more.no_rule or bool(more.withheld),
         )
 
-    def _agents_row(self, call: Call, item: InboxItem) -> dict[str, object]:
+    def _agents_row(self, call: Call, item: InboxItem) -> replies.InboxItem:
         """Return an item as an agent sees it: texts only of its own project, and never advice, secrets or the content
         of files.
         """

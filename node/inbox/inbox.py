@@ -9,7 +9,7 @@ from __future__ import annotations
 
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass
-from typing import Protocol
+from typing import Protocol, cast
 from weakref import WeakValueDictionary
 
 import trio
@@ -21,6 +21,7 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, OurFault, Refused, U
 from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import AddressedSealer, Channels, Directory, Member, Records
+from node.base import replies
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import Picks
 from node.base.messages.tasks import ANSWER_LIFE_MS_MAX, Answer, AnswerBody, Answered, WaitingBody
@@ -57,7 +58,7 @@ class InboxItem:
         """Id as users see it: 26 characters."""
         return base32(self.body.request)
 
-    def json(self, name: str) -> dict[str, object]:
+    def json(self, name: str) -> replies.InboxItem:
         """Convert the item to the JSON object that scripts rely on (docs/reference/json.md).
 
         Args:
@@ -78,7 +79,7 @@ class InboxItem:
             "command": body.command,
             "digest": body.digest.hex(),
             "advice": body.advice.json() if body.advice else None,
-            "since": rfc3339(body.since_ms),
+            "since": cast("str", rfc3339(body.since_ms)),
             "complete": body.complete,
             "requester": base32(body.requester) if body.requester else None,
         }
@@ -207,7 +208,7 @@ class Inbox:
             raise Usage(f"several machines have a request {text[:40]!r}", reason=AMBIGUOUS, hint="see hivemesh inbox")
         return found[0]
 
-    def item_json(self, item: InboxItem) -> dict[str, object]:
+    def item_json(self, item: InboxItem) -> replies.InboxItem:
         """Convert an item to the JSON object that scripts rely on."""
         me = self._directory.me
         machine = me if item.node == me.node else self._directory.member(item.node)

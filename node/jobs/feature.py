@@ -17,6 +17,7 @@ from msgspec import to_builtins
 
 from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.ports import Channel, Incoming
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.home.paths import Home
 from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobCall, JobEnd
@@ -132,7 +133,7 @@ JOBS: Feature[_Jobs] = Feature(
     "node.jobs.open:open_jobs",
     operations=(
         Operation(
-            "job.start",
+            replies.JOB_START,
             "handlers.start",
             agents="allowed",
             person_only={
@@ -145,12 +146,12 @@ JOBS: Feature[_Jobs] = Feature(
             },
             shows_presence=True,
         ),
-        Operation("job.list", "handlers.list_jobs", agents="allowed"),
-        Operation("job.show", "route", agents="allowed"),
-        Operation("job.follow", "route", agents="allowed"),
-        Operation("job.order", "route", agents="refused", command="an order to a job", shows_presence=True),
-        Operation("job.cancel", "route", agents="allowed", shows_presence=True),
-        Operation("job.discard", "route", agents="refused", shows_presence=True),
+        Operation(replies.JOB_LIST, "handlers.list_jobs", agents="allowed"),
+        Operation(replies.JOB_SHOW, "route", agents="allowed"),
+        Operation(replies.JOB_FOLLOW, "route", agents="allowed"),
+        Operation(replies.JOB_ORDER, "route", agents="refused", command="an order to a job", shows_presence=True),
+        Operation(replies.JOB_CANCEL, "route", agents="allowed", shows_presence=True),
+        Operation(replies.JOB_DISCARD, "route", agents="refused", shows_presence=True),
         Operation("job.diff", "route", agents="allowed"),
         Operation("job.accept", "route", agents="refused", shows_presence=True),
         Operation("job.apply", "route", agents="refused"),

@@ -8,7 +8,7 @@ import logging
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import dataclass
-from typing import Any
+from typing import Any, cast
 from weakref import WeakValueDictionary
 
 import msgspec
@@ -19,6 +19,7 @@ from mesh.base.errors import NOT_FOUND, MeshError, PeerFault, Refused, Unreachab
 from mesh.base.ids import find_by_id
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
+from node.base import replies
 from node.base.features import Node
 from node.base.messages.jobs import GIVE
 from node.base.operations.call import Call, error_line
@@ -128,13 +129,13 @@ class FleetJobs:
             )
         return member
 
-    async def ask_all(self, operation: str, args: Mapping[str, object]) -> tuple[list[Json], list[str]]:
+    async def ask_all(self, operation: str, args: Mapping[str, object]) -> tuple[list[replies.Job], list[str]]:
         """Return the jobs with which the other own machines reply, and the names of those that do not."""
 
-        async def ask_one(member: Member) -> list[Json]:
+        async def ask_one(member: Member) -> list[replies.Job]:
             try:
                 found = (await call_machine(self._node.channels, member, operation, args)).get("jobs")
-                listed, rows = msgspec.convert(found, list[Listed]), msgspec.convert(found, list[dict[str, Any]])
+                listed, rows = msgspec.convert(found, list[Listed]), msgspec.convert(found, list[Any])
             except NoJobs:
                 return []
             except msgspec.MsgspecError:
@@ -228,7 +229,7 @@ class FleetJobs:
         with self.here.using(id_) as run:
             return not run.origin.given_to or may_give_commands(self._node, self._member(run.origin.given_to))
 
-    async def update(self, id_: str, base: Base, update: Update) -> Json:
+    async def update(self, id_: str, base: Base, update: Update) -> replies.Job:
         """Have a job of a repository here take in its base branch, wherever it runs; returns the job."""
         with self.here.using(id_) as run:
             origin = run.origin
@@ -270,14 +271,14 @@ class FleetJobs:
                 hint=f"type there: hivemesh job accept {id_[:12]}",
             )
 
-    async def order(self, id_: str, order: Order) -> Json:
+    async def order(self, id_: str, order: Order) -> replies.Job:
         """Give an order to a job of a repository here, wherever it runs."""
         with self.here.using(id_) as run:
             origin, tip = run.origin, run.job.line
         if not origin.given_to:
             return await self.here.order(id_, order)
         assert order.verb == "accept", "other orders are routed"
-        return await self._call(self._member(origin.given_to), ACCEPTED, {"job": id_, "line": tip})
+        return cast("replies.Job", await self._call(self._member(origin.given_to), ACCEPTED, {"job": id_, "line": tip}))
 
     # Serving ---------------------------------------------------------------------------------------------------
 
@@ -301,7 +302,7 @@ class FleetJobs:
         error.message, error.hint = as_text(error.message), as_text(error.hint)
         await send_document(channel, error_line(error))
 
-    async def _run(self, operation: str, args: Json, channel: Channel) -> Json | None:
+    async def _run(self, operation: str, args: Json, channel: Channel) -> Mapping[str, Any] | None:
         sender = self._admitted(operation, channel)
         call = Call(operation, args, on_event=lambda event: send_document(channel, {"event": event}))
         if operation == "job.order" and args.get("plan") is not None and not may_give_commands(self._node, sender):
@@ -364,7 +365,7 @@ class FleetJobs:
                 hint=f"to allow it from {sender.label}, type there: {naming_command(sender)}",
             )
 
-    async def _accepted(self, id_: str, origin: Origin | None, sender: Member, tip: str) -> Json:
+    async def _accepted(self, id_: str, origin: Origin | None, sender: Member, tip: str) -> replies.Job:
         with self.here.using(id_) as run:
             if origin is None or origin.given_by != base32(sender.node):
                 raise Refused("only the machine that gave a job can accept it", reason="not_given")
@@ -381,6 +382,6 @@ async def _end_with(channel: Channel, scope: trio.CancelScope) -> None:
     scope.cancel()
 
 
-def identity_in(row: Json) -> str:
+def identity_in(row: replies.Job) -> str:
     """Return the identity of a listed job's repository; empty if an older version wrote the row."""
     return valid_marks(str(row.get("identity") or ""))

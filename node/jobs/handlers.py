@@ -14,6 +14,7 @@ import trio
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.features import Node
 from node.base.messages.prompt import PROMPT_BYTES_MAX
@@ -70,7 +71,7 @@ class JobHandlers:
             "job.discard": self.discard,
         }
 
-    async def start(self, call: Call) -> object:
+    async def start(self, call: Call) -> replies.Job:
         """Start a job, here or on the machine ``on``."""
         await self.take_data(call)
         cwd, plan, text = Path(call.text("cwd", bytes_max=4096)), _plan(call), _words(call, "text").strip()
@@ -168,7 +169,7 @@ class JobHandlers:
             )
         return None if member.node == replica.me.node else member
 
-    async def list_jobs(self, call: Call) -> object:
+    async def list_jobs(self, call: Call) -> replies.JobList:
         """List the jobs of all own machines, or with ``here`` those of this one."""
         state = call.optional_text("state", bytes_max=32)
         others, unreachable = (
@@ -192,7 +193,7 @@ class JobHandlers:
         sizes = accumulate(len(msgspec.json.encode(row)) + 1 for row in rows)
         return {"jobs": [row for row, size in zip(rows, sizes, strict=True) if size < DOCUMENT_BYTES_MAX - 64]}
 
-    async def show(self, call: Call) -> object:
+    async def show(self, call: Call) -> replies.Job | Json:
         """Show a job, or one of its documents."""
         id_, name = self.fleet.id_here(call), call.optional_text("document", bytes_max=16)
         if name is None:
@@ -204,14 +205,14 @@ class JobHandlers:
                 **versions.read(run.job, name, call.optional_integer("version", low=1, high=1 << 30)),
             }
 
-    async def _whole(self, id_: str) -> Json:
+    async def _whole(self, id_: str) -> replies.Job:
         here = self.fleet.here
         origin = here.origin_of(id_)
         is_moved = origin is not None and await JobBranch(here.ports.context, id_, origin.base).moved()
         row = here.json(id_)
         return row | {"base": row["base"] | {"moved": is_moved}}
 
-    async def follow(self, call: Call) -> object:
+    async def follow(self, call: Call) -> replies.Job:
         """Send a job at each change, until it has ended or, without ``through``, nothing goes on without a person."""
         here, id_, through, sent = self.fleet.here, self.fleet.id_here(call), call.flag("through"), None
         here.followers[id_] += 1
@@ -232,7 +233,7 @@ class JobHandlers:
             if not here.followers[id_]:
                 del here.followers[id_]
 
-    async def order(self, call: Call) -> object:
+    async def order(self, call: Call) -> replies.Job:
         """Give a job an order."""
         verb = call.text("verb", bytes_max=16)
         if verb not in _ORDERS:
@@ -247,7 +248,7 @@ class JobHandlers:
         order = msgspec.structs.replace(_converted(stated, Order, "the order"), plan=_plan(call))
         return await self.fleet.here.order(self.fleet.id_here(call), order)
 
-    async def cancel(self, call: Call) -> object:
+    async def cancel(self, call: Call) -> replies.Job:
         """Cancel a job or a step; an agent only those of a job that it started."""
         here, id_ = self.fleet.here, self.fleet.id_here(call)
         if call.agent is not None and (
@@ -257,7 +258,7 @@ class JobHandlers:
             raise Refused("an agent can cancel only a job that it started", reason="agent_caller", hint=RUN_IT_YOURSELF)
         return await here.order(id_, Order(verb="cancel", step=_words(call, "step"), text=_words(call, "text")))
 
-    async def discard(self, call: Call) -> object:
+    async def discard(self, call: Call) -> replies.Job:
         """End a job and set its work aside."""
         here, id_ = self.fleet.here, self.fleet.id_here(call)
         found = await here.order(id_, Order(verb="discard", text=_words(call, "text")))

@@ -14,6 +14,7 @@ from typing import Any
 import msgspec
 
 from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.supervisor import Supervisor
@@ -90,7 +91,7 @@ class SupervisorMail:
             {"cwd": str(repository.top), "plan": msgspec.to_builtins(plan), "budget_usd": step.get("budget_usd")},
         )
         try:
-            job: Any = await self.node.handlers["job.start"](call)
+            job = await self.node.handler(replies.JOB_START)(call)
         finally:
             call.operation, call.args = stated
         return replace(draft, data=json.dumps({"job": job["job"]}))

@@ -3,18 +3,17 @@
 from __future__ import annotations
 
 from collections.abc import Mapping, Sequence
-from typing import Any, Final
+from typing import Final
 
 import msgspec
 
 from mesh.base.clock import rfc3339
+from node.base import replies
 from node.jobs import engine
 from node.jobs.lead import documents, lead
 from node.jobs.state.job import STEP_ENDED, Job, Pending, Result, Step
 from node.jobs.steps import budget, commands, full_check, update
 from node.jobs.steps.turn import brief
-
-_Row = dict[str, Any]
 
 _JOB_ACTIONS: Final = (
     ("approve", "Approve the plan", None),
@@ -53,7 +52,7 @@ def job_json(
     left_s: int | None = None,
     lessons: Mapping[str, Sequence[str]] | None = None,
     details: bool = True,
-) -> _Row:
+) -> replies.Job:
     """Describe a job.
 
     Args:
@@ -108,13 +107,13 @@ def job_json(
     }
 
 
-def _update_json(job: Job) -> _Row | None:
+def _update_json(job: Job) -> replies.Update | None:
     if (step := update.last_of(job)) is None:
         return None
     return {"step": step.plan.name, "state": step.state, "files": update.agent_files(step)}
 
 
-def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _Row:
+def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> replies.Step:
     plan = step.plan
     return {
         "step": plan.name,
@@ -152,7 +151,7 @@ def _step_json(job: Job, step: Step, lessons: Sequence[str], details: bool) -> _
     }
 
 
-def _running_json(pending: Pending | None) -> _Row | None:
+def _running_json(pending: Pending | None) -> replies.RunningTask | None:
     """Describe the task that runs now for a step, or for the job as a whole."""
     if pending is None:
         return None
@@ -165,7 +164,7 @@ def _running_json(pending: Pending | None) -> _Row | None:
     }
 
 
-def _check_json(result: Result) -> _Row:
+def _check_json(result: Result) -> replies.Check:
     return {
         "kind": result.kind,
         "text": result.text,
@@ -179,10 +178,10 @@ def _check_json(result: Result) -> _Row:
     }
 
 
-def _actions(job: Job, step: str, actions: Sequence[tuple[str, str, str | None]]) -> list[_Row]:
+def _actions(job: Job, step: str, actions: Sequence[tuple[str, str, str | None]]) -> list[replies.Action]:
     """Describe orders by the predicate that they obey. One that would succeed and change nothing is left out."""
     is_over = job.steps[step].state in STEP_ENDED if step else bool(job.ended)
-    rows = []
+    rows: list[replies.Action] = []
     for do, label, needs in actions:
         refused = engine.refusal(job, do, step)
         is_paused = job.steps[step].is_paused if step else job.is_paused

@@ -9,6 +9,7 @@ from mesh.base.clock import read_clock
 from mesh.records.kinds import INTRODUCTION
 from mesh.replica.forgotten import ForgottenMachines
 from node import VERSION
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.storage.state_file import StateFile
@@ -59,7 +60,7 @@ MACHINES: Feature[MachineHandlers] = Feature(
     _open,
     operations=(
         Operation("status", "status", agents="unchecked"),
-        Operation("peers", "peers", agents="unchecked"),
+        Operation(replies.PEERS, "peers", agents="unchecked"),
         Operation("peers.forget", "peers_forget", agents="refused"),
         Operation("mesh.show", "mesh_show", agents="allowed"),
         Operation("mesh.identity", "mesh_identity", agents="allowed"),

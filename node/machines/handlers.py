@@ -35,6 +35,7 @@ from node.machines.offline_root import apply_records
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
+    from node.base import replies
 
 DISCOVER_S_MAX = 30
 """Longest search of `discover`; a longer request is shortened to it."""
@@ -210,7 +211,7 @@ class MachineHandlers:
     def _ended_s(self, member: Member) -> int:
         return self.replica.members_now.certificates[member.node].not_after_s or 0
 
-    async def peers(self, call: Call) -> object:
+    async def peers(self, call: Call) -> list[replies.Peer]:
         """List the other machines; with ``members``, none that has left. Events say if this machine is no member any
         more, and with ``explain`` why machines are not reached.
         """
@@ -221,9 +222,9 @@ class MachineHandlers:
         listed = self._listed()
         for check in self.absences.checks(listed) if call.flag("explain") else ():
             await call.event({"kind": "note", "text": "; ".join(filter(None, (check.found, check.mend)))})
-        me, settings = self.replica.me, self.rights()
+        settings = self.rights()
         return [
-            self._peer(member, now) | _rights_json(me, member, settings, in_full=call.flag("rights"))
+            self._peer(member, now, settings, in_full=call.flag("rights"))
             for member in listed
             if member.is_in or not call.flag("members")
         ]
@@ -244,10 +245,11 @@ class MachineHandlers:
         await self.forgotten.forget(found)
         return [{"node": base32(member.node), "name": member.name, "state": member.state} for member in found]
 
-    def _peer(self, member: Member, now: Now) -> dict[str, object]:
+    def _peer(self, member: Member, now: Now, settings: RightSettings, *, in_full: bool) -> replies.Peer:
         held = self.overlay.links.get(member.node)
         seen_s = None if member.last_seen_ms is None else max(0, (now.wall_ms - member.last_seen_ms) // 1000)
-        return {
+        answers = explain(self.replica.me, member, settings)
+        row: replies.Peer = {
             "node": base32(member.node),
             "name": member.name,
             "fingerprint": fingerprint_text(member.public_key),
@@ -261,7 +263,10 @@ class MachineHandlers:
             "last_seen_s": seen_s,
             "addresses": list(member.addresses),
             "version": member.version,
+            "may": [right for right, answer in answers.items() if answer.word == "yes"],
         }
+        rights = [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]
+        return row | {"rights": rights} if in_full else row
 
     async def mesh_show(self, call: Call) -> object:
         """Return the mesh and its members, as far as this machine knows them; with ``labels``, also the names that
@@ -379,16 +384,6 @@ class MachineHandlers:
             "address": str(endpoint),
             "rtt_ms": _rounded(link.rtt_ms),
         }
-
-
-def _rights_json(me: Member, member: Member, settings: RightSettings, *, in_full: bool) -> dict[str, object]:
-    answers = explain(me, member, settings)
-    found: dict[str, object] = {"may": [right for right, answer in answers.items() if answer.word == "yes"]}
-    return found | (
-        {"rights": [{"right": right, "answer": one.word, "because": one.because} for right, one in answers.items()]}
-        if in_full
-        else {}
-    )
 
 
 def _rounded(rtt_ms: float | None) -> float | None:

@@ -8,6 +8,7 @@ from functools import partial
 from hive.redaction.redact import redact
 from mesh.base.clock import read_clock
 from mesh.records.kinds import SESSION
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -118,7 +119,10 @@ def _open_fleet(node: Node, nursery: Supervisor) -> FleetHandlers:
 FLEET: Feature[FleetHandlers] = Feature(
     "sessions",
     _open_fleet,
-    operations=(Operation("fleet", "fleet", agents="allowed"), Operation("fleet.looked", "looked", agents="refused")),
+    operations=(
+        Operation(replies.FLEET, "fleet", agents="allowed"),
+        Operation("fleet.looked", "looked", agents="refused"),
+    ),
 )
 
 
@@ -168,10 +172,10 @@ SESSION_DETAILS: Feature[SessionHandlers] = Feature(
     "sessions",
     _open_details,
     operations=(
-        Operation("session.show", "show", agents="allowed"),
+        Operation(replies.SESSION_SHOW, "show", agents="allowed"),
         Operation("session.recent", "recent", agents="allowed"),
         Operation("session.turns", "turns", agents="allowed"),
         Operation("session.changes", "changes", agents="allowed"),
-        Operation("session.wait", "wait", agents="allowed"),
+        Operation(replies.SESSION_WAIT, "wait", agents="allowed"),
     ),
 )

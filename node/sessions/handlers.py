@@ -19,6 +19,7 @@ from mesh.base.names import base32
 from mesh.base.ports import Channels, Member
 from mesh.base.printable import one_line
 from mesh.records.kinds import SESSION
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import encodable
 from node.base.messages.sessions import (
@@ -48,7 +49,6 @@ from node.base.peers.member_changes import MEMBER_CHANGED
 from node.base.peers.purposes import PURPOSE_SESSION
 from node.base.peers.serving import serve
 from node.sessions.conversations import Conversations
-from node.sessions.fleet.filter import FleetRow
 from node.sessions.fleet.handlers import WATCH_S_MAX, WATCH_S_MIN, FleetHandlers, row_for
 from node.sessions.remote import ask_machine, request_handler
 from node.sessions.say.delivery import SayDelivery
@@ -68,7 +68,7 @@ LOOKUP_S = 3.0
 """Time that other machines have to say whether they have a session that is no longer listed."""
 LOOKUP_CHARS_MIN = 8
 """Characters of an id that find such a session; a shorter text must be its whole id, as it may be another name."""
-_ENDED = {"status": "ended", "waiting_for": None, "doing": None}
+_ENDED: replies.Session = {"status": "ended", "waiting_for": None, "doing": None}
 
 T = TypeVar("T")
 
@@ -86,7 +86,7 @@ class _Target:
     session: str
     project: str | None
     machine: Member
-    row: FleetRow | None
+    row: replies.Session | None
     known: KnownSession | None = None
 
 
@@ -94,7 +94,7 @@ class _NoLongerThere(Usage):
     """No session has the whole id that was given."""
 
 
-def _health(row: FleetRow | None) -> dict[str, object]:
+def _health(row: replies.Session | None) -> replies.SessionDetails:
     """Return the checks of a session that are on, and their sum; a share includes neither."""
     findings = (row or {}).get("findings", [])
     return {
@@ -135,7 +135,7 @@ class SessionHandlers:
         """Answer the requests of the user's other machines, until cancelled."""
         await serve(self.channels, self.fleet.replica, PURPOSE_SESSION, request_handler(self._answer))
 
-    async def show(self, call: Call) -> object:
+    async def show(self, call: Call) -> replies.SessionDetails:
         """Describe a session: this machine's in full, another machine's as it was published, another person's as it is
         shared.
         """
@@ -150,7 +150,7 @@ class SessionHandlers:
             if (row := await self._shared_row(call)) is None:
                 raise
             return {"session": row["session"], "agent": row["agent"], "state": row, "recent": None, **_health(row)}
-        found = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
+        found: Any = await self.conversations.describe(target.agent, target.session) if self._is_here(target) else {}
         found |= _old_facts(target.known, target.machine) if target.known else {}
         return {**found, "session": target.session, "agent": target.agent, "state": target.row, **_health(target.row)}
 
@@ -214,7 +214,7 @@ class SessionHandlers:
             "commits": commits_json(parts),
         }
 
-    async def wait(self, call: Call) -> object:
+    async def wait(self, call: Call) -> replies.Session:
         """Wait until a session is idle, needs somebody or has ended, and return its row."""
         target, told = self._find(call), ""
         if target.row is None:
@@ -236,7 +236,7 @@ class SessionHandlers:
                 with trio.move_on_after(WATCH_S_MAX):
                     await changes.receive()
 
-    async def _present_row(self, target: _Target) -> tuple[FleetRow | None, str]:
+    async def _present_row(self, target: _Target) -> tuple[replies.Session | None, str]:
         """Return a session's row, or None if it is no longer listed, and the reason to go on waiting in spite of it.
 
         A record that shows an idle session may be older than the prompt that was just sent, so its machine is asked.
@@ -268,24 +268,24 @@ class SessionHandlers:
         is_idle = row["status"] == "your_turn" or row.get("background")
         return row, "it has not taken up your message yet" if states[0].message_pending and is_idle else ""
 
-    def _is_busy(self, row: FleetRow) -> bool:
+    def _is_busy(self, row: replies.Session) -> bool:
         if row.get("background"):
             turn_ms = parse_rfc3339_ms(row["last_active"] or "") or 0
             return self.fleet.read_clock().wall_ms - turn_ms < 1_000 * BACKGROUND_WAIT_S
         return row["status"] in ("working", "unknown")
 
-    async def _shared_row(self, call: Call) -> FleetRow | None:
+    async def _shared_row(self, call: Call) -> replies.Session | None:
         """Find a session that another person shares. Its id is their choice, so it never competes with the
         user's own.
         """
         prefix = call.text("session")
         shared = (await self.fleet.shared.sessions())[0]
-        if prefix and any(row["session"].startswith(prefix) for row in shared):
+        if prefix and any(str(row["session"]).startswith(prefix) for row in shared):
             call.check_read(None, "another person's session")
-        rows = find_by_id("shared sessions", prefix, shared, lambda row: row["session"], exact_wins=True)
+        rows = find_by_id("shared sessions", prefix, shared, lambda row: str(row["session"]), exact_wins=True)
         return min(rows, key=lambda row: row["status"] == "ended", default=None)
 
-    def _rows(self) -> list[FleetRow]:
+    def _rows(self) -> list[replies.Session]:
         """Return the sessions and terminals of the owner's machines, with all fields of ``fleet``."""
         return reduce(lambda rows, extend: extend(rows), self.fleet.extensions, self.fleet.rows())
 
@@ -388,9 +388,9 @@ class SessionHandlers:
         return self.messages.pending(body.agent, body.session) or (is_fresh and (body.since_ms or 0) <= delivered_ms)
 
 
-def no_session(row: dict[str, Any]) -> Usage:
+def no_session(row: replies.Session) -> Usage:
     """Explain why the row of a terminal has no session; Codex begins one only at its first prompt."""
-    name, id_ = row["terminal_name"], row["terminal"][:8]
+    name, id_ = row["terminal_name"], str(row["terminal"])[:8]
     if row["agent"] in names_with("hook") and row["status"] != "ended":
         return Usage(
             f"the agent in the terminal {name} has no session yet",

@@ -14,6 +14,7 @@ from mesh.base.clock import read_clock
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Directory
 from mesh.link.http_proxy import proxy_variables_in
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.home.service_proxy import load_proxy
 from node.base.journal.journal import Journal
@@ -130,21 +131,23 @@ TASK_COMMANDS: Feature[TaskHandlers] = Feature(
     "tasks",
     _open_commands,
     operations=(
-        Operation("run", "run", agents="allowed", person_only=RUNNING, shows_presence=True),
-        Operation("run_with_input", "run_with_input", agents="allowed", person_only=RUNNING, shows_presence=True),
-        Operation("run_with_tty", "run_with_tty", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation(replies.RUN, "run", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation(replies.RUN_WITH_INPUT, "run_with_input", agents="allowed", person_only=RUNNING, shows_presence=True),
+        Operation(replies.RUN_WITH_TTY, "run_with_tty", agents="allowed", person_only=RUNNING, shows_presence=True),
         Operation("run.machines", "machines", agents="unchecked"),
         Operation("run.offers", "offers", agents="refused"),
         Operation("run.answer", "answer", agents="refused"),
         Operation("input", "input", agents="allowed"),
-        Operation("delegate", "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True),
-        Operation("say", "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),
-        Operation("retry", "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
-        Operation("cancel", "cancel", agents="allowed", shows_presence=True),
-        Operation("tasks", "list_tasks", agents="allowed"),
-        Operation("task", "task", agents="allowed"),
-        Operation("logs", "logs", agents="allowed"),
-        Operation("wait", "wait", agents="allowed"),
+        Operation(
+            replies.DELEGATE, "delegate", agents="allowed", person_only=STARTING_AGENT | WIDENING, shows_presence=True
+        ),
+        Operation(replies.SAY, "say", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation(replies.RETRY, "retry", agents="allowed", person_only=SUBMITTING, shows_presence=True),
+        Operation(replies.CANCEL, "cancel", agents="allowed", shows_presence=True),
+        Operation(replies.TASKS, "list_tasks", agents="allowed"),
+        Operation(replies.TASK, "task", agents="allowed"),
+        Operation(replies.LOGS, "logs", agents="allowed"),
+        Operation(replies.WAIT, "wait", agents="allowed"),
         Operation("diff", "diff", agents="allowed"),
         Operation("apply", "apply", agents="allowed", person_only=_APPLYING, shows_presence=True),
         Operation(

@@ -7,7 +7,6 @@ from collections.abc import Callable, Iterable, Iterator
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import Any
 
 import trio
 
@@ -16,6 +15,7 @@ from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.config.policy_rules import duration_text
 from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
@@ -95,11 +95,11 @@ class TaskHandlers:
         """Return the notes for a caller."""
         return RunNotes(self.tasks.context, self.told, call)
 
-    async def run(self, call: Call) -> object:
+    async def run(self, call: Call) -> replies.Task:
         """Run a command on another machine; returns the finished task, or with ``detach`` the new one."""
         return await self._begin(call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None)
 
-    async def run_with_input(self, call: Call) -> object:
+    async def run_with_input(self, call: Call) -> replies.Task:
         """Run a command whose input the caller sends with ``input``; otherwise like ``run``. An older node does not
         know this operation.
         """
@@ -107,7 +107,7 @@ class TaskHandlers:
             call, call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX), None, takes_input=True
         )
 
-    async def run_with_tty(self, call: Call) -> object:
+    async def run_with_tty(self, call: Call) -> replies.Task:
         """Run a command on a pseudo-terminal; otherwise like ``run_with_input``."""
         argv = call.texts("argv", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
         return await self._begin(call, argv, None, takes_input=True, tty=tty_of(call))
@@ -142,7 +142,7 @@ class TaskHandlers:
 
         return await self.tasks.send_input(task.key, offset, call.data, report, call.agent, on_tty)
 
-    async def delegate(self, call: Call) -> object:
+    async def delegate(self, call: Call) -> replies.Task:
         """Run a coding agent on another machine; returns the finished task, or with ``detach`` the new one."""
         cwd = call.optional_text("cwd", bytes_max=8192)
         agent = call.optional_text("agent", bytes_max=64) or ""
@@ -168,7 +168,7 @@ class TaskHandlers:
         )
         return await self._begin(call, [], checked_agent_request(agent_request))
 
-    async def say(self, call: Call) -> object:
+    async def say(self, call: Call) -> replies.Task:
         """Continue the conversation of a finished agent as a new task; returns it when it is finished, or with
         ``detach`` at once.
         """
@@ -202,7 +202,7 @@ class TaskHandlers:
         *,
         takes_input: bool = False,
         tty: TtySpec | None = None,
-    ) -> object:
+    ) -> replies.Task:
         member, cluster = await self.find_worker(call, call.text("node", bytes_max=256), agent, takes_input=takes_input)
         check_strangers(call, [member], agent)
         wanted = request_of(call, argv, member, cluster, agent)
@@ -294,12 +294,12 @@ class TaskHandlers:
             if task.spec.agent is not None and task.spec.step is None and task.key.side == REQUESTED:
                 yield task.created_ms, task.spec.project, task.spec.agent.agent
 
-    async def follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> object:
+    async def follow(self, call: Call, key: Key, offset: int, *, output: bool = True) -> replies.Task:
         """Send events about a task until it is finished; the caller can cancel the task with a signal."""
         with self.notices.watching(key):
             return await self._follow_watched(call, key, offset, output=output)
 
-    async def _follow_watched(self, call: Call, key: Key, offset: int, *, output: bool) -> object:
+    async def _follow_watched(self, call: Call, key: Key, offset: int, *, output: bool) -> replies.Task:
         async with trio.open_nursery() as nursery:
             nursery.start_soon(self._take_signals, call, key)
             nursery.start_soon(self._tell_states, call, key)
@@ -469,7 +469,7 @@ class TaskHandlers:
             await answers.send()
             nursery.cancel_scope.cancel()
 
-    async def logs(self, call: Call) -> object:
+    async def logs(self, call: Call) -> replies.Task:
         """Send a task's output from an offset on; with ``follow`` until the task is finished."""
         task = self._task(call)
         since = call.optional_integer("since", low=0, high=1 << 62) or 0
@@ -479,7 +479,7 @@ class TaskHandlers:
         await self._tell_output(call, task.key, since, wait=False)
         return self.tasks.json(task)
 
-    async def wait(self, call: Call) -> object:
+    async def wait(self, call: Call) -> replies.Task:
         """Wait until a task is finished. A part stands for its run, which ends as its row in lists does."""
         task = self._task(call)
         if run_of(task):
@@ -492,7 +492,7 @@ class TaskHandlers:
             await live.ended.wait()
         of_run = [task for task in self.tasks.listed(all_=True) if run_of(task) == run_of(part)]
         rows, summaries = fold_parts(of_run or [part], self.tasks.machine_name)
-        parts: Any = summaries[rows[0].key]["parts"]
+        parts = summaries[rows[0].key]["parts"]
         if rows[0].state == "done" and parts["done"] < parts["count"]:
             raise Refused(
                 f"the run is incomplete: {parts['done']} of {parts['count']} parts are done", reason="incomplete"
@@ -509,17 +509,17 @@ class TaskHandlers:
             call.check_read(None, "this task")
         return task
 
-    async def task(self, call: Call) -> object:
+    async def task(self, call: Call) -> replies.Task:
         """Return one task."""
         return self.tasks.json(self._task(call))
 
-    async def list_tasks(self, call: Call) -> object:
+    async def list_tasks(self, call: Call) -> list[replies.Task]:
         """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most
         ``finished_max``. With ``fold``, the parts of ``run --parts`` are one row, which has the field ``parts``.
         """
         listed = self.tasks.listed(all_=call.flag("all"), with_kept=call.flag("all") or call.flag("with_kept"))
         found = [task for task in listed if may_read_task(call, self.tasks, task)]
-        summaries: dict[Key, dict[str, object]] = {}
+        summaries: dict[Key, replies.Task] = {}
         if call.flag("fold"):
             found, summaries = fold_parts(found, self.tasks.machine_name)
         kept = set(
@@ -529,7 +529,7 @@ class TaskHandlers:
             self.tasks.json(task) | summaries.get(task.key, {}) for task in found if not task.final or task.key in kept
         ]
 
-    async def cancel(self, call: Call) -> object:
+    async def cancel(self, call: Call) -> replies.Task:
         """Cancel a task, or the run that it is a part of; returns its present state, which may not be final yet."""
         task = self._task(call)
         live = self.live_runs.find(task)
@@ -539,7 +539,7 @@ class TaskHandlers:
             await live.cancel()
         return self.tasks.json(self._task(call)) | {"run_cancelled": True}
 
-    async def retry(self, call: Call) -> object:
+    async def retry(self, call: Call) -> replies.Task:
         """Run a task again; returns the new attempt."""
         self._check_member()
         return self.tasks.json(await self.tasks.retry(self._task(call).key, _lent(call), call.agent))

@@ -23,6 +23,7 @@ from mesh.base.errors import NOT_FOUND, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import MeshId, NodeId, base32
 from mesh.base.ports import Channels, Directory, Records
+from node.base import replies
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import Git
 from node.base.git.mirror import Mirrors
@@ -274,7 +275,7 @@ class Tasks:
         """Return a task with the reason and detail for which a brake of this machine keeps it waiting."""
         return (self._tracker if task.key.side == REQUESTED else self._queue).with_wait(task)
 
-    def json(self, task: Task) -> dict[str, object]:
+    def json(self, task: Task) -> replies.Task:
         """Convert a task to the JSON object that scripts rely on, including values that are not stored, such as its
         queue position.
         """
@@ -300,7 +301,7 @@ class Tasks:
             else None,
         }
 
-    def _cancelled_there(self, task: Task) -> dict[str, object]:
+    def _cancelled_there(self, task: Task) -> replies.Task:
         """Return the ``detail`` that tells a requester whose machine has cancelled its task; else nothing."""
         if task.key.side != REQUESTED or task.reason != "cancelled" or task.cancel_asked or task.started_ms is None:
             return {}
@@ -328,7 +329,8 @@ class Tasks:
         shown, ours = self.json(task), key.side == REQUESTED
         since_ms = task.started_ms or task.created_ms
         sent_bytes, pack_bytes = self._tracker.sent_bytes(key)
-        return {name: shown[name] for name in ("state", "reason", "cost_usd", "ahead", "unheard_s", "asks")} | {
+        return {
+            **{name: shown[name] for name in ("state", "reason", "cost_usd", "ahead", "unheard_s", "asks")},
             "elapsed_s": max(0, (task.ended_ms or self._context.now_ms()) - since_ms) // 1000,
             "sent_bytes": sent_bytes,
             "pack_bytes": pack_bytes,
@@ -491,7 +493,7 @@ class Tasks:
         """Return whether an agent submitted a task itself."""
         return task.agent_caller == caller_id(self._context, agent)
 
-    def questions(self, key: Key) -> list[dict[str, object]]:
+    def questions(self, key: Key) -> list[replies.InboxItem]:
         """List the open requests of a task's agent, as the inbox shows them but without advice, since an agent may
         follow the task.
         """

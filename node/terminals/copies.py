@@ -74,7 +74,7 @@ class Copies:
 
     async def _version(self, task: Task, copy: Terminal) -> str:
         """Return the hash of a resting copy's changes. They are not fetched, which would end an ``apply``'s undo."""
-        row = next((row for row in self.fleet.rows() if row["session"] == copy.session), {})
+        row = next((row for row in self.fleet.rows() if row["session"] == copy.session), None) or {}
         if row.get("status") == "working" and not row.get("background"):
             return ""
         minute = trio.current_time() // 60 if copy.alive else None

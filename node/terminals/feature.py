@@ -9,6 +9,7 @@ from functools import cache, partial
 from hive.redaction.redact import redact
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import SESSION
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.caller import CallingAgent, ProcessKey
 from node.base.operations.operation import Operation
@@ -18,7 +19,6 @@ from node.base.supervisor import Supervisor
 from node.base.system.processes import start_time
 from node.hooks.feature import HOOKS
 from node.sessions.feature import FLEET, WATCHER
-from node.sessions.fleet.filter import FleetRow
 from node.sessions.fleet.handlers import FleetHandlers
 from node.tasks.feature import STARTING_AGENT, TASKS
 from node.tasks.requester.agent_limits import caller_id
@@ -96,7 +96,9 @@ def _open_host(node: Node, nursery: Supervisor) -> TerminalHost:
     )
 
 
-def _add_terminals(node: Node, terminals: Terminals, records: TerminalRecords, rows: list[FleetRow]) -> list[FleetRow]:
+def _add_terminals(
+    node: Node, terminals: Terminals, records: TerminalRecords, rows: list[replies.Session]
+) -> list[replies.Session]:
     fleet = Fleet(
         node.replica.me, cache(terminals.member), records.access(), redact, _parents(node), terminals.context.now_ms()
     )
@@ -122,7 +124,7 @@ def _outside(fleet: FleetHandlers, terminals: Terminals) -> Iterator[Terminal]:
     for row in fleet.rows():
         machine = NodeId(unbase32(row["node"]))
         if row["status"] != "ended" and not row["task"] and (machine, row["session"]) not in inside:
-            yield outside_terminal(machine, row["agent"], row["session"], row["project"] or "", row["cwd"] or "")
+            yield outside_terminal(machine, row["agent"], str(row["session"]), row["project"] or "", row["cwd"] or "")
 
 
 async def _user_pane(node: Node, terminal: Terminal) -> Pane | None:
@@ -169,7 +171,7 @@ def _open_commands(node: Node, nursery: Supervisor) -> OrderHandlers:
     terminals, host = node.get(TERMINALS), node.get(HOST)
     orders = Orders(terminals, host, lambda act, copy: node.get(COPIES).carry_out(act, copy))
     handlers = OrderHandlers(
-        terminals, orders, node.get(TASKS), node.get(WORKTREES), node.replica, node.handlers["cancel"]
+        terminals, orders, node.get(TASKS), node.get(WORKTREES), node.replica, node.handler(replies.CANCEL)
     )
     node.wrap("cancel", handlers.cancel)
     node.wrap("diff", handlers.with_changes)

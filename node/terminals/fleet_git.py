@@ -15,6 +15,7 @@ from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from mesh.records.kinds import CHECKOUT, Role
+from node.base import replies
 from node.base.agents.calls import edited_paths
 from node.base.features import Node
 from node.base.messages.git import git_json
@@ -26,7 +27,6 @@ from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
 from node.hooks.gate.work_tree import WorkTree, is_within
 from node.sessions.feature import WATCHER
-from node.sessions.fleet.filter import FleetRow
 from node.terminals.checkouts.feature import WORKTREES, checkouts_folder
 from node.terminals.checkouts.monitor import GitMonitor
 from node.terminals.checkouts.private_repository import CheckoutGit
@@ -111,7 +111,7 @@ class FleetGit:
             ):
                 self.monitor.written(path)
 
-    def extend(self, rows: list[FleetRow]) -> list[FleetRow]:
+    def extend(self, rows: list[replies.Session]) -> list[replies.Session]:
         """Add the field to each row; that of another person's session is null."""
         me = base32(self._node.replica.me.node)
         self._listed_nodes = {row["node"] for row in rows if "shared_by" not in row}
@@ -121,8 +121,8 @@ class FleetGit:
             else {}
         )
 
-        def state_of(row: FleetRow) -> dict[str, object] | None:
-            ids = [] if "shared_by" in row else [row[key] for key in ("session", "terminal") if row.get(key)]
+        def state_of(row: replies.Session) -> replies.GitState | None:
+            ids = [] if "shared_by" in row else [str(row[key]) for key in ("session", "terminal") if row.get(key)]
             if row["node"] == me:
                 states = (self.monitor.state_of(self._folders.get(one, "")) for one in ids)
             else:

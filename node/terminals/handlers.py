@@ -9,7 +9,7 @@ from collections.abc import Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 import trio
 
@@ -17,6 +17,7 @@ from mesh.base.errors import NOT_FOUND, MeshError, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Records
 from mesh.records.kinds import EXPULSION, LEAVING, TERMINAL
+from node.base import replies
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.operations.server import OperationHandler
@@ -281,12 +282,12 @@ class OrderHandlers:
                 )
         return await of_tasks(call)
 
-    def _task_json(self, task: Task) -> dict[str, Any]:
+    def _task_json(self, task: Task) -> replies.Task:
         now = next((one for one in self.terminals.all() if one.id == task.text_id), None)
         shown = self.tasks.json(task)
         if now is None or task.key.side == WORKED:
             return shown
-        state = {
+        state: replies.Task = {
             "state": now.state,
             "exit_code": now.exit_code,
             "reason": None,
@@ -302,9 +303,9 @@ class OrderHandlers:
         found = await of_tasks(call)
         return found if terminal is None else self._task_json(self.tasks.task(terminal.id))
 
-    async def list_tasks(self, of_tasks: OperationHandler, call: Call) -> object:
+    async def list_tasks(self, of_tasks: OperationHandler, call: Call) -> list[replies.Task]:
         """List the tasks; with ``terminals`` also the terminals that this machine has or opened."""
-        found: Any = await of_tasks(call)
+        found = cast("list[replies.Task]", await of_tasks(call))
         store = self.tasks.context.store
         more = [
             task
@@ -314,7 +315,7 @@ class OrderHandlers:
             if not task.is_echo and may_read_task(call, self.tasks, task)
         ]
         return (
-            sorted([*found, *map(self._task_json, more)], key=lambda task: task["created_at"], reverse=True)
+            sorted([*found, *map(self._task_json, more)], key=lambda task: task["created_at"] or "", reverse=True)
             if more
             else found
         )

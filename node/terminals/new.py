@@ -15,6 +15,7 @@ from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.records.kinds import TERMINAL
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.agents.registry import DEFAULT
 from node.base.git.repository import find_repository
@@ -27,7 +28,6 @@ from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.peers.machine_names import find_machine
-from node.sessions.fleet.filter import FleetRow
 from node.tasks.handlers import ARGV_BYTES_MAX, ARGV_MAX, UNTRACKED_SHOWN_MAX, auto_setup_choice, tty_of
 from node.tasks.requester.submit import RunRequest, SubmittedTask
 from node.tasks.service import Tasks
@@ -58,7 +58,7 @@ class NewHandler:
     tasks: Tasks
     terminals: Terminals
     host: TerminalHost
-    sessions: Callable[[], list[FleetRow]]
+    sessions: Callable[[], list[replies.Session]]
     default_agent: Callable[[], str]
 
     async def new(self, call: Call, *, isolated: bool = False, ref: str = "") -> object:
@@ -134,10 +134,10 @@ class NewHandler:
                 hint="see hivemesh fleet --all",
             )
         rows = [row for row in self.sessions() if node is None or row["node"] == base32(node)]
-        row = best_row(find_by_id("sessions", spec.resume, rows, lambda row: row["session"]), self.replica.me.node)
+        row = best_row(find_by_id("sessions", spec.resume, rows, lambda row: str(row["session"])), self.replica.me.node)
         if row is None:
             return replace(spec, agent=agent or (DEFAULT if spec.agent == SHELL else spec.agent)), node
-        return replace(spec, resume=row["session"], agent=agent or row["agent"]), NodeId(unbase32(row["node"]))
+        return replace(spec, resume=str(row["session"]), agent=agent or row["agent"]), NodeId(unbase32(row["node"]))
 
     async def _open_here(self, call: Call, spec: TerminalSpec, cwd: str | None) -> Terminal:
         if call.agent is not None:

@@ -3,22 +3,20 @@
 from __future__ import annotations
 
 from collections.abc import Callable, Iterator, Mapping, Sequence
-from dataclasses import dataclass
-from typing import Any
+from dataclasses import dataclass, replace
 
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.agents.catalog import TERMINAL_AGENTS, terminal_part
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import one_line
 from node.base.peers.rights import naming_command
-from node.sessions.status.summary import NO_PROJECT, SessionBody, fleet_row
+from node.sessions.share.levels import EMPTY_BODY
+from node.sessions.status.summary import NO_PROJECT, fleet_row
 from node.terminals.panes import outside_terminal
 from node.terminals.rights import END, SEE, TYPE, Access, refusal
 from node.terminals.terminal import Terminal
-
-Row = dict[str, Any]
-_NONE = {"terminal": None, "terminal_name": None, "terminal_state": None, "attached": None}
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,11 +38,13 @@ class Fleet:
     now_ms: int
 
 
-def with_terminals(rows: Sequence[Row], terminals: Sequence[Terminal], fleet: Fleet) -> list[Row]:
+def with_terminals(
+    rows: Sequence[replies.Session], terminals: Sequence[Terminal], fleet: Fleet
+) -> list[replies.Session]:
     """Name each session's terminal, add a row for each terminal that shows none, and give all rows their actions."""
     places = {(row["node"], row["session"]): at for at, row in enumerate(rows) if "shared_by" not in row}
     joined: dict[int, Terminal] = {}
-    alone: list[tuple[Row, Terminal | None]] = []
+    alone: list[tuple[replies.Session, Terminal | None]] = []
     for terminal in sorted(terminals, key=lambda one: not one.alive):
         at = places.get((base32(terminal.node), terminal.session))
         if at is not None and at not in joined and _shows(terminal, rows[at]):
@@ -57,22 +57,22 @@ def with_terminals(rows: Sequence[Row], terminals: Sequence[Terminal], fleet: Fl
         {
             **row,
             **_fields(terminal, fleet),
-            "parent": fleet.parents.get(terminal.id if terminal else row["task"]),
+            "parent": fleet.parents.get(terminal.id if terminal else row["task"] or ""),
             "actions": list(_actions(row, terminal, fleet)),
         }
         for row, terminal in found
     ]
 
 
-def _shows(terminal: Terminal, row: Row) -> bool:
+def _shows(terminal: Terminal, row: replies.Session) -> bool:
     if terminal.alive:
         return terminal.has_session and row["status"] != "ended"
     return bool(terminal.agent == row["agent"] and row["status"] == "ended")
 
 
-def _fields(terminal: Terminal | None, fleet: Fleet) -> Mapping[str, object]:
+def _fields(terminal: Terminal | None, fleet: Fleet) -> replies.Session:
     if terminal is None:
-        return _NONE
+        return {"terminal": None, "terminal_name": None, "terminal_state": None, "attached": None}
     sender = fleet.member(terminal.opener) if terminal.own_tree else None
     return {
         "terminal": terminal.id,
@@ -84,28 +84,18 @@ def _fields(terminal: Terminal | None, fleet: Fleet) -> Mapping[str, object]:
     }
 
 
-def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> Row:
-    body = SessionBody(
-        "-",
-        terminal.agent,
-        terminal.project or NO_PROJECT,
-        one_line(fleet.redact(terminal.cwd), 256),
-        terminal.branch or None,
-        None,
-        None,
-        "needs_you" if terminal.dialog else "unknown" if terminal.alive else "ended",
-        terminal.since_ms,
-        None,
-        None,
-        None,
-        None,
-        None,
-        None,
-        None,
-        None,
-        ("died",) if terminal.state == "lost" else (),
-        None,
-        terminal.since_ms,
+def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> replies.Session:
+    body = replace(
+        EMPTY_BODY,
+        session="-",
+        agent=terminal.agent,
+        project=terminal.project or NO_PROJECT,
+        cwd=one_line(fleet.redact(terminal.cwd), 256),
+        branch=terminal.branch or None,
+        status="needs_you" if terminal.dialog else "unknown" if terminal.alive else "ended",
+        since_ms=terminal.since_ms,
+        health=("died",) if terminal.state == "lost" else (),
+        last_active_ms=terminal.since_ms,
     )
     near = member.node == fleet.me.node or member.linked
     stale = member.node != fleet.me.node and member.state != "live"
@@ -120,17 +110,17 @@ def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> Row:
     return row | {"session": None, "waiting_for": terminal.dialog or None}
 
 
-def _action(do: str, label: str, needs: str | None, refused: str | None) -> dict[str, str | None]:
+def _action(do: str, label: str, needs: str | None, refused: str | None) -> replies.Action:
     return {"do": do, "label": label, "needs": needs, "refused": refused}
 
 
-def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict[str, str | None]]:
+def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> Iterator[replies.Action]:
     host = None if "shared_by" in row else fleet.member(NodeId(unbase32(row["node"])))
     if host is None:
         return
     access = fleet.access.get(host.node)
     away = f"{host.label} is not connected now" if row["stale"] else None
-    subject = terminal or outside_terminal(host.node, row["agent"], row["session"], row["project"] or "")
+    subject = terminal or outside_terminal(host.node, row["agent"], row["session"] or "", row["project"] or "")
 
     def lacks(act: str) -> str | None:
         if access is None:
@@ -166,7 +156,7 @@ def _actions(row: Row, terminal: Terminal | None, fleet: Fleet) -> Iterator[dict
         yield from _terminal_actions(terminal, fleet.me.node, lacks)
 
 
-def _stop_or_resume(row: Row) -> dict[str, str | None]:
+def _stop_or_resume(row: replies.Session) -> replies.Action:
     """Neither needs the session's machine to be connected: it follows when it is back."""
     if row["task"]:
         return _action("stop", "Stop", "confirm", None)
@@ -178,8 +168,8 @@ def _stop_or_resume(row: Row) -> dict[str, str | None]:
 
 
 def _session_actions(
-    row: Row, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]
-) -> Iterator[dict[str, str | None]]:
+    row: replies.Session, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]
+) -> Iterator[replies.Action]:
     if row["status"] != "ended":
         yield _action("say", "Send a message", "text", unnamed)
     if row["agent"] not in TERMINAL_AGENTS or not terminal_part(row["agent"]).can_move:
@@ -196,9 +186,7 @@ def _session_actions(
     yield _action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
 
 
-def _terminal_actions(
-    terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]
-) -> Iterator[dict[str, str | None]]:
+def _terminal_actions(terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]) -> Iterator[replies.Action]:
     if terminal.own_tree and terminal.opener == me:
         yield _action("diff", "Show the changes", None, lacks(SEE))
     yield _action("rename", "Rename", "text", lacks(END))

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Collection, Mapping
 from typing import Any
 
+from node.base import replies
 from node.base.agents.hook_dialogs import choice_skips_hooks, escape_skips_hooks
 from node.base.agents.parts import prompts
 from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
@@ -42,12 +43,12 @@ def answer_kind(sent: Row) -> str:
     return sent["answer"] if sent["answer"] in ("allow", "deny") else "answer"
 
 
-def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> dict[str, str | None]:
+def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> replies.Action:
     """Describe one action of a row."""
     return {"do": do, "label": label, "needs": needs, "refused": refused}
 
 
-def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "") -> str | None:
+def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, words: str = "") -> str | None:
     """Return why a token may not give an answer, or None.
 
     With the right ``answer`` alone one may deny, and allow a tool call once. Words reach the agent as a ``say`` does,
@@ -98,7 +99,7 @@ def answer_refusal(rights: Collection[str], item: Row, do: str, words: str = "")
     return None
 
 
-def _skips_hooks(item: Row, do: str, words: str) -> bool:
+def _skips_hooks(item: replies.InboxItem, do: str, words: str) -> bool:
     """Check an answer to a terminal's dialog here, since the terminal's machine does not know that a phone gave it."""
     from node.terminals.picture.dialog import Dialog
 
@@ -113,7 +114,7 @@ def _skips_hooks(item: Row, do: str, words: str) -> bool:
     return choice_skips_hooks(agent, text, "" if picked is None else labels[picked])
 
 
-def _start_refusal(rights: Collection[str], item: Row) -> str | None:
+def _start_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if START not in rights:
         return "this phone may not start agents; to let it, see on the machine: hivemesh dashboard phone set --help"
     if ORDINARY_ONLY in rights and item["starts"] not in (INSIDE, EITHER):
@@ -121,19 +122,19 @@ def _start_refusal(rights: Collection[str], item: Row) -> str | None:
     return None
 
 
-def _edits_refusal(rights: Collection[str], item: Row) -> str | None:
+def _edits_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if item.get("wakes") and "say" not in rights:
         return _NO_SAY
     return None if EDITS in rights else _NO_EDITS
 
 
-def _spend_refusal(rights: Collection[str], item: Row) -> str | None:
+def _spend_refusal(rights: Collection[str], item: replies.InboxItem) -> str | None:
     if SPEND not in rights:
         return "this phone may not raise a limit; to let it, see on the machine: hivemesh dashboard phone set --help"
     return USED_UP if ORDINARY_ONLY in rights and item["raised_today"] else None
 
 
-def _is_order(item: Row, words: str) -> bool:
+def _is_order(item: replies.InboxItem, words: str) -> bool:
     """Return whether words for an item do more than reach an agent.
 
     They press keys in a terminal's dialog, accept or edit a lesson, and approve a plan. Where a job's step asks, the
@@ -145,11 +146,11 @@ def _is_order(item: Row, words: str) -> bool:
     return "retry" in options and chosen(options, True, words)[0] == "accept"
 
 
-def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
+def with_item_actions(row: replies.InboxItem, rights: Collection[str]) -> replies.InboxItem:
     """Narrow the actions of an inbox item to the rights of a token."""
     actions = []
     for offered in row["actions"]:
-        narrowed = dict(offered)
+        narrowed = offered.copy()
         do = answer_kind(offered["send"]) if offered["do"] in ("mode", "also") else offered["do"]
         if refusal := answer_refusal(rights, row, do):
             narrowed["refused"] = offered["refused"] or refusal
@@ -164,7 +165,7 @@ def with_item_actions(row: Row, rights: Collection[str]) -> dict[str, Any]:
     return {**row, "actions": actions}
 
 
-def with_task_actions(row: Row) -> dict[str, Any]:
+def with_task_actions(row: replies.Task) -> replies.Task:
     """Add its actions to a task."""
     actions = (
         []

@@ -7,6 +7,7 @@ from collections.abc import Mapping
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.agents.event_stream import EventParser
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.web.route import Request
@@ -20,7 +21,7 @@ TEXT_CHARS_MAX = 16_000
 
 async def agent_conversation(request: Request) -> object:
     """Return the agent's last messages and calls, and what it wrote to its standard error."""
-    task = await request.call("task", request.args)
+    task = await request.call(replies.TASK, request.args)
     if not task["agent"]:
         raise Usage("this task has no agent", hint=f"see /api/tasks/{task['task'][:12]}/output")
     parser, parts, said = EventParser(task["agent"]), deque[dict[str, str]](maxlen=PARTS_MAX), ""
@@ -40,5 +41,5 @@ async def agent_conversation(request: Request) -> object:
                     add("text", said := event.text)
 
     since = max(0, (task["output_bytes"] or 0) - TAIL_BYTES)
-    await request.call("logs", {"task": task["task"], "since": since}, take)
+    await request.call(replies.LOGS, {"task": task["task"], "since": since}, take)
     return {"parts": list(parts), "cut": since > 0 or len(parts) == PARTS_MAX}

@@ -18,6 +18,7 @@ from mesh.base.clock import read_clock
 from mesh.base.errors import OurFault, PortTaken, Usage
 from mesh.link.listener import open_listeners
 from mesh.records.kinds import ACCEPTANCE, FORGOTTEN, HOLD, LESSON, SESSION
+from node.base import replies
 from node.base.config.addresses import Endpoint, parse_endpoint
 from node.base.features import Feature, Node
 from node.base.home.lock import write_note
@@ -198,7 +199,10 @@ WEB: Feature[Web] = Feature(
 MACHINE_VIEWS: Feature[MachineViews] = Feature(
     "the HTTP interface",
     lambda node, _: MachineViews(node.get(MACHINES), node.get(FLEET)),
-    operations=(Operation("workers", "workers", agents="allowed"), Operation("topology", "topology", agents="allowed")),
+    operations=(
+        Operation(replies.WORKERS, "workers", agents="allowed"),
+        Operation("topology", "topology", agents="allowed"),
+    ),
 )
 WORK_VIEWS: Feature[WorkViews] = Feature(
     "the HTTP interface",

@@ -5,6 +5,7 @@ from __future__ import annotations
 from functools import partial
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.web.route import Request, Route
 from node.web.start_arguments import START_FIELDS, start_arguments
 
@@ -32,18 +33,18 @@ async def _passed(operation: str, request: Request) -> object:
 
 
 async def _order(verb: str, request: Request) -> object:
-    return await request.call("job.order", {**request.args, "verb": verb})
+    return await request.call(replies.JOB_ORDER, {**request.args, "verb": verb})
 
 
 async def _start(request: Request) -> object:
     args = await start_arguments(request)
     if "cwd" not in args:
         raise Usage("a job needs project or folder")
-    return await request.call("job.start", args)
+    return await request.call(replies.JOB_START, args)
 
 
 async def _listed(request: Request) -> object:
-    return (await request.call("job.list", request.args))["jobs"]
+    return (await request.call(replies.JOB_LIST, request.args))["jobs"]
 
 
 def job_routes() -> list[Route]:

@@ -9,6 +9,7 @@ from itertools import combinations
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.records.presence import states_link
+from node.base import replies
 from node.base.operations.call import Call
 from node.machines.handlers import MachineHandlers
 from node.sessions.fleet.handlers import FleetHandlers
@@ -29,7 +30,7 @@ class MachineViews:
         replica = self.machines.replica
         return [replica.me, *(one for one in replica.members() if one.is_in and not self.machines.forgotten.hides(one))]
 
-    def _row(self, member: Member) -> dict[str, object]:
+    def _row(self, member: Member) -> replies.Worker:
         is_self = member.node == self.machines.replica.me.node
         return {
             "node": base32(member.node),
@@ -40,10 +41,11 @@ class MachineViews:
             "state": member.state,
         }
 
-    async def workers(self, call: Call) -> object:
+    async def workers(self, call: Call) -> list[replies.Worker]:
         """List the machines, this one first, with the numbers of their sessions, running tasks and slots."""
         sessions = Counter(row["node"] for row in self.fleet.rows() if row["status"] != "ended")
-        replica, rows = self.machines.replica, []
+        replica = self.machines.replica
+        rows: list[replies.Worker] = []
         for member in self._members():
             heard = replica.heard.get(member.node) if member.state == "live" else None
             refused = (
@@ -53,17 +55,14 @@ class MachineViews:
                 if "worker" in member.roles
                 else "it lacks the role worker"
             )
-            counts = {
-                "sessions": sessions[base32(member.node)] if member.mine else None,
-                "running": heard and heard.presence.running,
-                "slots": heard and heard.presence.slots,
-            }
             rows.append(
-                self._row(member)
-                | {
+                {
+                    **self._row(member),
                     "worker_id": member.name,
                     "version": member.version,
-                    **counts,
+                    "sessions": sessions[base32(member.node)] if member.mine else None,
+                    "running": heard.presence.running if heard else None,
+                    "slots": heard.presence.slots if heard else None,
                     "actions": [action("run", "Start a task", "text", refused)],
                 }
             )

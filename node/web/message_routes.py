@@ -6,11 +6,11 @@ import base64
 import secrets
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any
 
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.base.agents.prompt_text import COMPACT
 from node.base.messages.say import DIRECT_PHONE, RELAYED_PHONE
 from node.web.route import Request, Route
@@ -24,9 +24,9 @@ SILENCE_S = 60.0
 """Time without a piece after which an incomplete file gives way to a new one."""
 
 
-async def _own_session(request: Request) -> dict[str, Any]:
+async def _own_session(request: Request) -> replies.Session:
     """Return the row of the request's session, which must be one of the owner's own."""
-    row: dict[str, Any] | None = (await request.call("session.show", {"session": request.args["session"]}))["state"]
+    row = (await request.call(replies.SESSION_SHOW, {"session": request.args["session"]}))["state"]
     if row is None or not row["session"] or "shared_by" in row:
         raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
     if row["task"]:

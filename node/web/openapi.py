@@ -7,7 +7,7 @@ from collections.abc import Iterable
 from typing import Any
 
 from node import VERSION
-from node.web.replies.schemas import reply_schemas
+from node.base.replies.schemas import reply_schemas
 from node.web.route import Route
 
 _FIELDS: dict[type, dict[str, Any]] = {
@@ -24,14 +24,6 @@ _SHAPES = {
     "Fault": "kind:string message:string hint:string",
     "Token": "id:string kind:string name:string rights:string[] subject:string? created_at:string expires_at:string?",
     "Proof": "proof:string",
-    "Peer": "node:string name:string owner:string mine:boolean roles:string[] state:string link:string? rtt_ms:number? "
-    "last_seen_s:integer? "
-    "addresses:string[] version:string? may:string[]",
-    "Worker": (
-        "node:string name:string worker_id:string self:boolean mine:boolean owner:string state:string version:string? "
-        "sessions:integer? "
-        "running:integer? slots:integer? actions:Action[]"
-    ),
     "Topology": "nodes:Object[] links:Link[]",
     "Link": "from:string to:string kind:string via:string[] rtt_ms:number?",
     "Project": "key:string project:string folder:string branch:string?",
@@ -44,7 +36,7 @@ _SHAPES = {
     "use:string actions:Action[]",
 }
 """The fields that a reply always has, as ``name:type``; ``?`` allows null and ``[]`` makes a list. The others are in
-docs/reference/json.md. Sessions, tasks, inbox items and jobs are declared in full in ``node.web.replies``.
+docs/reference/json.md. Sessions, tasks, inbox items, jobs and machines are declared in ``node.base.replies``.
 """
 
 

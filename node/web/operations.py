@@ -5,12 +5,13 @@ from __future__ import annotations
 import logging
 from collections.abc import Awaitable, Callable, Mapping
 from dataclasses import dataclass, replace
-from typing import Any
+from typing import cast
 
 from mesh.base.errors import Refused
 from node.base.operations.call import Call, OnEvent
 from node.base.operations.caller import RUN_IT_YOURSELF, CallingAgent
 from node.base.operations.server import Admit, OperationHandler
+from node.base.replies import Name, Reply
 from node.base.supervisor import explain
 
 _log = logging.getLogger(__name__)
@@ -59,22 +60,22 @@ class Operations:
 
     async def run(
         self,
-        operation: str,
+        operation: Name[Reply],
         args: Mapping[str, object],
         pids: tuple[int, ...],
         on_event: OnEvent | None = None,
         receive: Callable[[], Awaitable[bytes]] | None = None,
-    ) -> Any:
+    ) -> Reply:
         """Run an operation for the processes of a connection; without any, as for a person.
 
         Raises:
             MeshError: The operation was refused or failed.
         """
-        call = _Call(operation, args, pid=pids[0] if pids else 0, on_event=on_event)
+        call = _Call(str(operation), args, pid=pids[0] if pids else 0, on_event=on_event)
         call.receive = receive
         try:
-            call.agent = self.check(operation, args, pids)
-            return await self.handlers[operation](call)
+            call.agent = self.check(call.operation, args, pids)
+            return cast("Reply", await self.handlers[call.operation](call))
         except* Exception as group:  # A failing operation must not stop the node.
             failure = group
-        raise explain(operation, failure)
+        raise explain(str(operation), failure)

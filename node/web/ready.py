@@ -6,10 +6,10 @@ Both screens count it together with the inbox.
 from __future__ import annotations
 
 from dataclasses import dataclass
-from typing import Any
 
 from mesh.base.clock import rfc3339
 from mesh.base.names import base32
+from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.task_command import command_title
@@ -65,10 +65,10 @@ class ReadyHandlers:
         await tasks.results.dismiss(task)
         return {"task": task.text_id}
 
-    async def _jobs(self) -> list[dict[str, Any]]:
+    async def _jobs(self) -> list[replies.Job]:
         if self.node.find(JOBS) is None and not any(one.mine and one.is_in for one in self.node.replica.members()):
             return []  # There are none, so their code is not loaded.
-        found: Any = await self.node.handlers["job.list"](Call("job.list", {"state": "ready"}))
+        found = await self.node.handler(replies.JOB_LIST)(Call("job.list", {"state": "ready"}))
         # A push that waits for a yes is an item of the inbox, and the job cannot go on without it: it is one wait.
         return [
             job
@@ -77,17 +77,17 @@ class ReadyHandlers:
         ]
 
 
-def _of_task(task: dict[str, Any]) -> dict[str, object]:
+def _of_task(task: replies.Task) -> dict[str, object]:
     title = task["prompt"] or command_title(task["argv"])
-    row = _row("result", task["task"], task, title, task["ended_at"], task["result"]["files_changed"])
+    row = _row("result", task["task"], task, title, task["ended_at"], (task["result"] or {})["files_changed"])
     return row | {"is_run": task["kind"] == "run"}
 
 
-def _of_job(job: dict[str, Any]) -> dict[str, object]:
+def _of_job(job: replies.Job) -> dict[str, object]:
     row = _row("job", job["job"], job, str(job.get("title") or job.get("text")), job.get("created"), None)
     return row | {"is_run": False}
 
 
-def _row(kind: str, id_: str, of: dict[str, Any], title: str, since: object, files: object) -> dict[str, object]:
+def _row(kind: str, id_: str, of: replies.Row, title: str, since: object, files: object) -> dict[str, object]:
     place = {name: of.get(name) for name in ("node", "name", "project")}
     return {"kind": kind, "id": id_, **place, "title": title[:TITLE_CHARS_MAX], "since": since, "files_changed": files}

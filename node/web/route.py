@@ -8,6 +8,7 @@ from dataclasses import dataclass, field
 from typing import Any
 
 from node.base.operations.call import OnEvent
+from node.base.replies import Name, Reply
 from node.web.operations import Operations
 from node.web.tokens import Token
 
@@ -56,8 +57,8 @@ class Request:
     operations: Operations
 
     async def call(
-        self, operation: str, args: Mapping[str, object] | None = None, on_event: OnEvent | None = None
-    ) -> Any:
+        self, operation: Name[Reply], args: Mapping[str, object] | None = None, on_event: OnEvent | None = None
+    ) -> Reply:
         """Run an operation of the control socket, with its caller check.
 
         Raises:

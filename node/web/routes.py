@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.base.agents.catalog import keeps_budget
 from node.base.agents.registry import all_agents
 from node.base.messages.inbox import EITHER
@@ -63,13 +64,13 @@ def _passed(operation: str, finish: Callable[[Any], object] | None = None, **fix
 async def _say_to_task(request: Request) -> object:
     # A person is shown why their present files cannot be sent; a script's agent goes on without them.
     args = {**request.args, "detach": True, "may_ask": "answer" in request.rights}
-    return with_task_actions(await request.call("say", args))
+    return with_task_actions(await request.call(replies.SAY, args))
 
 
 async def _inbox(request: Request) -> object:
     return [
         with_item_actions(row, request.rights)
-        for row in await request.call("inbox", {"whole_bytes": WHOLE_BYTES, "unseen": True})
+        for row in await request.call(replies.INBOX, {"whole_bytes": WHOLE_BYTES, "unseen": True})
     ]
 
 
@@ -77,9 +78,9 @@ async def _answer(request: Request) -> object:
     args = request.args
     request.operations.check("answer", args, request.pids)
     do = answer_kind(args)
-    rows = await request.call("inbox", {"id": args["id"], "whole_bytes": 0})
+    rows = await request.call(replies.INBOX, {"id": args["id"], "whole_bytes": 0})
     if any(row.get("mode") == "screen" and not row["complete"] for row in rows):  # Its choices decide the right.
-        rows = await request.call("inbox", {"id": args["id"], "whole_bytes": WHOLE_BYTES, "unseen": True})
+        rows = await request.call(replies.INBOX, {"id": args["id"], "whole_bytes": WHOLE_BYTES, "unseen": True})
     # An item that is not listed needs every right; the operation then says what became of it.
     row = rows[0] if len(rows) == 1 else {"id": args["id"], "kind": ""}
     words = args["answer"] if do == "answer" else args.get("reason") or ""
@@ -117,7 +118,7 @@ async def _start_task(request: Request) -> object:
             notes.append(event.get("text") or f"untracked files that were sent along: {event['count']}")
 
     return with_task_actions(
-        await request.call("run" if "argv" in args else "delegate", {**args, "detach": True}, note)
+        await request.call(replies.RUN if "argv" in args else replies.DELEGATE, {**args, "detach": True}, note)
     ) | {"notes": notes}
 
 
@@ -170,7 +171,7 @@ class Output:
         if not self.left_bytes or len(self.pieces) >= PIECES_MAX:
             self.scope.cancel()
 
-    def json(self, task: Mapping[str, Any]) -> dict[str, object]:
+    def json(self, task: replies.Task) -> dict[str, object]:
         """Return the reply. A character that the limit has cut is left to the next one."""
         if not self.left_bytes:
             with suppress(UnicodeDecodeError):
@@ -201,7 +202,7 @@ async def _output(request: Request) -> object:
     )
     with trio.CancelScope() as scope:
         output = Output(offset, scope)
-        await request.call("logs", {**named, "since": offset}, output.take)
+        await request.call(replies.LOGS, {**named, "since": offset}, output.take)
     return output.json(task)
 
 

@@ -6,11 +6,10 @@ asks for a sandbox, whatever the request says.
 
 from __future__ import annotations
 
-from collections.abc import Mapping
 from functools import partial
-from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.messages.inbox import IN_SANDBOX
 from node.inbox.sources.questions import chosen
 from node.web.route import Request, Route
@@ -29,7 +28,7 @@ async def _with_prompt(operation: str, request: Request) -> object:
     return await _pass_on(operation, request)
 
 
-def sandboxed_answer(item: Mapping[str, Any], digest: str, words: str) -> dict[str, str]:
+def sandboxed_answer(item: replies.InboxItem, digest: str, words: str) -> dict[str, str]:
     """Rebuild the yes of a relay's phone to a decision, so that the agent which it starts is in a sandbox."""
     option, _ = chosen(tuple(item["options"] or ()), True, words)
     if not option:

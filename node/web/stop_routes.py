@@ -8,23 +8,25 @@ from __future__ import annotations
 
 from collections.abc import Awaitable, Callable
 from functools import partial
+from typing import Literal
 
 import trio
 
 from mesh.base.errors import Refused, Usage
-from node.limits.hold.stop import Outcome, Row, pause_session, resume_all, resume_session, stop_all, stop_task
+from node.base import replies
+from node.limits.hold.stop import Outcome, pause_session, resume_all, resume_session, stop_all, stop_task
 from node.web.route import Request, Route
 
 FINISH_S = 120.0
 """Seconds for which a stop goes on after its caller has left, as a phone does that is put away."""
 
 
-async def _listed(request: Request, kind: str) -> list[Row]:
-    rows = await request.call("fleet", {"own": True, "without_git": True})
+async def _listed(request: Request, kind: Literal["session", "task"]) -> list[replies.Session]:
+    rows = await request.call(replies.FLEET, {"own": True, "without_git": True})
     return [row for row in rows if row[kind] == request.args[kind] and row["status"] != "ended"]
 
 
-async def _session(request: Request) -> Row:
+async def _session(request: Request) -> replies.Session:
     rows = await _listed(request, "session")
     if not rows:
         raise Usage("no session of yours with this id runs", hint="see hivemesh fleet")
@@ -57,7 +59,7 @@ async def _resume_session(request: Request) -> Outcome:
 
 async def _stop_task(request: Request) -> Outcome:
     rows = await _listed(request, "task")
-    task = rows[0] if rows else await request.call("task", request.args)
+    task = rows[0] if rows else await request.call(replies.TASK, request.args)
     if task.get("kind") == "terminal":  # Cancelling would end it, which needs the right ``terminal``.
         raise Usage("this is a terminal, not a task", hint=f"use /api/terminals/{task['task']}/kill")
     return await stop_task(request.call, task)

@@ -5,11 +5,11 @@ from __future__ import annotations
 import os
 from contextlib import aclosing, suppress
 from dataclasses import dataclass
-from typing import Any
 
 import trio
 
 from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.base.features import Node
 from node.base.git.command import Git
 from node.base.operations.call import Call
@@ -31,9 +31,9 @@ class WorkViews:
 
     node: Node
 
-    async def _run(self, call: Call, operation: str, **args: object) -> Any:
-        call.operation, call.args = operation, args
-        return await self.node.handlers[operation](call)
+    async def _run(self, call: Call, operation: replies.Name[replies.Reply], **args: object) -> replies.Reply:
+        call.operation, call.args = str(operation), args
+        return await self.node.handler(operation)(call)
 
     async def projects(self, call: Call) -> object:
         """List the repositories in which this machine's sessions worked recently, or from which it sent tasks."""
@@ -47,12 +47,12 @@ class WorkViews:
     async def wait_output(self, call: Call) -> object:
         """Wait up to ``wait_s`` until a task has output from ``since`` on or has ended; returns the task."""
         since, wait_s = call.integer("since", low=0, high=1 << 62), call.integer("wait_s", low=0, high=60)
-        task = await self._run(call, "task", task=call.text("task", bytes_max=128))
+        task = await self._run(call, replies.TASK, task=call.text("task", bytes_max=128))
         tasks = self.node.get(TASKS)
         with trio.move_on_after(wait_s):
             async with aclosing(tasks.follow(tasks.task(task["task"]).key, since)) as pieces:  # type: ignore[type-var]
                 await anext(pieces, None)
-        return await self._run(call, "task", task=task["task"])
+        return await self._run(call, replies.TASK, task=task["task"])
 
     async def task_diff(self, call: Call) -> dict[str, object]:
         """Return the changes of a task, or of a terminal with a tree of its own, as text."""
@@ -69,7 +69,7 @@ class WorkViews:
 
     async def session_diff(self, call: Call) -> object:
         """Return the commits and the uncommitted changes of a session, without secrets."""
-        row = (await self._run(call, "session.show", session=call.text("session", bytes_max=128)))["state"]
+        row = (await self._run(call, replies.SESSION_SHOW, session=call.text("session", bytes_max=128)))["state"]
         if row is None or "shared_by" in row:
             raise Usage("no session of yours with this id is listed", hint="see hivemesh fleet")
         if row["task"] or any(one["do"] == "diff" for one in row["actions"]):

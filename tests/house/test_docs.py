@@ -120,7 +120,6 @@ FIELDS = [
     ("stop", "node.limits.hold.stop", "json"),
     ("status", "node.machines.handlers", "status"),
     ("status", "node.machines.handlers", "_links"),
-    ("machine list", "node.machines.handlers", "_peer"),
     ("machine trust", "node.machines.trust", "show"),
     ("machine trust", "node.machines.trust", "_rights"),
     ("self uninstall", "node.cli.commands.self.uninstall", "_plan"),

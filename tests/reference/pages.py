@@ -22,6 +22,8 @@ from node.base.agents.slash_commands import COMMANDS as SLASH_COMMANDS
 from node.base.config.live import LIVE_KEYS
 from node.base.config.setting import Setting
 from node.base.config.settings import SETTINGS, setting_of
+from node.base.replies.action import Action
+from node.base.replies.schemas import REPLIES, objects_in, reply_schemas
 from node.cli.commands.help.texts import arguments_at, children, load_texts
 from node.cli.parser import shown_options
 from node.cli.tui import keys
@@ -30,8 +32,6 @@ from node.hooks.mcp.tools import TOOLS
 from node.tasks.state.run_times import RunTimes
 from node.web.metrics.series import SERIES
 from node.web.openapi import openapi_document
-from node.web.replies.action import Action
-from node.web.replies.schemas import REPLIES, objects_in, reply_schemas
 from node.web.service import Service
 
 ROOT = Path(__file__).parents[2]
@@ -43,6 +43,7 @@ _REPLY_HEADINGS = {
     "Task": "A task",
     "InboxItem": "An inbox item",
     "Job": "A job",
+    "Peer": "A machine",
     "Action": "An action",
 }
 

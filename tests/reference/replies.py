@@ -1,4 +1,4 @@
-"""Checks of real replies against their declarations in ``node.web.replies``."""
+"""Checks of real replies against their declarations in ``node.base.replies``."""
 
 from __future__ import annotations
 
@@ -7,7 +7,7 @@ from typing import Any
 
 from jsonschema import Draft202012Validator
 
-from node.web.replies.schemas import reply_schemas
+from node.base.replies.schemas import reply_schemas
 
 
 @cache
@@ -21,4 +21,4 @@ def check_replies(name: str, *replies: Any) -> None:
     """Fail if a reply has a field that is missing, undeclared or of another type."""
     assert replies
     errors = {f"{error.json_path}: {error.message}" for one in replies for error in _validator(name).iter_errors(one)}
-    assert not errors, f"{name} differs from its declaration in node/web/replies: {sorted(errors)}"
+    assert not errors, f"{name} differs from its declaration in node/base/replies: {sorted(errors)}"

@@ -8,6 +8,7 @@ from typing import Annotated
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Registry, Size
 from mesh.base.printable import one_line
+from node.base import replies
 
 LOOK_BYTES_MAX = 256
 """Bytes of a message on a channel with that purpose; after a longer one it is closed."""
@@ -81,10 +82,11 @@ LOOK_MESSAGES = Registry({215: Look, 216: Looked})
 """Messages on channels with purpose 215 only."""
 
 
-def git_json(state: GitState | None) -> dict[str, object] | None:
+def git_json(state: GitState | None) -> replies.GitState | None:
     """Return the field ``git`` of a row of ``fleet``."""
     if state is None:
         return None
-    counts = {name: getattr(state, name) for name in ("ahead", "behind", "changed", "untracked", "conflicts")}
-    counts |= {"added": state.added, "removed": state.removed}
-    return {"branch": one_line(state.branch or "", BRANCH_BYTES_MAX) or None, **counts, "at": rfc3339(state.at_ms)}
+    row: replies.GitState = {"branch": one_line(state.branch or "", BRANCH_BYTES_MAX) or None}
+    for name in ("ahead", "behind", "changed", "untracked", "conflicts", "added", "removed"):
+        row[name] = getattr(state, name)
+    return row | {"at": rfc3339(state.at_ms)}

@@ -161,7 +161,7 @@ class CallerGuard:
         if operation.agents == "unchecked":
             return None
         chain, readable = read_chain(pid, self.proc), _readable(self.proc)
-        sessions, command = known(), operation.command or operation.name.replace(".", " ")
+        sessions, command = known(), operation.command or str(operation.name).replace(".", " ")
         if operation.agents == "refused":
             judge(command, chain, sessions, self.own_agents, readable=readable)
             return None

@@ -6,6 +6,8 @@ from collections.abc import Mapping
 from types import MappingProxyType
 from typing import Literal, NamedTuple
 
+from node.base.replies import Name
+
 
 class Operation(NamedTuple):
     """An operation that commands, routes and tools call by its name.
@@ -20,7 +22,7 @@ class Operation(NamedTuple):
         shows_presence: A person who calls it is at work; operations that only read may come from a status bar.
     """
 
-    name: str
+    name: Name
     handler: str
     agents: Literal["allowed", "refused", "unchecked"]
     person_only: Mapping[str, str] = MappingProxyType({})

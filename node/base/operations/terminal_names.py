@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 from collections.abc import Iterable
-from typing import Any
 
 from mesh.base.errors import AMBIGUOUS, Usage
+from node.base import replies
 
 PREFIX_CHARS_MIN = 8
 """Characters of a terminal's id that find it here; a shorter text is left to the ids of sessions."""
 
 
-def terminal_row(rows: Iterable[dict[str, Any]], text: str) -> dict[str, Any] | None:
+def terminal_row(rows: Iterable[replies.Session], text: str) -> replies.Session | None:
     """Return the row of the terminal that ``NAME``, ``MACHINE:NAME`` or the start of an id names, or None.
 
     Raises:
@@ -23,8 +23,8 @@ def terminal_row(rows: Iterable[dict[str, Any]], text: str) -> dict[str, Any] | 
         for row in rows
         if row.get("terminal")
         and (
-            typed in (row["terminal_name"].casefold(), f"{row['name']}:{row['terminal_name']}".casefold())
-            or (len(typed) >= PREFIX_CHARS_MIN and row["terminal"].startswith(typed))
+            typed in (str(row["terminal_name"]).casefold(), f"{row['name']}:{row['terminal_name']}".casefold())
+            or (len(typed) >= PREFIX_CHARS_MIN and str(row["terminal"]).startswith(typed))
         )
     ]
     if len({row["terminal"] for row in found}) > 1:

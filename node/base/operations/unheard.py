@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterable, Mapping, Sequence
+from collections.abc import Iterable, Sequence
 from typing import Any
+
+from node.base import replies
 
 NAMED_MAX = 8
 """Machines that are named; the others are counted."""
@@ -19,7 +21,7 @@ def unheard_note(names: Sequence[str], what: str) -> str:
     return f"no answer from {', '.join(names[:NAMED_MAX])}{more}; {what} there may be missing"
 
 
-def away_names(peers: Iterable[Mapping[str, Any]]) -> list[str]:
+def away_names(peers: Iterable[replies.Peer]) -> list[str]:
     """Name the own machines in the result of ``peers`` that are down, for lists that are made of what machines have
     published. A mere relay publishes nothing.
     """
@@ -27,7 +29,7 @@ def away_names(peers: Iterable[Mapping[str, Any]]) -> list[str]:
     return sorted(one["name"] for one in down if one.get("roles") != ["relay"])
 
 
-def machine_label(row: Mapping[str, Any], machines: Iterable[Mapping[str, Any]]) -> str:
+def machine_label(row: replies.Row | replies.Peer, machines: Sequence[replies.Peer | Any]) -> str:
     """Name a row's machine as ``Member.label`` does, given the rows of all machines."""
     states = {other["node"]: other["state"] for other in machines if other["name"] == row["name"]}
     others = [state for node, state in states.items() if node != row.get("node") and state != "expelled"]
@@ -36,7 +38,7 @@ def machine_label(row: Mapping[str, Any], machines: Iterable[Mapping[str, Any]])
     return f"{row['name']}~{row['node'][:4]} ({states.get(row['node'], 'gone')})"
 
 
-def absent_labels(names: Sequence[str], machines: Sequence[Mapping[str, Any]]) -> list[str]:
+def absent_labels(names: Sequence[str], machines: Sequence[replies.Peer | Any]) -> list[str]:
     """Tell silent machines from their namesakes. Replies have only names, so those that are down are meant first."""
     labels = list(names)
     for machine in sorted(machines, key=lambda machine: machine["state"] != "stale"):

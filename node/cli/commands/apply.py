@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
 from node.cli.names.resolve import check_known_here, misfit, resolve, run_instead
@@ -56,7 +57,7 @@ def folder_argument() -> dict[str, object]:
 def note_left(console: Console, target: Target) -> None:
     """Name the ignored files that an agent wrote, since its changes may not work without them."""
     if target.facts.get("agent") and target.facts.get("left") and not console.as_json:
-        lines = output_lines({**target.facts, "output_set_aside": (), "lost_in_home": None})
+        lines = output_lines({**target.task, "output_set_aside": [], "lost_in_home": None})
         console.note(f"ignored by git, and {'; '.join(lines)}")
 
 
@@ -81,7 +82,7 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
     return run_instead(arguments, console, ("job", "apply", *options), target.id)
 
 
-def _print_copied(console: Console, found: Any) -> None:
+def _print_copied(console: Console, found: replies.CopiedWork) -> None:
     console.line(f"copied to {shown(found['folder'])}")
     if found["has_changes"]:
         console.line(f"for its changes: git -C {shown(shlex.quote(found['folder']))} diff sent result")
@@ -92,7 +93,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         if arguments.artifact or arguments.undo or arguments.branch is not None:
             raise Usage("--into goes with none of --artifact, --branch and --undo")
         wanted = {"task": task_id(arguments, console), "folder": os.path.realpath(arguments.into)}
-        return console.show(call(console.home, "apply.into", wanted, timeout_s=None), _print_copied)
+        return console.show(call(console.home, replies.APPLY_INTO, wanted, timeout_s=None), _print_copied)
     if arguments.artifact and (arguments.undo or arguments.branch is not None):
         raise Usage(
             "--artifact goes with neither --undo nor --branch", hint="for the files that it replaced: hivemesh undo"
@@ -142,7 +143,7 @@ def _some(paths: Sequence[str]) -> str:
     return ", ".join(map(shown, paths[:SHOWN_MAX])) + more
 
 
-def apply_after_run(console: Console, task: Mapping[str, Any], patterns: Sequence[str]) -> dict[str, Any]:
+def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str]) -> dict[str, Any]:
     """Apply the changes and artifacts of a task that has just succeeded; standard output stays the command's own.
 
     Returns:

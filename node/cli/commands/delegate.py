@@ -6,6 +6,7 @@ import argparse
 import sys
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.agents.registry import names_with, one_of
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.commands.run.command import add_options, start
@@ -65,9 +66,8 @@ def _delegate(arguments: argparse.Namespace, console: Console) -> int:
         "budget_usd": arguments.budget_usd,
     }
     work: dict[str, object] = {name: value for name, value in given.items() if value is not None}
-    return start(
-        "delegate", {**work, "prompt": given_prompt(arguments, console), "allow": arguments.allow}, arguments, console
-    )
+    task = {**work, "prompt": given_prompt(arguments, console), "allow": arguments.allow}
+    return start(replies.DELEGATE, task, arguments, console)
 
 
 def given_prompt(arguments: argparse.Namespace, console: Console) -> str:

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import stream
 from node.cli.commands.run.command import live_argument
 from node.cli.commands.run.follow import end, follow, note_arguments
@@ -39,7 +40,7 @@ def _logs(arguments: argparse.Namespace, console: Console) -> int:
     args = {"task": task_named, "since": arguments.since, "follow": arguments.follow} | (
         live_argument(console) | note_arguments(console) if arguments.follow else {}
     )
-    with stream(console.home, "logs", args) as conversation:
+    with stream(console.home, replies.LOGS, args) as conversation:
         task = follow(conversation, console, task=task_named, since=arguments.since)
     if arguments.follow:
         return end(task, console, tree=args.get("tree"))

@@ -5,8 +5,10 @@ from __future__ import annotations
 import argparse
 from collections.abc import Awaitable, Callable, Mapping
 from functools import partial
+from typing import Any
 
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.cli.client import call
 from node.cli.commands.job.orders import ORDER_S
@@ -92,7 +94,7 @@ def _offer_now(console: Console, stopped: list[Stopped], names: str) -> None:
 def _run(console: Console, work: Callable[[Ask], Awaitable[Outcome]]) -> Outcome:
     import trio
 
-    async def ask(operation: str, args: Mapping[str, object]) -> object:
+    async def ask(operation: replies.Name, args: Mapping[str, object]) -> Any:
         return call(console.home, operation, args, timeout_s=ORDER_S)
 
     return trio.run(work, ask)
@@ -103,7 +105,7 @@ def _stop_one(console: Console, target: Target, reason: str | None, *, now: bool
     if target.kind == "item":
         raise misfit(target, "does not run", f"to refuse it: hivemesh deny {target.short_name}")
     if target.kind == "task":
-        return _run(console, lambda ask: stop_task(ask, target.facts or target.row, reason))
+        return _run(console, lambda ask: stop_task(ask, target.task or target.row, reason))
     if target.kind == "job" and target.facts.get("state") not in ENDED:
         return _run(console, lambda ask: pause_job(ask, target.id, target.step, target.machine, reason))
     if target.row.get("status", "ended") == "ended":

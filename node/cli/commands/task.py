@@ -5,9 +5,9 @@ from __future__ import annotations
 import argparse
 from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.operations.protocol import FINAL
 from node.cli.client import call
 from node.cli.commands.run.command import variables_of
@@ -54,7 +54,7 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
     if getattr(arguments, "unclaimed", False):
         if arguments.watch or filters_of(arguments):
             raise Usage("--unclaimed takes no filter, and no --watch")
-        found = call(console.home, "tasks.unclaimed", timeout_s=None)
+        found = call(console.home, replies.TASKS_UNCLAIMED, timeout_s=None)
         return console.show(found, lambda *_: console.line("\n".join(unclaimed_lines(found)) or "no work is unclaimed"))
     args = {"all": arguments.all} | ({"terminals": True} if arguments.terminals else {})
     is_table = not console.as_json and (console.on_terminal or not arguments.watch)
@@ -62,19 +62,19 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
         args["fold"] = True
     hides_trials = console.on_terminal and not arguments.all
 
-    def fetch() -> tuple[Any, Sequence[str]]:
-        tasks: Any = call(console.home, "tasks", args)
+    def fetch() -> tuple[list[replies.Task], Sequence[str]]:
+        tasks = call(console.home, replies.TASKS, args)
         return [task for task in tasks if not (hides_trials and _is_ended_trial(task))], ()
 
     return TASKS.show(console, arguments, fetch, _print_tasks)
 
 
-def _is_ended_trial(task: Any) -> bool:
+def _is_ended_trial(task: replies.Task) -> bool:
     """Return True for a finished task that only tried a test command for a repository's profile."""
     return (task.get("job") or "").startswith("profile-") and task["state"] in FINAL
 
 
-def _print_tasks(console: Console, found: Any) -> None:
+def _print_tasks(console: Console, found: list[replies.Task]) -> None:
     now = datetime.now(UTC)
     print_table(
         console,
@@ -88,11 +88,11 @@ def _task(arguments: argparse.Namespace, console: Console) -> int:
     named = task_id(arguments, console)
     if arguments.id is None:
         console.note("this is the newest; for all: hivemesh task list")
-    found = with_any_name(console, "task show", named, lambda id_: call(console.home, "task", {"task": id_}))
+    found = with_any_name(console, "task show", named, lambda id_: call(console.home, replies.TASK, {"task": id_}))
     if console.as_json:
         console.json(found)
         return 0
-    waiting: Any = call(console.home, "inbox", {"covered": True}) if found.get("asks") else []
+    waiting = call(console.home, replies.INBOX, {"covered": True}) if found.get("asks") else []
     asked = next((item for item in waiting if item["id"] == found["asks"]), None)
     (found,) = labelled(console, [found])
     for head, line in details(found, datetime.now(UTC), machine(found), asked, _approval(console, found)):
@@ -105,24 +105,25 @@ def _task(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _approval(console: Console, task: Any) -> str:
+def _approval(console: Console, task: replies.Task) -> str:
     """Say who must approve a task, and where; empty if it waits for no approval."""
     if task["state"] != "asking":
         return ""
     if task.get("side") == "worked":
         return shown(f"by you: hivemesh allow {task['task'][:12]}")
-    machines: Any = call(console.home, "peers")
+    machines = call(console.home, replies.PEERS)
     owner = next((one["owner"] for one in machines if one["node"] == task["node"] and not one["mine"]), None)
     who, where = (owner, "another of their machines") if owner else ("you", "a third machine of yours")
     return shown(f"by {who}, on {task['name']} or {where}; type there: hivemesh inbox")
 
 
 def _cancel(arguments: argparse.Namespace, console: Console) -> int:
-    found = with_any_name(console, "task cancel", arguments.id, lambda id_: call(console.home, "cancel", {"task": id_}))
+    named = arguments.id
+    found = with_any_name(console, "task cancel", named, lambda id_: call(console.home, replies.CANCEL, {"task": id_}))
     return console.show(found, _print_cancelled)
 
 
-def _print_cancelled(console: Console, found: Any) -> None:
+def _print_cancelled(console: Console, found: replies.Task) -> None:
     over = found["state"] in FINAL
     task = found["task"][:12] if console.on_terminal else found["task"]
     if found.get("run_cancelled"):
@@ -135,13 +136,13 @@ def _print_cancelled(console: Console, found: Any) -> None:
 
 
 def _retry(arguments: argparse.Namespace, console: Console) -> int:
-    def retry(id_: str) -> object:
-        return call(console.home, "retry", {"task": id_} | variables_of(id_, console))
+    def retry(id_: str) -> replies.Task:
+        return call(console.home, replies.RETRY, {"task": id_} | variables_of(id_, console))
 
     return console.show(with_any_name(console, "task retry", arguments.id, retry), _print_retried)
 
 
-def _print_retried(console: Console, found: Any) -> None:
+def _print_retried(console: Console, found: replies.Task) -> None:
     console.line(shown(found["task"]))
     console.note(
         f"attempt {shown(found['attempt'])} on {shown(found['name'])}; follow it: "

@@ -9,6 +9,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 from mesh.base.errors import NOT_FOUND, MeshError, NotRunning, Usage
+from node.base import replies
 from node.base.operations.protocol import FINAL
 from node.cli.client import NodeError, NodeGone, call, stream
 from node.cli.commands.run.command import live_argument
@@ -26,7 +27,7 @@ if TYPE_CHECKING:
 EXIT_OUT_OF_TIME = 124
 EXIT_S = 3.0
 """Seconds for which the exit code of a terminal is awaited after its session has ended."""
-_ENDED = {"status": "ended", "waiting_for": None}
+_ENDED: replies.Session = {"status": "ended", "waiting_for": None}
 _TROUBLE = frozenset({"stuck", "limited", "died", "api_error", "limit", "lost"})
 """Words of status, health and ``cut_short`` with which a session has not finished its turn."""
 
@@ -100,7 +101,7 @@ def _wait_for_any(named: str, console: Console) -> int:
     if _means_exit(target, named):
         try:
             args = {"task": target.id} | live_argument(console) | note_arguments(console)
-            with stream(console.home, "wait", args) as conversation:
+            with stream(console.home, replies.WAIT, args) as conversation:
                 return end(follow(conversation, console, task=target.id, show_output=False), console)
         except NodeError as error:
             # Only a terminal's own machine sees its exit code; the others see its row.
@@ -115,16 +116,17 @@ def _wait_for_any(named: str, console: Console) -> int:
     return _report(row, console)
 
 
-def _with_task(row: Any, terminal: str, console: Console) -> Any:
+def _with_task(row: replies.Session, terminal: str, console: Console) -> replies.Session:
     """Add the fields of a terminal's task to its row; version 0.2.0 printed the task."""
     give_up_s = time.monotonic() + EXIT_S
     while True:
         try:
-            task: Any = call(console.home, "task", {"task": terminal})
+            task = call(console.home, replies.TASK, {"task": terminal})
         except NodeError:  # The terminal was removed meanwhile.
             return row
         if row["status"] != "ended" or task["state"] in FINAL or time.monotonic() > give_up_s:
-            return row | {name: value for name, value in task.items() if row.get(name) is None}
+            more: Any = {name: value for name, value in task.items() if row.get(name) is None}
+            return {**row, **more}
         time.sleep(RESTART_LOOK_S)
 
 
@@ -137,26 +139,28 @@ def _means_exit(target: Target, named: str) -> bool:
     )
 
 
-def _wait_for_terminal(terminal: str, console: Console) -> Any:
+def _wait_for_terminal(terminal: str, console: Console) -> replies.Session:
     """Wait until a terminal has ended or its agent has begun a session, and return its row."""
-    last: dict[str, Any] = {}
+    last: replies.Session = {}
     args = {"watch": True, "all": True, "own": True, "without_git": True}
-    with stream(console.home, "fleet", args) as conversation:
+    with stream(console.home, replies.FLEET, args) as conversation:
         for event, _ in conversation.events():
-            rows: Any = event.get("fleet", ())
+            rows: list[replies.Session] = event.get("fleet", [])
             row = next((row for row in rows if row["terminal"] == terminal), None)
             if row is None or row["status"] == "ended" or row["session"]:
-                return row or {"session": None, "health": [], "last_words": None} | last | _ENDED
+                return row or {"session": None, "health": [], "last_words": None, **last, **_ENDED}
             last = row
     raise NodeGone("the node stopped before the terminal ended")
 
 
-def _wait_for_session(named: str, console: Console) -> Any:
+def _wait_for_session(named: str, console: Console) -> replies.Session:
     """Wait for a session, also across a restart of this machine's node, which then needs a moment to list it again."""
     give_up_s = 0.0
     while True:
         try:
-            return call(console.home, "session.wait", {"session": named}, timeout_s=None, on_event=console.show_event)
+            return call(
+                console.home, replies.SESSION_WAIT, {"session": named}, timeout_s=None, on_event=console.show_event
+            )
         except NodeGone:
             give_up_s = time.monotonic() + RESTART_S
         except MeshError as error:
@@ -165,7 +169,7 @@ def _wait_for_session(named: str, console: Console) -> Any:
         time.sleep(RESTART_LOOK_S)
 
 
-def _report(row: Any, console: Console) -> int:
+def _report(row: replies.Session, console: Console) -> int:
     if console.as_json:
         console.json(row)
     else:

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.base.home.lock import lock_holder
 from node.cli.client import call
 from node.cli.compat.anthrex_environment import prepare_start
@@ -62,7 +63,7 @@ def _approve(rest: list[str], values: dict[str, str], console: Console) -> list[
     """Bind the yes to the version that the user has read."""
     if "--version" not in values or not rest:
         return rest
-    job: Any = call(console.home, "job.show", {"job": rest[0]})
+    job = call(console.home, replies.JOB_SHOW, {"job": rest[0]})
     if not job["gate"] or str(job["gate"]["version"]) != values["--version"]:
         raise Refused(
             f"version {values['--version'][:20]} does not wait for you",
@@ -77,7 +78,7 @@ def with_stage(rest: list[str], values: dict[str, str], console: Console) -> lis
     work.
     """
     if "--stage" in values and rest and HELP_FLAGS.isdisjoint(rest):
-        job: Any = call(console.home, "job.show", {"job": rest[0]})
+        job = call(console.home, replies.JOB_SHOW, {"job": rest[0]})
         if not any(step["state"] == "done" and str(step["plan_stage"]) == values["--stage"] for step in job["steps"]):
             raise Refused(
                 f"no step of stage {values['--stage'][:20]} is merged",

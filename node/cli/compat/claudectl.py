@@ -4,10 +4,10 @@ from __future__ import annotations
 
 import os
 from collections.abc import Mapping
-from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
 from node.base.home.lock import lock_holder
 from node.cli.client import call
@@ -156,8 +156,7 @@ def _autopsy(rest: list[str], values: dict[str, str], console: Console) -> list[
     if "--session" in values or not HELP_FLAGS.isdisjoint(rest):
         return [os.path.basename(values.get("--session", "")).removesuffix(".jsonl"), *rest]
     with_node(rest, values, console)
-    listed: Any = call(console.home, "fleet", {"all": True})
-    if not (rows := [row for row in listed if row["session"]]):
+    if not (rows := [row for row in call(console.home, replies.FLEET, {"all": True}) if row["session"]]):
         raise Usage("there is no session to show", hint="name an older one: hivemesh session show ID")
     return [shown(max(rows, key=lambda row: row["last_active"] or "")["session"]), *rest]
 

@@ -12,9 +12,9 @@ import shlex
 import sys
 from collections.abc import Callable, Mapping
 from contextlib import redirect_stdout
-from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.command_names import shown_spelling
 from node.base.config.gate_rules import masked
 from node.base.home.lock import lock_holder
@@ -81,8 +81,7 @@ def _with_machine(rest: list[str], values: dict[str, str], console: Console) -> 
     """Put the machine before a bare address: the one that is known by it, else the only one without a direct link."""
     if len(rest) != 1 or rest[0].startswith("-"):
         return rest
-    listed: Any = call(console.home, "peers")
-    peers = [peer for peer in listed if peer["state"] not in ("expelled", "expired")]
+    peers = [peer for peer in call(console.home, replies.PEERS) if peer["state"] not in ("expelled", "expired")]
     known = [peer for peer in peers if rest[0] in peer["addresses"] or re.split("[.:]", rest[0])[0] == peer["name"]]
     found = known or [peer for peer in peers if peer["link"] != "direct"] or peers
     if len(found) != 1:

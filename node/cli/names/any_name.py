@@ -14,7 +14,8 @@ from node.cli.names.targets import NO_MATCH, SHORT_PREFIX, Target, split_machine
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Callable
-    from typing import Any
+
+    from node.base.replies import Reply
 
 _ENDING = ("task cancel", "terminal kill", "terminal remove")
 _INSTEAD = {
@@ -29,8 +30,12 @@ _INSTEAD = {
 
 
 def with_any_name(
-    console: Console, command: str, text: str, act: Callable[[str], Any], for_job: Callable[[Target], Any] | None = None
-) -> Any:
+    console: Console,
+    command: str,
+    text: str,
+    act: Callable[[str], Reply],
+    for_job: Callable[[Target], Reply] | None = None,
+) -> Reply:
     """Return ``act(text)``; if its operation does not know the text, ``act`` gets the id of the thing of that name.
 
     Args:
@@ -54,7 +59,7 @@ def with_any_name(
     if target.kind == "job" and for_job is not None:
         return for_job(target)
     if target.step and kind == "session":  # Its agent is that of its newest task.
-        task = next((one["task"] for one in target.facts["steps"] if one["step"] == target.step), None)
+        task = next((one["task"] for one in target.facts.get("steps", ()) if one["step"] == target.step), None)
         # A whole id would end the search before the rows of fleet, which have the session.
         target = (resolve(console, task[:12]) if task else None) or target
     if command in _ENDING and target.kind in ("terminal", "task") and target.rank(name) == NO_MATCH:

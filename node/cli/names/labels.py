@@ -8,14 +8,16 @@ from node.cli.client import call
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Iterable, Mapping
-    from typing import Any
+    from typing import Any, TypeVar
 
     from node.cli.console import Console
 
+    Row = TypeVar("Row", bound=Mapping[str, Any])
 
-def labelled(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
+
+def labelled(console: Console, rows: Iterable[Row]) -> list[Row]:
     """Copy rows. On a terminal each gets its machine's ``label``, and the usual name of its project."""
-    copies = [dict(row) for row in rows]
+    copies: list[Any] = [dict(row) for row in rows]
     if not console.on_terminal or not copies:
         return copies
     labels = {(member["node"], member["name"]): member.get("label") for member in known_machines(console)}
@@ -30,7 +32,7 @@ def labelled(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[s
 
 def named_by_label(console: Console, rows: Iterable[Mapping[str, Any]]) -> list[dict[str, Any]]:
     """Copy rows for printing, with the label as ``name``. Commands take a quoted label as a machine's name."""
-    return [row | {"name": row.get("label") or row["name"]} for row in labelled(console, rows)]
+    return [{**row, "name": row.get("label") or row["name"]} for row in labelled(console, rows)]
 
 
 def known_machines(console: Console) -> list[dict[str, Any]]:

@@ -6,6 +6,7 @@ import shlex
 
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, OUTSIDE, Refused, Usage
 from mesh.base.printable import one_line
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.console import Console, shown
 from node.cli.names.targets import PRINTED, WHOLE_ID, Target, best_matches, split_machine, targets_of
@@ -14,7 +15,6 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
     from collections.abc import Sequence
-    from typing import Any
 
 NAME_HELP = "a session, terminal, task or job, as `fleet`, `task list` or `job list` prints it"
 CANDIDATES_MAX = 9
@@ -82,7 +82,7 @@ def _unheard(console: Console, text: str) -> str:
     start = text.partition("/")[0].lower()
     if not start or not _BASE32.issuperset(start):
         return ""
-    names = (_ask(console, "job.list") or {}).get("unreachable")
+    names = (_ask(console, replies.JOB_LIST) or {}).get("unreachable")
     return f", but {', '.join(names)} did not answer and may have such a job" if names else ""
 
 
@@ -92,7 +92,7 @@ def similar_name(console: Console, text: str) -> str:
 
     rows = _rows(console) or ()
     names = {row["name"]: row["name"] for row in rows} | {
-        row["terminal_name"]: f"{row['name']}:{row['terminal_name']}" for row in rows if row.get("terminal_name")
+        str(row["terminal_name"]): f"{row['name']}:{row['terminal_name']}" for row in rows if row.get("terminal_name")
     }
     close = get_close_matches(split_machine(text)[1][:64], names, 1, 0.6)
     return f"did you mean {names[close[0]]}?" if close else ""
@@ -107,7 +107,7 @@ def session_named(console: Console, text: str, *, or_terminal: bool = False) -> 
     sessions = [one for one in _listed_matches(console, text, machines=False)[1] if one.session]
     if all(str(one.session).startswith(text) and not one.has_name(text) for one in sessions):
         return text
-    if any(row.get("role") == text for row in _rows(console)) or (len(sessions) > 1 and not _can_choose(console)):
+    if any(row.get("role") == text for row in _rows(console) or ()) or (len(sessions) > 1 and not _can_choose(console)):
         return text
     target = sessions[0] if len(sessions) == 1 else _choose(console, text, sessions)
     return target.id if or_terminal and target.kind == "terminal" else str(target.session)
@@ -172,7 +172,7 @@ def _matches(console: Console, text: str, *, tasks_first: bool, machines: bool) 
 
 
 def _listed_matches(
-    console: Console, text: str, tasks: Sequence[Any] = (), *, machines: bool
+    console: Console, text: str, tasks: Sequence[replies.Task] = (), *, machines: bool
 ) -> tuple[int, list[Target]]:
     """Match the rows of ``fleet``, some tasks and the names of machines."""
     machine, name = split_machine(text)
@@ -187,7 +187,7 @@ def _listed_matches(
     return (PRINTED, [Target("machine", text)]) if is_machine else (rank, found)
 
 
-def _ask(console: Console, operation: str, **args: object) -> Any:
+def _ask(console: Console, operation: replies.Name[replies.Reply], **args: object) -> replies.Reply | None:
     """Call an operation; None if it finds nothing, or if the running node is too old to have it."""
     try:
         return call(console.home, operation, args)
@@ -201,23 +201,23 @@ def _finds_nothing(error: NodeError) -> bool:
     return error.exit_code == EXIT_USAGE or error.reason == "version"
 
 
-def _rows(console: Console, **more: object) -> Any:
-    return _ask(console, "fleet", all=True, own=True, without_git=True, **more)
+def _rows(console: Console, **more: object) -> list[replies.Session] | None:
+    return _ask(console, replies.FLEET, all=True, own=True, without_git=True, **more)
 
 
-def _tasks(console: Console, name: str) -> list[Any]:
+def _tasks(console: Console, name: str) -> list[replies.Task]:
     try:
-        return [call(console.home, "task", {"task": name})]
+        return [call(console.home, replies.TASK, {"task": name})]
     except NodeError as error:
         if not _finds_nothing(error):
             raise
-        return _ask(console, "tasks", all=True) if error.reason == AMBIGUOUS else []
+        return (_ask(console, replies.TASKS, all=True) or []) if error.reason == AMBIGUOUS else []
 
 
-def _readable_task(console: Console, id_: str) -> Any:
+def _readable_task(console: Console, id_: str) -> replies.Task:
     """Return a task; empty if this machine does not know it, or if the calling agent may only see its row."""
     try:
-        return _ask(console, "task", task=id_) or {}
+        return _ask(console, replies.TASK, task=id_) or {}
     except NodeError as error:
         if error.reason != "agent_caller":
             raise
@@ -229,10 +229,11 @@ def _jobs(console: Console, name: str) -> list[Target]:
     if not start or not _BASE32.issuperset(start.lower()):
         return []
     try:
-        jobs: Any = [call(console.home, "job.show", {"job": start})]
+        jobs = [call(console.home, replies.JOB_SHOW, {"job": start})]
     except NodeError as error:
         if error.reason == AMBIGUOUS:
-            jobs = [job for job in _ask(console, "job.list", all=True)["jobs"] if job["job"].startswith(start.lower())]
+            listed = _ask(console, replies.JOB_LIST, all=True) or {}
+            jobs = [job for job in listed["jobs"] if job["job"].startswith(start.lower())]
         elif error.reason == "agent_caller" or (error.kind == "unreachable" and error.reason != NOT_FOUND):
             raise  # The job exists. A mistyped id stays a usage error while other machines are away.
         else:
@@ -241,13 +242,13 @@ def _jobs(console: Console, name: str) -> list[Target]:
 
 
 def _items(console: Console, name: str) -> list[Target]:
-    items = _ask(console, "inbox", covered=True) if name else ()
+    items = _ask(console, replies.INBOX, covered=True) if name else ()
     return [Target("item", one["id"], facts=one) for one in items or () if one["id"].startswith(name.lower())]
 
 
 def _unlisted_sessions(console: Console, text: str) -> list[Target]:
     """Find an old session of this machine, or one that another person shares."""
-    found = _ask(console, "session.show", session=text) if text.strip() else None
+    found = _ask(console, replies.SESSION_SHOW, session=text) if text.strip() else None
     return [Target("session", found["session"], row=found.get("state"))] if found and found["session"] else []
 
 

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Iterable, Mapping
-    from typing import Any, Literal
+    from collections.abc import Iterable
+    from typing import Literal
+
+    from node.base.replies import Peer, Row, Session, Task
 
     Kind = Literal["session", "terminal", "task", "job", "item", "machine"]
-    Json = Mapping[str, Any]
 
 WHOLE_CHARS_MIN = 26
 """Characters of a real id. Another machine can publish a shorter one, which must not catch a name."""
@@ -31,11 +32,16 @@ class Target:
     """
 
     def __init__(
-        self, kind: Kind, id_: str, *, row: Json | None = None, facts: Json | None = None, step: str = ""
+        self, kind: Kind, id_: str, *, row: Session | None = None, facts: Row | None = None, step: str = ""
     ) -> None:
         self.kind, self.id, self.step = kind, id_, step
-        self.row: Json = row or {}
-        self.facts: Json = facts or {}
+        self.row: Session = row or {}
+        self.facts: Row = facts or {}
+
+    @property
+    def task(self) -> Task:
+        """The facts of a task or terminal."""
+        return self.facts  # type: ignore[return-value]
 
     @property
     def session(self) -> str | None:
@@ -88,7 +94,7 @@ class Target:
         return is_machine(self.row or self.facts, machine)
 
 
-def is_machine(row: Json, text: str) -> bool:
+def is_machine(row: Row | Peer, text: str) -> bool:
     """Return whether a typed name, ``NAME~SUFFIX`` or start of a fingerprint is that of a row's machine."""
     name, node = (str(row.get(key) or "").casefold() for key in ("name", "node"))
     typed = text.strip().casefold()
@@ -102,21 +108,22 @@ def split_machine(text: str) -> tuple[str, str]:
     return (machine, name) if colon and "/" not in machine else ("", text)
 
 
-def last_attempts(tasks: Iterable[dict[str, Any]]) -> dict[str, dict[str, Any]]:
+def last_attempts(tasks: Iterable[Task]) -> dict[str, Task]:
     """Return tasks by id. The operation ``tasks`` lists every attempt of each, the newest first."""
-    found: dict[str, dict[str, Any]] = {}
+    found: dict[str, Task] = {}
     for task in tasks:
         found.setdefault(task["task"], task)
     return found
 
 
-def targets_of(rows: Iterable[Json], tasks: Iterable[dict[str, Any]] = ()) -> list[Target]:
+def targets_of(rows: Iterable[Session], tasks: Iterable[Task] = ()) -> list[Target]:
     """Join rows of ``fleet`` and tasks; running things come first."""
     unlisted = last_attempts(tasks)
     found = []
     for row in sorted(rows, key=lambda row: (row["status"] == "ended", row["stale"])):
-        kind: Kind = "terminal" if row.get("terminal") else "task" if row.get("task") else "session"
-        found.append(Target(kind, row[kind], row=row, facts=unlisted.pop(row[kind], None)))
+        kind: Literal["terminal", "task", "session"]
+        kind = "terminal" if row.get("terminal") else "task" if row.get("task") else "session"
+        found.append(Target(kind, row[kind] or "", row=row, facts=unlisted.pop(row[kind] or "", None)))
     return found + [Target("task", id_, facts=task) for id_, task in unlisted.items()]
 
 

@@ -4,16 +4,16 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 from shlex import quote
-from typing import Any
 
 from mesh.base.errors import NOT_FOUND, Refused, Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 
 
 def offer_to_keep(console: Console, machines: Sequence[str], *, may_ask: bool) -> None:
     """Ask about the lessons that went with some machines, and say how to bring back the rest."""
-    rows: Any = call(console.home, "hive.departed", {"machines": machines})
+    rows = call(console.home, replies.HIVE_DEPARTED, {"machines": machines})
     kept = _keep(console, rows) if rows and may_ask else 0
     if kept:
         console.note(f"kept {counted(kept, 'lesson')}")
@@ -25,7 +25,7 @@ def offer_to_keep(console: Console, machines: Sequence[str], *, may_ask: bool) -
 
 def import_departed(console: Console, machine: str) -> int:
     """Run ``lesson import --from``."""
-    rows: Any = call(console.home, "hive.departed", {"machines": [machine]})
+    rows = call(console.home, replies.HIVE_DEPARTED, {"machines": [machine]})
     if not rows:
         hint = "" if machine == "all" else "for every machine that is gone: hivemesh lesson import --from all"
         raise Usage("this machine has no such lesson to bring back", reason=NOT_FOUND, hint=hint)
@@ -35,7 +35,7 @@ def import_departed(console: Console, machine: str) -> int:
     return console.show({"imported": kept}, lambda *_: console.line(f"kept {counted(kept, 'lesson')}"))
 
 
-def _keep(console: Console, rows: Any) -> int:
+def _keep(console: Console, rows: list[replies.SavedLesson]) -> int:
     if not console.as_json:
         console.warn(
             "\n  ".join(["lessons that no other machine has:", *(shown(row["line"]) for row in rows)]), quotes=True
@@ -43,5 +43,4 @@ def _keep(console: Console, rows: Any) -> int:
     question = f"A thief could have added lessons, which agents follow. Keep {counted(len(rows), 'lesson')} as shown?"
     each = {row["content"]: f"Keep {shown(row['line'])}?" for row in rows}
     chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))
-    found: Any = call(console.home, "hive.keep", {"contents": chosen}, timeout_s=None)
-    return int(found["imported"])
+    return call(console.home, replies.HIVE_KEEP, {"contents": chosen}, timeout_s=None)["imported"]

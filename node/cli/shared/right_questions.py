@@ -8,6 +8,7 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.config.settings import load_settings
 from node.base.peers.rights import SPEAK_WARNING, inherited_text, speak_question
 from node.cli.client import call
@@ -58,7 +59,7 @@ def settle_answer_from(console: Console) -> None:
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
 
 
-def _undecided(console: Console, own: list[dict[str, Any]]) -> dict[str, str]:
+def _undecided(console: Console, own: list[replies.Peer]) -> dict[str, str]:
     """Label the machines that neither have the right ``sessions`` here nor got a no, without absent namesakes."""
     with suppress(MeshError):  # The running node may be older.
         gaps: Any = call(console.home, "trust.gaps")
@@ -131,7 +132,7 @@ def introduce(console: Console, *, to_inviter: bool = False) -> None:
             ask_about_machines(console)
 
 
-def _label(peer: dict[str, Any]) -> str:
+def _label(peer: replies.Peer) -> str:
     """Name a machine in a question. Just after a join every record is new, so only a link shows who is live."""
     has_namesake = peer.get("label") not in (None, peer["name"])
     is_new = peer["state"] == "live" or peer["last_seen_s"] is None
@@ -140,8 +141,8 @@ def _label(peer: dict[str, Any]) -> str:
     return shown(machine(peer))
 
 
-def _own_members(console: Console) -> list[dict[str, Any]]:
-    peers: Any = call(console.home, "peers", {"members": True})
+def _own_members(console: Console) -> list[replies.Peer]:
+    peers = call(console.home, replies.PEERS, {"members": True})
     return [peer for peer in peers if peer["mine"] and "member" in peer["roles"] and peer["state"] != "expired"]
 
 

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import asyncio
 import os
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from contextlib import suppress
 from functools import partial
 from typing import Any
@@ -12,6 +12,7 @@ from typing import Any
 from mesh.base.errors import MeshError
 from mesh.base.ids import short_session
 from mesh.base.quantities import read_usd
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.cli.console import counted
 from node.cli.shared.sessions.fleet_table import is_paused
@@ -36,7 +37,7 @@ _MOVE_QUESTIONS = {
 }
 
 
-def _id(row: Mapping[str, Any]) -> str:
+def _id(row: replies.Session) -> str:
     return str(row.get("terminal") or row["session"])
 
 
@@ -54,7 +55,7 @@ def _why_not(do: str, entry: Entry) -> str:
         return f"{entry.name} runs in no terminal of HiveMesh; Open in the menu leads to its own"
     if do == "say" and entry.row.get("terminal") and not entry.row.get("session"):
         return f"{entry.name} takes no messages now; type in its terminal, which Enter opens from the list"
-    if do == "apply" and entry.row.get("result") and not entry.row["result"]["files_changed"]:
+    if do == "apply" and (result := entry.row.get("result")) and not result["files_changed"]:
         return "this task changed no files"
     return f"that does not apply to {entry.name} now; . lists what does"
 
@@ -74,7 +75,7 @@ class Actions(TaskActions, StopActions):
             return
         action = next((action for action in actions_of(entry, self._state) if action["do"] == do), None)
         if action is None or action["refused"]:
-            await self._refuse(do, action["refused"] if action else _why_not(do, entry))
+            await self._refuse(do, str(action["refused"]) if action else _why_not(do, entry))
         else:
             await getattr(self, f"_do_{do}")(entry)
 
@@ -90,7 +91,7 @@ class Actions(TaskActions, StopActions):
             return
         self._call(
             "open",
-            {"terminal": _id(entry.row)},
+            {"terminal": _id(entry.session)},
             lambda way, inputs: self._app.start(partial(self._follow, way, entry, inputs)),
         )
 
@@ -119,7 +120,7 @@ class Actions(TaskActions, StopActions):
         if entry.kind == "item":
             await self._app.open_pane("inbox", entry)
         elif entry.kind == "ready" and not entry.row.get("task"):
-            self._app.show_job(entry.row["job"])
+            self._app.show_job(str(entry.row.get("job")))
         else:
             await self._app.open_pane("task" if is_task(entry) else "conversation", entry)
 
@@ -140,7 +141,7 @@ class Actions(TaskActions, StopActions):
                     return
                 self._app.tell(f"recording {self._named(entry)}")
                 found = await asyncio.to_thread(
-                    record_session, self._app.client.home, entry.row["session"], path, period_of(since, None)
+                    record_session, self._app.client.home, str(entry.session["session"]), path, period_of(since, None)
                 )
                 self._app.tell(recorded_text(found))
             except MeshError as error:
@@ -172,13 +173,13 @@ class Actions(TaskActions, StopActions):
             if found["state"] == "queued":
                 self._app.start(partial(self._follow_message, entry, found["message"], self._app.inputs))
 
-        args = {key: entry.row[key] for key in ("node", "agent", "session")}
+        args: Row = {key: entry.session[key] for key in ("node", "agent", "session")}
         args["typed"] = True
-        if is_paused(entry.row):
+        if is_paused(entry.session):
             args["resume"] = True
         fields = self._refilled(entry.key, [Field("text", "message", needed=True)])
         about = ""
-        if "at_limit" in entry.row["health"]:
+        if "at_limit" in entry.session["health"]:
             about = "A spending limit is reached. No tool call can run until you allow more in the inbox."
         form = Form(f"Say to {self._named(entry)}", "send", fields, about)
         await self._app.ask(
@@ -217,7 +218,7 @@ class Actions(TaskActions, StopActions):
             rows = [
                 row
                 for row in self._state.rows
-                if (row["node"], row["session"]) == (entry.row["node"], entry.row["session"])
+                if (row["node"], row["session"]) == (entry.row["node"], entry.session["session"])
             ]
             if not (idle := any(row["status"] == "your_turn" or row.get("background") for row in rows)):
                 self._app.tell(f"{entry.name} can be compacted when its turn has ended", error=True)
@@ -231,13 +232,13 @@ class Actions(TaskActions, StopActions):
             elif is_idle():
                 self._call(
                     "terminal.type",
-                    {"terminal": _id(entry.row), "text": "/compact", "enter": True},
+                    {"terminal": _id(entry.session), "text": "/compact", "enter": True},
                     f"typed /compact into {self._named(entry)}",
                 )
 
         def compact(_: object) -> None:
             if is_idle():
-                self._call("terminal.screen", {"terminal": _id(entry.row), "ansi": True}, type_command)
+                self._call("terminal.screen", {"terminal": _id(entry.session), "ansi": True}, type_command)
 
         question = Confirmation(
             "Compact", f"Type /compact into {self._named(entry)}? The agent replaces its context by a summary."
@@ -248,12 +249,14 @@ class Actions(TaskActions, StopActions):
     async def _do_move(self, entry: Entry) -> None:
         machines = {name: row for name, row in self._machines().items() if row["node"] != entry.row["node"]}
         if not machines:
-            self._app.tell("no other machine of yours is live and takes tasks; add one: hivemesh machine pair", error=True)
+            self._app.tell(
+                "no other machine of yours is live and takes tasks; add one: hivemesh machine pair", error=True
+            )
             return
 
         def move(values: dict[str, str]) -> None:
             self._app.tell(f"moving {entry.name} to {values['node']}")
-            args = {"session": entry.row["session"], "node": machine(machines[values["node"]])}
+            args = {"session": entry.session["session"], "node": machine(machines[values["node"]])}
             self._call("move", args, f"moved {entry.name} to {values['node']}", _MOVE_QUESTIONS)
 
         about = "The agent ends here after its turn, and resumes there with its conversation and its work tree."
@@ -270,12 +273,12 @@ class Actions(TaskActions, StopActions):
         await self._app.ask(
             form,
             lambda values: self._call(
-                "terminal.rename", {"terminal": _id(entry.row), **values}, f"renamed to {values['name']}"
+                "terminal.rename", {"terminal": _id(entry.session), **values}, f"renamed to {values['name']}"
             ),
         )
 
     async def _do_role(self, entry: Entry) -> None:
-        row, old = entry.row, entry.row.get("role") or ""
+        row, old = entry.session, entry.row.get("role") or ""
 
         def bound(found: Row, _: int) -> None:
             before = "".join(
@@ -303,7 +306,7 @@ class Actions(TaskActions, StopActions):
         def restart(_: object) -> None:
             self._call(
                 "terminal.restart",
-                {"terminal": _id(entry.row), "yes": entry.status != "ended"},
+                {"terminal": _id(entry.session), "yes": entry.status != "ended"},
                 f"restarted {self._named(entry)}",
             )
 
@@ -318,7 +321,7 @@ class Actions(TaskActions, StopActions):
             )
 
     async def _do_kill(self, entry: Entry) -> None:
-        row = entry.row
+        row = entry.session
         operation, args = (
             ("cancel", {"task": row["task"]}) if is_task(entry) else ("terminal.kill", {"terminal": _id(row)})
         )
@@ -348,7 +351,7 @@ class Actions(TaskActions, StopActions):
 
         def remove(values: dict[str, str]) -> None:
             args = {
-                "terminal": _id(entry.row),
+                "terminal": _id(entry.session),
                 "worktree": values["tree"] != "keep",
                 **({"force": True} if values["tree"] == "force" else {}),
             }
@@ -373,7 +376,7 @@ class Actions(TaskActions, StopActions):
     async def close_all(self) -> None:
         """End all terminals of this machine."""
         here = (row for row in self._state.rows if row["node"] == self._state.me["id"] and row["status"] != "ended")
-        names = sorted({row["terminal_name"] for row in here if row.get("terminal")})
+        names = sorted({str(row["terminal_name"]) for row in here if row.get("terminal")})
         if not names:
             self._app.tell("no terminal runs on this machine")
             return
@@ -465,7 +468,7 @@ class Actions(TaskActions, StopActions):
             Field("budget_usd", "budget", placeholder="optional, in dollars"),
         ]
 
-        def started(job: Row, inputs: int) -> None:
+        def started(job: replies.Job, inputs: int) -> None:
             self._goal = Field("text", "goal", needed=True, rows=GOAL_ROWS)
             self._app.tell("; ".join([f"started job {job['job'][:12]}", *job.get("notes", ())]))
             if inputs == self._app.inputs:
@@ -476,7 +479,7 @@ class Actions(TaskActions, StopActions):
             # The node refuses any other text.
             if (amount := read_usd(values["budget_usd"])) is not None:
                 args["budget_usd"] = amount
-            self._call("job.start", args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
+            self._call(replies.JOB_START, args | {"cwd": self._path(values["cwd"])}, started, form=("goal", values))
 
         about = "An agent plans it. Nothing reaches your branch before you accept it."
         await self._app.ask(Form("New job", "start", [self._goal, *self._refilled("goal", fields)], about), start)

@@ -4,9 +4,10 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from node.base import replies
 from node.cli.shared.sessions.fleet_table import on_screen
 from node.cli.tui.options import Options
-from node.cli.tui.state import FleetState, Row
+from node.cli.tui.state import FleetState
 
 REMEMBERED_MAX = 4096
 """Sessions and inbox items whose last state is kept; the one that was not listed for longest is forgotten."""
@@ -26,7 +27,7 @@ class Alerts:
         self.see_inbox(state.inbox)
         self._due.clear()
 
-    def see_rows(self, rows: Sequence[Row]) -> None:
+    def see_rows(self, rows: Sequence[replies.Session]) -> None:
         """Take a list of ``fleet``."""
         for row in map(on_screen, rows):
             if row["task"] or row["stale"] or "shared_by" in row or row["status"] == "unknown":
@@ -37,7 +38,7 @@ class Alerts:
             elif (before, row["status"]) == ("working", "your_turn"):
                 self._due.add("attention" if row.get("cut_short") else "done")
 
-    def see_inbox(self, items: Sequence[Row]) -> None:
+    def see_inbox(self, items: Sequence[replies.InboxItem]) -> None:
         """Take a list of ``inbox``."""
         for item in items:
             if item["kind"] in _OWN_ITEMS and self._note(item["id"], "listed") is None:

@@ -12,12 +12,13 @@ from functools import partial
 from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.client import NodeError
 from node.cli.console import shown
 from node.cli.table import cut
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import DIGITS, Command, find_command, key_for
-from node.cli.tui.request import Item, further_actions, numbered_actions
+from node.cli.tui.request import further_actions, numbered_actions
 from node.inbox.items.offers import action_of, answer_arguments
 
 SETTLE_S = 1.0
@@ -51,12 +52,12 @@ class Asker(Protocol):
         """Lead the user to the rest of the item."""
 
 
-def identity(item: Item | None) -> tuple[str, str, str] | None:
+def identity(item: replies.InboxItem | None) -> tuple[str, str, str] | None:
     """Return a value that differs if the item is another one, or has changed."""
     return None if item is None else (item["node"], item["id"], item["digest"])
 
 
-def _named(item: Item) -> str:
+def _named(item: replies.InboxItem) -> str:
     return f'"{cut(shown(item["summary"]), 32)}" on {item["name"]}'
 
 
@@ -70,14 +71,14 @@ class Answers:
     def __init__(self, client: NodeClient, asker: Asker) -> None:
         self._client = client
         self._asker = asker
-        self.item: Item | None = None
+        self.item: replies.InboxItem | None = None
         self._since_s = 0.0
         self._held_until_s = 0.0
         self._sent: object = None
         self._answers: list[Answer] = []
         self._marked: list[int] = []
 
-    def show(self, item: Item | None) -> bool:
+    def show(self, item: replies.InboxItem | None) -> bool:
         """Take the item that is drawn now; True if it is not the one from before."""
         is_new = identity(item) != identity(self.item)
         self.item = item
@@ -94,13 +95,12 @@ class Answers:
             self._since_s = time.monotonic()
 
     @property
-    def question(self) -> Item | None:
+    def question(self) -> replies.ItemQuestion | None:
         """The question that a digit answers."""
-        action = self.item and action_of(self.item, "answer")
+        action = action_of(self.item, "answer") if self.item else None
         if not self.item or not action or action["refused"] or not self.item["asked"]:
             return None
-        question: Item = self.item["asked"][len(self._answers)]
-        return question
+        return self.item["asked"][len(self._answers)]
 
     def commands(self, pressed_s: float | None = None) -> list[Command]:
         """List the commands. They stay bound to this item, and to the time of the key or else to the present."""
@@ -129,7 +129,7 @@ class Answers:
         reason = next((other.refused for other in commands if other.refused), "it cannot be answered here")
         return Command("", "", partial(self._asker.tell, f"not answered: {f'its keys are {keys}' if keys else reason}"))
 
-    def _yeses(self, item: Item) -> Iterator[Command]:
+    def _yeses(self, item: replies.InboxItem) -> Iterator[Command]:
         allow = action_of(item, "allow")
         if question := self.question:
             yield from self._choices(item, question)
@@ -141,7 +141,7 @@ class Answers:
         elif answer := action_of(item, "answer"):  # It is cut, or must be answered elsewhere.
             yield Command("allow", answer["label"], self._asker.show_rest, "", self._refusal(item, answer))
         elif allow:
-            then = f", then {item['modes'][0]} mode" if item.get("modes") else ""
+            then = f", then {modes[0]} mode" if (modes := item.get("modes")) else ""
             hint = "" if item.get("dangerous") else allow["label"].lower() + then
             yield Command(
                 "allow", allow["label"] + then, partial(self._do, item, allow), hint, self._refusal(item, allow)
@@ -152,12 +152,12 @@ class Answers:
                 numbers.get(id(action), ""), action["label"], partial(self._do, item, action), "", action["refused"]
             )
 
-    def _refusal(self, item: Item, action: Item) -> str | None:
+    def _refusal(self, item: replies.InboxItem, action: replies.ItemAction) -> str | None:
         """Return the node's reason against an action, unless it is only that this view has the item cut."""
         is_cut_here = item["can_answer"] and not item["complete"] and not self._asker.has_shown_all()
         return None if is_cut_here else action["refused"]
 
-    def _choices(self, item: Item, question: Item) -> Iterator[Command]:
+    def _choices(self, item: replies.InboxItem, question: replies.ItemQuestion) -> Iterator[Command]:
         add = partial(self._add_answer, item, [*self._answers])
         count = len(question["choices"])
         hint = "mark" if question["several"] else "choose"
@@ -176,7 +176,7 @@ class Answers:
                 "say", "Answer in your own words", write, "own words" if count else hint.replace("choose", "answer")
             )
 
-    def _if_seen(self, item: Item, pressed_s: float, run: Callable[[], object]) -> object:
+    def _if_seen(self, item: replies.InboxItem, pressed_s: float, run: Callable[[], object]) -> object:
         if identity(item) != identity(self.item):
             self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
         elif self._sent == identity(item):
@@ -190,7 +190,7 @@ class Answers:
             return run()
         return None
 
-    def _do(self, item: Item, action: Item) -> None:
+    def _do(self, item: replies.InboxItem, action: replies.ItemAction) -> None:
         send = partial(self._send, item, action)
         if action["refused"]:
             self._asker.tell(action["refused"], error=True)
@@ -202,7 +202,7 @@ class Answers:
         else:
             send()
 
-    def _deny(self, item: Item, action: Item) -> None:
+    def _deny(self, item: replies.InboxItem, action: replies.ItemAction) -> None:
         send = partial(self._send, item, action)
         question = f"{action['label']} {_named(item)}?"
         if action["needs"] == "text":
@@ -210,7 +210,7 @@ class Answers:
         else:
             self._asker.confirm(question, send, "enter")
 
-    def _choose(self, question: Item, number: int, add: Callable[[str, str], None]) -> None:
+    def _choose(self, question: replies.ItemQuestion, number: int, add: Callable[[str, str], None]) -> None:
         choice = question["choices"][number - 1]
         if choice["draft"]:
             self._asker.ask_text(f"{choice['asks']}:", partial(add, ""), choice["draft"])
@@ -221,7 +221,7 @@ class Answers:
         else:
             add(str(number), "")
 
-    def _add_answer(self, item: Item, earlier: list[Answer], numbers: str, text: str) -> None:
+    def _add_answer(self, item: replies.InboxItem, earlier: list[Answer], numbers: str, text: str) -> None:
         if not numbers and not text.strip():
             return
         answers = [*earlier, (numbers, text)]
@@ -234,13 +234,13 @@ class Answers:
         else:
             self._asker.tell("not answered: that item is gone or has changed; look again", error=True)
 
-    def _send(self, item: Item, action: Item, **given: Any) -> None:
+    def _send(self, item: replies.InboxItem, action: replies.ItemAction, **given: Any) -> None:
         self._sent = identity(item)
         self._answers = []
         self._marked = []
         self._asker.start(partial(self._call, item, action, given))
 
-    async def _call(self, item: Item, action: Item, given: Mapping[str, Any]) -> None:
+    async def _call(self, item: replies.InboxItem, action: replies.ItemAction, given: Mapping[str, Any]) -> None:
         try:
             outcome = await self._client.call("answer", answer_arguments(item, action, given))
         except (MeshError, OSError) as error:

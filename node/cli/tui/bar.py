@@ -2,9 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
-
+from node.base import replies
 from node.cli.console import age, counted
 from node.cli.shared.sessions.git_text import git_branch, git_marks
 from node.cli.tui.lines import Line, Span, clipped, spread, width_of_line
@@ -16,7 +14,7 @@ _GAP: Span = ("  ", "")
 def bar_line(
     state: FleetState,
     title: str,
-    row: Mapping[str, Any],
+    row: replies.Row,
     prefix: str,
     columns: int,
     now_s: float,
@@ -47,8 +45,9 @@ def bar_line(
         right[:0] = [(f" {counted(len(set(state.warnings)), 'warning')} (.) ", "yellow reverse"), _GAP]
     place = [_GAP, *_machine(state, row)]
     room = columns - width_of_line([*place, *right]) - 1
-    branch = git_branch(row["git"]) if row.get("git") else row.get("branch")
-    marks = [(f" {git_marks(row['git'])}", "")] if row.get("git") else []
+    git = row.get("git")
+    branch = git_branch(git) if git else row.get("branch")
+    marks = [(f" {git_marks(git)}", "")] if git else []
     git = [_GAP, (branch, "magenta")] if branch else []
     room -= width_of_line(marks)
     name = (
@@ -62,15 +61,15 @@ def bar_line(
     return spread(left, right, columns)
 
 
-def _machine(state: FleetState, row: Mapping[str, Any]) -> Line:
+def _machine(state: FleetState, row: replies.Row) -> Line:
     if not row or row["node"] == state.me["id"]:
         return (*clipped([(state.me["name"], "cyan")], 16), (" here", "dim"))
     label = state.machine_name(row)
     name = clipped([(label, "cyan")], 24 if "~" in label else 16)
-    peer = next((one for one in state.peers if one["node"] == row["node"]), {})
+    rtt_ms = next((peer.get("rtt_ms") for peer in state.peers if peer["node"] == row["node"]), None)
     if row.get("stale"):
-        return (*name, (f" unreachable {age(row['age_s'])}", "red"))
-    return (*name, (" " + round_trip(peer.get("rtt_ms")), "dim"))
+        return (*name, (f" unreachable {age(row.get('age_s'))}", "red"))
+    return (*name, (" " + round_trip(rtt_ms), "dim"))
 
 
 def round_trip(rtt_ms: float | None) -> str:

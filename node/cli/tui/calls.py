@@ -8,6 +8,7 @@ from dataclasses import replace
 from typing import Any, Protocol
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError
 from node.cli.console import counted, shown
@@ -56,7 +57,7 @@ class Host(Protocol):
     def expect(self, key: str, inputs: int) -> None:
         """Enter a terminal or session, unless the user has gone on."""
 
-    def show_task(self, task: Row, inputs: int) -> None:
+    def show_task(self, task: replies.Task, inputs: int) -> None:
         """Show the output of a new task, unless the user has gone on."""
 
     def draw(self) -> None:
@@ -91,7 +92,7 @@ class Calls:
     def _named(self, entry: Entry) -> str:
         return f"{entry.name} on {self._state.machine_name(entry.row)}"
 
-    def _machines(self) -> dict[str, Row]:
+    def _machines(self) -> dict[str, replies.Peer | Any]:
         """Return this machine and the user's live workers by their shown names."""
         state = self._state
         live = sorted(
@@ -112,9 +113,9 @@ class Calls:
 
     def _call(
         self,
-        operation: str,
+        operation: replies.Name[replies.Reply],
         args: Mapping[str, object],
-        then: str | Callable[[Any, int], object],
+        then: str | Callable[[replies.Reply, int], object],
         questions: Questions = TREE_QUESTIONS,
         form: tuple[str, Mapping[str, str]] | None = None,
     ) -> None:
@@ -126,7 +127,7 @@ class Calls:
         async def work() -> None:
             plan: Row = {}
             try:
-                result = await self._exchange(operation, args, plan)
+                result = await self._exchange(str(operation), args, plan)
             except (MeshError, OSError) as error:
                 if form:
                     self._failed[form[0]] = form[1]

@@ -9,11 +9,12 @@ import json
 import socket
 from collections.abc import AsyncIterator, Mapping
 from contextlib import asynccontextmanager, suppress
-from typing import Any
+from typing import Any, cast
 
 from mesh.base.errors import OurFault
 from node.base.home.paths import Home
 from node.base.operations.protocol import ANSWER_LINE_BYTES_MAX, VERSION
+from node.base.replies import Name, Reply
 from node.cli.client import ANSWER_S, NodeGone, answered, connect
 
 RETRY_S = 1.0
@@ -68,7 +69,7 @@ class NodeClient:
         self.home = home
 
     @asynccontextmanager
-    async def open(self, operation: str, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Exchange]:
+    async def open(self, operation: Name, args: Mapping[str, object], *, data: bool = False) -> AsyncIterator[Exchange]:
         """Start an operation, which is cancelled at the end of the block; with ``data`` it reads what ``Exchange.send``
         sends.
         """
@@ -84,8 +85,8 @@ class NodeClient:
             writer.transport.abort()
 
     async def call(
-        self, operation: str, args: Mapping[str, object] | None = None, *, timeout_s: float | None = ANSWER_S
-    ) -> Any:
+        self, operation: Name[Reply], args: Mapping[str, object] | None = None, *, timeout_s: float | None = ANSWER_S
+    ) -> Reply:
         """Call an operation and return its result."""
         try:
             async with asyncio.timeout(timeout_s), self.open(operation, args or {}) as exchange:
@@ -93,4 +94,4 @@ class NodeClient:
                     continue
         except TimeoutError:
             raise OurFault("the node does not answer", hint="check it: hivemesh doctor") from None
-        return exchange.result
+        return cast("Reply", exchange.result)

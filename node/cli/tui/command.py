@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.commands.fleet.command import FOCUSES
 from node.cli.commands.fleet.report import show_on_return
@@ -91,7 +92,7 @@ def _job_subject(console: Console, named: str) -> dict[str, Any] | None:
     """
     job, _, step = named.partition("/")
     try:
-        found: Any = call(console.home, "job.show", {"job": job})
+        found = call(console.home, replies.JOB_SHOW, {"job": job})
     except NodeError:
         return None
     if step and all(one["step"] != step for one in found["steps"]):

@@ -5,12 +5,12 @@ figures, and its conversation, picture or output.
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from datetime import UTC, datetime
 from itertools import accumulate, zip_longest
-from typing import Any
 
 from mesh.base.printable import escaped_exactly
+from node.base import replies
 from node.base.agents.registry import title_of
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import has_choices, item_notes
@@ -22,7 +22,7 @@ from node.cli.shared.tasks import task_report
 from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.request import Marked, action_lines, asker, mark_style, marked_lines
 from node.cli.tui.sidebar import glyph_of
-from node.cli.tui.state import FleetState, Row
+from node.cli.tui.state import FleetState
 from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields
 from node.inbox.items.offers import action_of, is_only_dismissed, offered
 from node.inbox.items.title import item_title
@@ -41,7 +41,7 @@ _WARNINGS = ("stale", "health", "quota", "reason")
 Field = tuple[str, str | None]
 
 
-def request_lines(item: Mapping[str, Any], columns: int) -> list[Line]:
+def request_lines(item: replies.InboxItem, columns: int) -> list[Line]:
     """Format an inbox item in full."""
     lines: list[Line] = [((part, "bold"),) for part in folded(item_title(item).replace("\n", " "), columns)]
     lines += _marked(marked_lines(item), columns)
@@ -59,16 +59,16 @@ def _marked(texts: Iterable[Marked], columns: int) -> list[Line]:
     ]
 
 
-def _request_rows(item: Mapping[str, Any], columns: int, rows: int) -> int:
+def _request_rows(item: replies.InboxItem, columns: int, rows: int) -> int:
     return rows - _AROUND_REQUEST_ROWS - len(_marked(action_lines(item), columns))
 
 
-def fits(item: Mapping[str, Any], columns: int, rows: int) -> bool:
+def fits(item: replies.InboxItem, columns: int, rows: int) -> bool:
     """Return True if the inspector shows all of an item, so that a key can answer it."""
     return bool(item["complete"]) and len(request_lines(item, columns)) <= _request_rows(item, columns, rows)
 
 
-def figures(row: Mapping[str, Any]) -> list[str]:
+def figures(row: replies.Row) -> list[str]:
     """Return those of cost, context and model that are known."""
     cost, context = row.get("cost_usd"), row.get("context_pct")
     known = cost is not None and cost_text(cost), context is not None and f"context {context_text(context)}"
@@ -92,7 +92,7 @@ def inspector_lines(
     columns, rows = size
     row, glyph, table = entry.row, glyph_of(entry), _two_tables if low and columns >= TWO_COLUMNS_FROM else _table
     if entry.kind == "job":
-        return [clipped([glyph, (" " + entry.name, "bold")], columns), (), *table(row["fields"], columns)]
+        return [clipped([glyph, (" " + entry.name, "bold")], columns), (), *table(entry.other["fields"], columns)]
     lines = [spread([glyph, (" " + entry.name, "bold")], [(_status(entry, now_s), glyph[1])], columns)]
     if preview is not None:
         facts = [state.machine_name(row), *figures(row), row.get("project")]
@@ -125,12 +125,12 @@ def titled(title: str, lines: list[Line], columns: int, rows: int) -> list[Line]
 
 def _status(entry: Entry, now_s: float) -> str:
     if entry.kind == "task":
-        return "applied" if entry.row.get("applied_in") else in_words(task_report.state(entry.row))
+        return "applied" if entry.row.get("applied_in") else in_words(task_report.state(entry.task))
     word = {"item": entry.status, "ready": "ready", "subagent": entry.status}.get(entry.kind)
     if word is None:
-        word = status_of(entry.row) if entry.status == entry.row["status"] else entry.status
-    word = ", ".join(dict.fromkeys([*halts_of(entry.row), in_words(word)]))
-    return f"{word} {_ago((entry.subagent or entry.row)['since'], now_s)}"
+        word = status_of(entry.session) if entry.status == entry.session["status"] else entry.status
+    word = ", ".join(dict.fromkeys([*halts_of(entry.session), in_words(word)]))
+    return f"{word} {_ago((entry.subagent or entry.row).get('since'), now_s)}"
 
 
 def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Line]:
@@ -139,7 +139,7 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
     if entry.subagent is not None:
         return []
     if entry.kind == "ready":
-        changed = row["files_changed"] and f"{counted(row['files_changed'], 'file')} changed"
+        changed = entry.other["files_changed"] and f"{counted(entry.other['files_changed'], 'file')} changed"
         return [((changed, "bold"),)] if changed else []
     if items := state.items_of(row):
         item = offered(items[0])
@@ -151,7 +151,7 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
     return [((part, "bold"),) for part in folded(row.get("waiting_for") or "", columns)[:VALUE_LINES_MAX] if part]
 
 
-def _shortened(item: Row, lines: list[Line], rows: int) -> list[Line]:
+def _shortened(item: replies.InboxItem, lines: list[Line], rows: int) -> list[Line]:
     """Cut a plan at its end, and any other request in its middle: an agent's dialog has the command at its end."""
     if len(lines) <= rows:
         return lines
@@ -166,13 +166,13 @@ def _shortened(item: Row, lines: list[Line], rows: int) -> list[Line]:
 def _fields(entry: Entry, state: FleetState, now_s: float) -> Iterable[Field]:
     row = entry.row
     if entry.subagent is not None:
-        return _of_subagent(entry.subagent, row)
+        return _of_subagent(entry.subagent, entry.session)
     if entry.kind == "session":
-        return _of_session(row, state, now_s)
+        return _of_session(entry.session, state, now_s)
     if "transitions" not in row:
         return [("what", row.get("title")), ("machine", state.machine_name(row)), ("project", row.get("project"))]
-    fields = task_fields(row, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
-    return [one for one in fields[: len(fields) - len(row["transitions"])] if one[0] != "state"]
+    fields = task_fields(entry.task, datetime.fromtimestamp(now_s, UTC), state.machine_name(row))
+    return [one for one in fields[: len(fields) - len(entry.task["transitions"])] if one[0] != "state"]
 
 
 def overview_lines(
@@ -190,7 +190,7 @@ def overview_lines(
             for part in folded("Nothing matches; Esc shows everything again." if view.filtered else empty, columns)
         ]
     below = [entry for entry in listed if entry.parent == group.key]
-    statuses = Counter(in_words(status_of(on_screen(entry.row))) for entry in below if entry.kind == "session")
+    statuses = Counter(in_words(status_of(on_screen(entry.session))) for entry in below if entry.kind == "session")
     total = (
         f"{group.hidden} folded away"
         if group.hidden
@@ -217,7 +217,7 @@ def _member_lines(entry: Entry, state: FleetState, columns: int) -> list[Line]:
     ]
 
 
-def _how(item: Row, columns: int, rows: int) -> str:
+def _how(item: replies.InboxItem, columns: int, rows: int) -> str:
     if is_only_dismissed(item):
         return "n dismisses it" if fits(item, columns, rows) else "Enter shows all of it, n dismisses it"
     if not item["can_answer"]:
@@ -259,7 +259,7 @@ def _two_tables(fields: Iterable[Field], columns: int) -> list[Line]:
     ]
 
 
-def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iterator[Field]:
+def _of_session(row: replies.Session, state: FleetState, now_s: float) -> Iterator[Field]:
     yield "stale", f"{state.machine_name(row)} was last heard {age(row['age_s'])} ago" if row["stale"] else None
     yield "title", row.get("title") if row.get("title") != name_of(row) else None
     yield "role", row.get("role")
@@ -289,11 +289,11 @@ def _of_session(row: Mapping[str, Any], state: FleetState, now_s: float) -> Iter
     if row.get("terminal"):
         yield (
             "terminal",
-            row["terminal"][:12] + (f", {counted(row['attached'], 'viewer')}" if row.get("attached") else ""),
+            str(row["terminal"])[:12] + (f", {counted(row['attached'] or 0, 'viewer')}" if row.get("attached") else ""),
         )
 
 
-def _of_subagent(subagent: Mapping[str, Any], row: Mapping[str, Any]) -> Iterator[Field]:
+def _of_subagent(subagent: replies.Subagent, row: replies.Session) -> Iterator[Field]:
     parent = next((one for one in row["subagents"] if one["id"] == subagent["parent"]), None)
     yield "doing", subagent["doing"]
     yield "kind", subagent["kind"]
@@ -307,6 +307,6 @@ def _ago(time: str | None, now_s: float) -> str:
     return age(None if at_s is None else now_s - at_s)
 
 
-def _git(row: Mapping[str, Any]) -> list[Field]:
+def _git(row: replies.Session) -> list[Field]:
     git = row.get("git")
     return [("branch", git_branch(git)), ("git", git_words(git))] if git else [("branch", row["branch"])]

@@ -8,9 +8,9 @@ from typing import TYPE_CHECKING, Any, Protocol
 from node.cli.tui.answers import Answers, identity
 from node.cli.tui.client import NodeClient
 from node.cli.tui.lines import LinesView
-from node.cli.tui.request import Item
 
 if TYPE_CHECKING:
+    from node.base import replies
     from node.cli.tui.dialogs import Dialog
 
 
@@ -39,7 +39,7 @@ class ListAsker:
         self._whole: object = None
         self.answers = Answers(client, self)
 
-    def show(self, item: Item | None, *, is_whole: bool) -> bool:
+    def show(self, item: replies.InboxItem | None, *, is_whole: bool) -> bool:
         """Take the item that the inspector draws; True if it is a new one."""
         is_new = self.answers.show(item)
         if is_new:

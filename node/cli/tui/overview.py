@@ -8,12 +8,13 @@ from contextlib import suppress
 from dataclasses import replace
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.tui.client import NodeClient
 from node.cli.tui.graph import Node
 from node.cli.tui.lines import Line, Span
 from node.cli.tui.panes.job_lines import known_shape, progress, state_word
 from node.cli.tui.sidebar import glyph_of
-from node.cli.tui.state import POLL_S, FleetState, Row
+from node.cli.tui.state import POLL_S, FleetState
 from node.cli.tui.tree import NEEDS_YOU, Entry, View, in_words
 
 JOBS = "group/jobs"
@@ -55,18 +56,18 @@ async def run_jobs(
     """Keep the jobs current while the overview is shown; each reading asks all own machines."""
     while is_shown():
         with suppress(MeshError, OSError):
-            state.jobs = (await client.call("job.list"))["jobs"]
+            state.jobs = (await client.call(replies.JOB_LIST))["jobs"]
             changed()
         await asyncio.sleep(POLL_S)
 
 
-def with_jobs(listed: Sequence[Entry], jobs: Sequence[Row], view: View) -> list[Entry]:
+def with_jobs(listed: Sequence[Entry], jobs: Sequence[replies.Job], view: View) -> list[Entry]:
     """Put the jobs before the tasks, of which each job makes many."""
     at = next((at for at, entry in enumerate(listed) if entry.key == "group/tasks"), len(listed))
     return [*listed[:at], *job_entries(jobs, view), *listed[at:]]
 
 
-def job_entries(jobs: Sequence[Row], view: View) -> list[Entry]:
+def job_entries(jobs: Sequence[replies.Job], view: View) -> list[Entry]:
     """Build the group of jobs. Finished ones are left out unless a filter selects them, as is one of an
     unknown form.
     """
@@ -84,7 +85,7 @@ def job_entries(jobs: Sequence[Row], view: View) -> list[Entry]:
     return _unfolded([Entry(JOBS, "group", "Jobs"), *found], view.folded) if found else []
 
 
-def _of_job(job: Row) -> Iterator[Entry]:
+def _of_job(job: replies.Job) -> Iterator[Entry]:
     """Yield a job and its steps depth first: each behind the last step of its stage that it waits for, else behind its
     stage.
     """
@@ -112,7 +113,7 @@ def _of_job(job: Row) -> Iterator[Entry]:
         ]
         return Entry(key, "job", name, status, row | {"fields": texts}, parent)
 
-    about = {
+    about: dict[str, object] = {
         "state": state_word(job),
         "done": progress(job),
         "why": job["reason"],

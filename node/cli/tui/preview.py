@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import titled
 from node.cli.tui.lines import Line, clipped
@@ -55,7 +56,7 @@ class Preview:
 
     async def _read_picture(self, entry: Entry) -> None:
         if entry.row.get("terminal") and not entry.subagent:
-            found = await self._client.call("terminal.screen", {"terminal": entry.row["terminal"], "ansi": True})
+            found = await self._client.call("terminal.screen", {"terminal": entry.session["terminal"], "ansi": True})
             self._picture = {"cols": found["cols"], "lines": found["lines"]}
 
     async def _read_text(self, entry: Entry) -> None:
@@ -64,17 +65,18 @@ class Preview:
         if mark == self._mark and entry.status not in ("working", "stopping"):
             return
         if is_task(entry):
-            await self._read_output(row["task"])
+            await self._read_output(entry.task["task"])
         elif entry.kind == "ready":
-            found = await self._client.call("job.diff", {"job": row["job"]})
-            self._changes = list(diff_lines(found["diff"].encode(errors="replace"), row["job"]))
+            found = await self._client.call("job.diff", {"job": entry.other["job"]})
+            self._changes = list(diff_lines(found["diff"].encode(errors="replace"), entry.other["job"]))
         elif row.get("session"):
-            args = {"session": row["session"], "subagent": entry.subagent and entry.subagent["id"], "count": PARTS}
+            subagent = entry.subagent and entry.subagent["id"]
+            args = {"session": entry.session["session"], "subagent": subagent, "count": PARTS}
             self._turns = await self._client.call("session.turns", args)
         self._mark = mark
 
     async def _read_output(self, id_: str) -> None:
-        task = await self._client.call("task", {"task": id_})
+        task = await self._client.call(replies.TASK, {"task": id_})
         since = max(0, (task["output_bytes"] or 0) - OUTPUT_BYTES)
         output = OutputTail(task.get("agent"), None if since or task.get("job") else task["prompt"])
         async with self._client.open("logs", {"task": id_, "since": since}) as exchange:

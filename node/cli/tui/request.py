@@ -2,16 +2,16 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any, NamedTuple
+from collections.abc import Iterator
+from typing import NamedTuple
 
+from node.base import replies
 from node.base.agents.registry import title_of
 from node.cli.commands.inbox.item_text import hanging, text_lines
 from node.cli.tui.lines import diff_style
 from node.inbox.items.call_text import PLAN_TOOL
 from node.inbox.items.title import item_title, item_tool
 
-Item = Mapping[str, Any]
 _WITH_OWN_KEY = ("allow", "deny", "answer")
 
 
@@ -24,7 +24,7 @@ class Marked(NamedTuple):
     style: str = ""
 
 
-def asker(item: Item) -> str:
+def asker(item: replies.InboxItem) -> str:
     """Say who asks and where, as far as the title does not."""
     title = item_title(item)
     if item.get("task") and not item.get("agent") and title != item["what"]:
@@ -36,12 +36,12 @@ def asker(item: Item) -> str:
     return " ".join(part for part in (agent, subagent, folder) if part and part not in title)
 
 
-def further_actions(item: Item) -> list[Item]:
+def further_actions(item: replies.InboxItem) -> list[replies.ItemAction]:
     """List the actions of an item that have no key of their own, whatever they are."""
     return [action for action in item["actions"] if action["do"] not in _WITH_OWN_KEY]
 
 
-def numbered_actions(item: Item) -> dict[int, Item]:
+def numbered_actions(item: replies.InboxItem) -> dict[int, replies.ItemAction]:
     """Number the further actions that can be done, after the choices. Those of a dangerous call are not suggested."""
     if item.get("dangerous"):
         return {}
@@ -49,7 +49,7 @@ def numbered_actions(item: Item) -> dict[int, Item]:
     return dict(enumerate((action for action in further_actions(item) if not action["refused"]), first))
 
 
-def _is_prose(item: Item) -> bool:
+def _is_prose(item: replies.InboxItem) -> bool:
     if item.get("mode") == "screen":  # The picture of a dialog can hold a command.
         return False
     if item["kind"] in ("permission", "task"):
@@ -62,7 +62,7 @@ def mark_style(mark: str) -> str:
     return "bold cyan" if mark.startswith("[") else "dim"
 
 
-def marked_lines(item: Item) -> Iterator[Marked]:
+def marked_lines(item: replies.InboxItem) -> Iterator[Marked]:
     """Yield the text of an item.
 
     None of the text begins at the left edge, so it cannot pass for a choice or for the screen's own words. A command or
@@ -79,6 +79,6 @@ def marked_lines(item: Item) -> Iterator[Marked]:
             yield Marked("  ", "  ", text)
 
 
-def action_lines(item: Item) -> list[Marked]:
+def action_lines(item: replies.InboxItem) -> list[Marked]:
     """Format the numbered actions, which stand last."""
     return [Marked(f"[{at}] ", "    ", action["label"]) for at, action in numbered_actions(item).items()]

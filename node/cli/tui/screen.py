@@ -37,6 +37,7 @@ from node.cli.tui.tree import Entry, View, actions_of, entries, find_entry, key_
 from node.inbox.items.offers import offered
 
 if TYPE_CHECKING:
+    from node.base import replies
     from node.cli.tui.actions import Actions
     from node.cli.tui.dialogs import Dialog
     from node.cli.tui.panes.pane import Act, Pane
@@ -175,7 +176,7 @@ class FleetScreen(App[None], inherit_bindings=False):
             self.offered = self._nearby[0] if len(self._nearby) == 1 else ""
         self._changed.set()
 
-    def _take_rows(self, rows: list[Row] | None) -> None:
+    def _take_rows(self, rows: list[replies.Session] | None) -> None:
         if rows is None:
             self.state.gone_s = self.state.gone_s or self._now()
         else:
@@ -183,13 +184,13 @@ class FleetScreen(App[None], inherit_bindings=False):
             self._alerts.see_rows(rows)
         self._changed.set()
 
-    def _take_inbox(self, items: list[Row] | None) -> None:
+    def _take_inbox(self, items: list[replies.InboxItem] | None) -> None:
         if items is not None:
             self.state.inbox = items
             self._alerts.see_inbox(items)
             self._changed.set()
 
-    def _take_focused(self, rows: list[Row] | None) -> None:
+    def _take_focused(self, rows: list[replies.Session] | None) -> None:
         if rows is not None:
             self.view.focused = frozenset(map(key_of, rows))
             self._changed.set()
@@ -440,7 +441,7 @@ class FleetScreen(App[None], inherit_bindings=False):
             return
         allowed = {one["do"] for one in actions_of(entry, self.state) if not one["refused"]}
         if entry.kind == "job":
-            self.show_job(entry.row["job"], entry.row["step"])
+            self.show_job(entry.other["job"], entry.other["step"])
         elif entry.kind == "ready" and "diff" in allowed:
             await self.open_pane("diff", entry)
         elif "open" in allowed and entry.row.get("terminal"):
@@ -460,7 +461,7 @@ class FleetScreen(App[None], inherit_bindings=False):
         self._expected = key, inputs
         self.call_later(self._enter_expected)
 
-    def show_task(self, task: Row, inputs: int) -> None:
+    def show_task(self, task: replies.Task, inputs: int) -> None:
         """Show the output of a new task, unless the user has gone on to something else since ``inputs``."""
 
         async def show() -> None:

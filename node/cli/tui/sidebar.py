@@ -31,7 +31,7 @@ _TASK_ENDS: dict[str, Span] = {"done": ("✓", "green"), "cancelled": GLYPHS["en
 def glyph_of(entry: Entry) -> Span:
     """Return the glyph of a session, sub-agent or task."""
     if entry.kind in ("task", "job") and entry.status == "ended":
-        return _TASK_ENDS.get(entry.row["state"], ("✗", "red"))
+        return _TASK_ENDS.get(entry.task["state"], ("✗", "red"))
     return GLYPHS.get(entry.status, GLYPHS["unknown"])
 
 
@@ -67,6 +67,7 @@ def entry_lines(entry: Entry, columns: int, now_s: float, *, is_numbered: bool =
         return [spread(left, [time], columns), spread([("    " + entry.aside, "cyan")], [], columns)]
     if entry.kind == "task":
         return [spread(left, [*clipped([(entry.aside, "cyan")], columns // 4), time], columns)]
+    row = entry.session
     right = [fold, (" " * bool(entry.hidden) + ("stale" if row["stale"] else row["agent"][:6]), "dim"), time]
     if width_of_line([*left, *right]) >= columns and not row["stale"]:
         del right[1]  # The title tells sessions apart better than the agent does.

@@ -6,11 +6,13 @@ import asyncio
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from typing import Any
+from typing import Any, TypeVar
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.home.paths import Home
 from node.base.operations.unheard import absent_labels, machine_label, unheard_note
+from node.base.replies import Name, Reply
 from node.cli.client import NodeError, call
 from node.cli.names.targets import last_attempts
 from node.cli.outdated_node import too_old
@@ -27,6 +29,7 @@ HOLD_ARGS = {"brief": True}
 _STATUS_ARGS = {"project_names": True}
 
 Row = dict[str, Any]
+_Listed = TypeVar("_Listed", "replies.Session", "replies.Task", "replies.Job", Row)
 
 
 @dataclass(slots=True)
@@ -46,16 +49,16 @@ class FleetState:
     """
 
     me: Row
-    rows: list[Row] = field(default_factory=list)
-    inbox: list[Row] = field(default_factory=list)
-    tasks: list[Row] = field(default_factory=list)
-    peers: list[Row] = field(default_factory=list)
+    rows: list[replies.Session] = field(default_factory=list)
+    inbox: list[replies.InboxItem] = field(default_factory=list)
+    tasks: list[replies.Task] = field(default_factory=list)
+    peers: list[replies.Peer] = field(default_factory=list)
     gone_s: float | None = None
     under_way: list[str] = field(default_factory=list)
     holds: list[Row] = field(default_factory=list)
-    jobs: list[Row] = field(default_factory=list)
+    jobs: list[replies.Job] = field(default_factory=list)
     ready: list[Row] = field(default_factory=list)
-    handled: dict[str, Row] = field(default_factory=dict)
+    handled: dict[str, replies.Task] = field(default_factory=dict)
     warnings: list[str] = field(default_factory=list)
     project_names: dict[str, str] = field(default_factory=dict)
 
@@ -64,29 +67,29 @@ class FleetState:
         self.warnings = status.get("warnings", [])
         self.project_names = status.get("project_names", {})
 
-    def with_usual_project(self, row: Row) -> Row:
+    def with_usual_project(self, row: _Listed) -> _Listed:
         """Return a row as it is shown: with the one name that stands for all clones of its repository."""
         usual = self.project_names.get(row.get("project") or "")
         if usual is None or "shared_by" in row:
             return row
         return row | {"project": usual}
 
-    def all_tasks(self) -> dict[str, Row]:
+    def all_tasks(self) -> dict[str, replies.Task]:
         """Return the tasks by id, the newest first."""
         listed = last_attempts(self.tasks)
         return listed | {id_: task for id_, task in self.handled.items() if id_ not in listed}
 
-    def keep(self, task: Row) -> None:
+    def keep(self, task: replies.Task) -> None:
         """Take the present state of a task that the user has acted on, without waiting for the next poll."""
         id_ = task["task"]
         self.handled = dict([*self.handled.items(), (id_, task)][-HANDLED_MAX:])
         self.tasks = [task if one["task"] == id_ else one for one in self.tasks]
         self.ready = [one for one in self.ready if one["id"] != id_ or not task.get("applied_in")]
 
-    def items_of(self, row: Mapping[str, Any]) -> list[Row]:
+    def items_of(self, row: replies.Row) -> list[replies.InboxItem]:
         """List the inbox items for which a session or task waits, the oldest first; an item stands for itself."""
         if "digest" in row:
-            return [item for item in self.inbox if (item["node"], item["id"]) == (row["node"], row["id"])]
+            return [item for item in self.inbox if (item["node"], item["id"]) == (row["node"], row.get("id"))]
         ids = {row.get("session"), row.get("task"), row.get("terminal")} - {None}
         own = (
             item
@@ -106,7 +109,7 @@ class FleetState:
         projects = sorted({one["project"] for one in self.holds if one["scope"] == "project"})
         return "" if not projects else f"HELD {projects[0][:12]}" + f" +{len(projects) - 1}" * (len(projects) > 1)
 
-    def machine_name(self, row: Mapping[str, Any]) -> str:
+    def machine_name(self, row: replies.Row | replies.Peer) -> str:
         """Return the name of a row's machine, with its suffix and state only if another machine has the same name."""
         return machine_label(row, self._machines())
 
@@ -114,7 +117,7 @@ class FleetState:
         """Say which machines did not answer, told from their namesakes."""
         return unheard_note(absent_labels(names, self._machines()), what)
 
-    def _machines(self) -> list[Mapping[str, Any]]:
+    def _machines(self) -> list[replies.Peer | Any]:
         return [{"node": self.me["id"], "name": self.me["name"], "state": "live"}, *self.peers]
 
 
@@ -128,13 +131,13 @@ def read_state(home: Home) -> FleetState:
     status: Any = call(home, "status", _STATUS_ARGS)
     if status["node"].get("version") == "0.1.0":
         raise too_old("0.1.0", "the TUI")
-    found: list[Any] = [
-        call(home, "fleet", {"all": True, "own": True}),
-        call(home, "inbox", INBOX_ARGS),
-        call(home, "tasks", _TASKS_ARGS),
-        call(home, "peers"),
-    ]
-    state = FleetState(status["node"], *found)
+    state = FleetState(
+        status["node"],
+        call(home, replies.FLEET, {"all": True, "own": True}),
+        call(home, replies.INBOX, INBOX_ARGS),
+        call(home, replies.TASKS, _TASKS_ARGS),
+        call(home, replies.PEERS),
+    )
     state.take_status(status)
     with suppress(NodeError):
         brief: Any = call(home, "hold.status", HOLD_ARGS)
@@ -143,7 +146,7 @@ def read_state(home: Home) -> FleetState:
 
 
 async def run_watch(
-    client: NodeClient, operation: str, args: Mapping[str, object], take: Callable[[list[Row] | None], None]
+    client: NodeClient, operation: Name[Reply], args: Mapping[str, object], take: Callable[[Reply | None], None]
 ) -> None:
     """Pass on each list of a stream, and None whenever the stream has failed; it is opened again for ever."""
     while True:
@@ -151,7 +154,7 @@ async def run_watch(
             async with client.open(operation, {**args, "watch": True}) as exchange:
                 async for event, _ in exchange.events():
                     if event.get("kind") == operation:
-                        take(event[operation])
+                        take(event[str(operation)])
         except (MeshError, OSError):
             pass
         take(None)
@@ -173,7 +176,7 @@ async def run_poll(client: NodeClient, state: FleetState, polled: Callable[[], N
     while True:
         await asyncio.sleep(POLL_S)
         try:
-            state.tasks, state.peers = await client.call("tasks", _TASKS_ARGS), await client.call("peers")
+            state.tasks, state.peers = await client.call(replies.TASKS, _TASKS_ARGS), await client.call(replies.PEERS)
         except (MeshError, OSError):
             continue
         with suppress(MeshError, OSError):

@@ -33,13 +33,13 @@ class StopActions(Calls):
 
     async def _do_stop(self, entry: Entry) -> None:
         if not is_task(entry):
-            self._carry_out("stopping a session", partial(pause_session, row=entry.row, now=True))
+            self._carry_out("stopping a session", partial(pause_session, row=entry.session, now=True))
             return
         question = Confirmation("Stop", f"Stop {self._named(entry)}? Its work so far is kept.", "Z")
-        await self._app.ask(question, lambda _: self._carry_out("stopping a task", partial(stop_task, row=entry.row)))
+        await self._app.ask(question, lambda _: self._carry_out("stopping a task", partial(stop_task, row=entry.task)))
 
     async def _do_resume(self, entry: Entry) -> None:
-        self._resume("resuming a session", partial(resume_session, row=entry.row), {entry.row["session"]})
+        self._resume("resuming a session", partial(resume_session, row=entry.session), {entry.session["session"]})
 
     def _resume(self, doing: str, resume: Callable[[Ask], Awaitable[Outcome]], paused: set[str | None]) -> None:
         """Resume sessions, after an offer to withdraw the messages that they would get."""
@@ -74,12 +74,12 @@ class StopActions(Calls):
             elif self._app.inputs == inputs:
                 self._app.start(partial(self._offer_to_end, entry, *reply["commands"]))
 
-        self._call("session.background", {"session": entry.row["session"]}, listed)
+        self._call("session.background", {"session": entry.session["session"]}, listed)
 
     async def _offer_to_end(self, entry: Entry, first: BackgroundCommand, *others: BackgroundCommand) -> None:
         def answered(yes: bool) -> None:
             if yes:
-                args = {"session": entry.row["session"], "pid": first["pid"]}
+                args = {"session": entry.session["session"], "pid": first["pid"]}
                 self._call("session.background", args, f"ended: {first['command']}")
             if others:
                 self._app.start(partial(self._offer_to_end, entry, *others))

@@ -9,6 +9,7 @@ from contextlib import suppress
 from functools import partial
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.cli.console import counted
 from node.cli.table import machine
@@ -103,16 +104,16 @@ class TaskActions(Calls):
         about = "It works on a copy of your files. Nothing changes here before you apply it."
         await self._app.ask(Form(heading, "start", fields, about), start)
 
-    def _started(self, draft: str, task: Row, inputs: int) -> None:
+    def _started(self, draft: str, task: replies.Task, inputs: int) -> None:
         self._drafts.pop(draft, None)
         self._state.keep(task)
         self._app.show_task(task, inputs)
 
     async def _say_to_task(self, entry: Entry) -> None:
         """Write to a delegated agent: by mail while it works, and afterwards as a task that continues it."""
-        id_ = entry.row["task"]
+        id_ = entry.task["task"]
 
-        def say(text: str, task: Row, _: int) -> None:
+        def say(text: str, task: replies.Task, _: int) -> None:
             if task["state"] == "running":
                 self._call("mail.send", {"to": id_, "text": text}, sent)
             elif missing := [name for name in task.get("env") or () if name not in os.environ]:
@@ -120,7 +121,7 @@ class TaskActions(Calls):
             else:
                 lent = [f"{name}={os.environ[name]}" for name in task.get("env") or ()]
                 args = {"task": id_, "text": text, "detach": True, "env": lent, "may_ask": True}
-                self._call("say", args, partial(self._started, id_))
+                self._call(replies.SAY, args, partial(self._started, id_))
 
         def sent(found: Row, _: int) -> None:
             self._drafts.pop(id_, None)
@@ -129,7 +130,7 @@ class TaskActions(Calls):
         field = self._drafts.setdefault(id_, Field("text", "message", needed=True))
         await self._app.ask(
             Form(f"Say to {self._named(entry)}", "send", [field]),
-            lambda values: self._call("task", {"task": id_}, partial(say, values["text"])),
+            lambda values: self._call(replies.TASK, {"task": id_}, partial(say, values["text"])),
         )
 
     def _dismiss(self, entry: Entry) -> None:
@@ -138,7 +139,7 @@ class TaskActions(Calls):
             self._app.tell("dismissed; / finds the task, and it can still be applied")
             self._app.draw()
 
-        self._call("ready.dismiss", {"task": entry.row["task"]}, dismissed)
+        self._call("ready.dismiss", {"task": entry.task["task"]}, dismissed)
 
     async def _do_apply(self, entry: Entry) -> None:
         text = f"Apply the changes of {self._named(entry)} to your work tree? Nothing is committed."
@@ -149,12 +150,12 @@ class TaskActions(Calls):
         await self._app.ask(Confirmation("Undo", text), lambda _: self._apply(entry, undo=True))
 
     def _apply(self, entry: Entry, *, undo: bool) -> None:
-        id_ = entry.row.get("task") or entry.row["terminal"]
+        id_ = entry.row.get("task") or entry.session["terminal"]
 
         async def done(found: Row) -> None:
             if not entry.row.get("terminal"):
                 with suppress(MeshError, OSError):
-                    self._state.keep(await self._app.client.call("task", {"task": id_}))
+                    self._state.keep(await self._app.client.call(replies.TASK, {"task": id_}))
             self._app.tell(applied_text(found))
             self._app.draw()
 

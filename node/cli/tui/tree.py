@@ -7,9 +7,10 @@ from collections import Counter
 from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from datetime import datetime
-from typing import Any, Literal
+from typing import Any, Final, Literal, cast
 
 from mesh.base.ids import short_session
+from node.base import replies
 from node.base.agents.registry import all_agents
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
@@ -17,6 +18,7 @@ from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, o
 from node.cli.shared.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
+from node.sessions.fleet.filter import SEARCHED
 
 GROUPS = ("project", "machine", "status")
 SORTS = ("name", "status", "activity", "cost", "context")
@@ -30,24 +32,7 @@ _TASK_STATUS = {
     "offered": "unknown",
     "accepted": "unknown",
 }
-_SEARCHED = (
-    "terminal_name",
-    "title",
-    "role",
-    "project",
-    "name",
-    "agent",
-    "branch",
-    "model",
-    "session",
-    "cwd",
-    "waiting_for",
-    "doing",
-    "last_words",
-    "prompt",
-    "what",
-    "command",
-)
+_SEARCHED: Final = (*SEARCHED, "prompt", "what", "command")
 _BEFORE_GOAL = re.compile(r"^job [a-z2-7]{12}: (?:approve the [^:]+: )?")
 """Start of a job's request, which would fill its row of the list."""
 
@@ -70,13 +55,28 @@ class Entry:
     kind: Literal["group", "session", "subagent", "task", "job", "item", "ready"]
     name: str
     status: str = ""
-    row: Mapping[str, Any] = field(default_factory=dict)
+    row: replies.Row = field(default_factory=dict)
     parent: str | None = None
-    subagent: Mapping[str, Any] | None = None
+    subagent: replies.Subagent | None = None
     aside: str = ""
     branches: str = ""
     number: int | None = None
     hidden: int = 0
+
+    @property
+    def session(self) -> replies.Session:
+        """The row of a session or sub-agent."""
+        return cast("replies.Session", self.row)
+
+    @property
+    def task(self) -> replies.Task:
+        """The row of a task."""
+        return cast("replies.Task", self.row)
+
+    @property
+    def other(self) -> Mapping[str, Any]:
+        """The row of a job's line or of a result, which has no declared type."""
+        return self.row
 
 
 @dataclass(slots=True)
@@ -131,14 +131,14 @@ def seconds(text: str | None) -> float | None:
         return None
 
 
-def key_of(row: Mapping[str, Any]) -> str:
+def key_of(row: replies.Session) -> str:
     """Return the key of a row of ``fleet``. That of a terminal outlasts the sessions in it, and a delegated agent has
     that of its task and result, so that the cursor stays on it.
     """
     return str(row.get("terminal") or (f"task/{row['task']}" if row["task"] else f"{row['node']}/{row['session']}"))
 
 
-def name_of(row: Mapping[str, Any]) -> str:
+def name_of(row: replies.Session) -> str:
     """Return the name by which people know a session. A terminal that nobody has named is called like its agent."""
     terminal = row.get("terminal_name")
     given = None if re.fullmatch(rf"{re.escape(row['agent'])}(-\d+)?", terminal or "") else terminal
@@ -147,7 +147,7 @@ def name_of(row: Mapping[str, Any]) -> str:
     )
 
 
-def task_name(task: Mapping[str, Any]) -> str:
+def task_name(task: replies.Task) -> str:
     """Return the command or prompt of a task, or the title of a job's step."""
     argv = task["argv"]
     if parts := task.get("parts"):
@@ -156,9 +156,9 @@ def task_name(task: Mapping[str, Any]) -> str:
     return first_line(task.get("title") or (command_title(argv) if is_command else what(task)))
 
 
-def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tuple[str, str]]:
+def task_fields(task: replies.Task, now: datetime, machine: str) -> list[tuple[str, str]]:
     """Return the details of a task as ``show`` prints them, with words in place of identifiers."""
-    spelled = {
+    spelled: replies.Task = {
         "task": task["task"][:12],
         "state": in_words(task["state"]),
         "reason": in_words(task.get("reason") or "") or None,
@@ -167,19 +167,19 @@ def task_fields(task: Mapping[str, Any], now: datetime, machine: str) -> list[tu
     return list(details({**task, **spelled}, now, machine))
 
 
-def halts_of(row: Mapping[str, Any]) -> list[str]:
+def halts_of(row: replies.Session) -> list[str]:
     """Return the word for a session that is stopping, stopped, paused or cut short, as a list of at most one."""
     if row.get("stopping"):
         return [STOPPING]
-    return [word for word in ("stopped", "paused") if word in row.get("health", ())][:1] or unfinished(row)
+    return [str(word) for word in ("stopped", "paused") if word in row.get("health", ())][:1] or unfinished(row)
 
 
-def status_words(row: Mapping[str, Any]) -> list[str]:
+def status_words(row: replies.Session) -> list[str]:
     """Return a session's status in words, and its pause unless the status says that."""
     return list(dict.fromkeys([in_words(status_of(on_screen(row))), *halts_of(row)]))
 
 
-def _listed_status(row: Mapping[str, Any]) -> str:
+def _listed_status(row: replies.Session) -> str:
     """Return the status that decides a session's glyph and group."""
     return status_of(row) if halts_of(row) else str(on_screen(row)["status"])
 
@@ -189,16 +189,16 @@ def is_task(entry: Entry) -> bool:
     return bool(entry.row.get("task")) and not entry.row.get("terminal")
 
 
-def has_changes(task: Mapping[str, Any]) -> bool:
+def has_changes(task: replies.Task) -> bool:
     """Tell whether a task has a result that this machine can apply by itself."""
     return (
         bool((task.get("result") or {}).get("files_changed")) and not task.get("job") and task.get("side") != "worked"
     )
 
 
-def keyed(rows: Sequence[Row]) -> dict[str, Row]:
+def keyed(rows: Sequence[replies.Session]) -> dict[str, replies.Session]:
     """Return the rows by key; of several sessions of one terminal, one that lives gets the terminal's."""
-    found: dict[str, Row] = {}
+    found: dict[str, replies.Session] = {}
     for row in sorted(rows, key=lambda row: row["status"] == "ended"):
         found[key if (key := key_of(row)) not in found else f"{key}/{row['session']}"] = row
     return found
@@ -293,7 +293,7 @@ def _group(view: View, key: str, title: str, aside: str, below: list[Entry]) -> 
     return [Entry(key, "group", title, aside=aside, hidden=hidden), *([] if hidden else below)] if below else []
 
 
-def _selects(view: View, key: str, row: Mapping[str, Any], status: str) -> bool:
+def _selects(view: View, key: str, row: replies.Row, status: str) -> bool:
     if view.status not in (None, status) or (view.focus and key not in view.focused):
         return False
     text = (
@@ -305,9 +305,9 @@ def _selects(view: View, key: str, row: Mapping[str, Any], status: str) -> bool:
 
 
 def _grouped(
-    state: FleetState, view: View, listed: list[tuple[str, Row]]
-) -> dict[tuple[int, str, str], list[tuple[str, Row]]]:
-    groups: dict[tuple[int, str, str], list[tuple[str, Row]]] = {}
+    state: FleetState, view: View, listed: list[tuple[str, replies.Session]]
+) -> dict[tuple[int, str, str], list[tuple[str, replies.Session]]]:
+    groups: dict[tuple[int, str, str], list[tuple[str, replies.Session]]] = {}
     for key, row in listed:
         if "shared_by" in row:
             group = 20, f"shared by {row['shared_by']}", ""
@@ -329,18 +329,18 @@ def _grouped(
     return found
 
 
-def _sorted(members: list[tuple[str, Row]], sort: str) -> list[tuple[str, Row]]:
+def _sorted(members: list[tuple[str, replies.Session]], sort: str) -> list[tuple[str, replies.Session]]:
     members = sorted(members, key=lambda one: (one[1]["status"] == "ended", name_of(one[1]).casefold(), one[0]))
     if sort == "status":
         keys = {id(row): key for key, row in members}
-        return [(keys[id(row)], dict(row)) for row in in_order([row for _, row in members])]
+        return [(keys[id(row)], row.copy()) for row in in_order([row for _, row in members])]
     if sort == "activity":
         return sorted(members, key=lambda one: -(seconds(one[1].get("last_active") or one[1]["since"]) or 0))
-    amount = {"cost": "cost_usd", "context": "context_pct"}.get(sort)
-    return sorted(members, key=lambda one: -(one[1][amount] or 0)) if amount else members
+    amount: Literal["cost_usd", "context_pct"] = "cost_usd" if sort == "cost" else "context_pct"
+    return sorted(members, key=lambda one: -(one[1][amount] or 0)) if sort in ("cost", "context") else members
 
 
-def _place(state: FleetState, view: View, row: Row, *, everywhere: bool) -> str:
+def _place(state: FleetState, view: View, row: replies.Session, *, everywhere: bool) -> str:
     if everywhere or view.group == "status" or "shared_by" in row:
         return " · ".join(part for part in (row["project"], state.machine_name(row)) if part)
     return (row["project"] or "") if view.group == "machine" else ""
@@ -353,9 +353,11 @@ def _number(numbers: dict[str, int], current: set[str], wanting: list[str]) -> N
     numbers.update(zip([key for key in wanting if key not in numbers], free, strict=False))
 
 
-def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[str | None], bool]) -> Iterator[Entry]:
+def _subagents(
+    session: str, row: replies.Session, folded: set[str], is_recent: Callable[[str | None], bool]
+) -> Iterator[Entry]:
     """Yield the sub-agents depth first. One that has finished leaves after a while, unless one below it stays."""
-    children: dict[str | None, list[Row]] = {}
+    children: dict[str | None, list[replies.Subagent]] = {}
     for one in reversed(row.get("subagents") or ()):
         if one["status"] != "ended" or is_recent(one["since"]) or one["id"] in children:
             children.setdefault(one["parent"], []).insert(0, one)
@@ -382,7 +384,7 @@ def _subagents(session: str, row: Row, folded: set[str], is_recent: Callable[[st
     return walk(None, session, "")
 
 
-def _task(state: FleetState, task: Row) -> Entry:
+def _task(state: FleetState, task: replies.Task) -> Entry:
     asks = bool(state.items_of(task))
     status = "needs_you" if asks or task.get("asks") else _TASK_STATUS.get(task["state"], "ended")
     return Entry(
@@ -396,7 +398,7 @@ def _task(state: FleetState, task: Row) -> Entry:
     )
 
 
-def _item(state: FleetState, item: Row) -> Entry:
+def _item(state: FleetState, item: replies.InboxItem) -> Entry:
     kind = "to approve" if item["kind"] == "gate" else item["kind"]
     key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
     name = _BEFORE_GOAL.sub("", first_line(item.get("summary") or item["what"]))
@@ -418,7 +420,7 @@ def _ready(state: FleetState, ready: Row) -> Entry:
     return Entry(key, "ready", first_line(ready["title"] or id_[:12]), "your_turn", row, f"group/{READY}/", aside=place)
 
 
-def _task_labels(task: Mapping[str, Any]) -> dict[str, str]:
+def _task_labels(task: replies.Task) -> dict[str, str]:
     labels = {"diff": "Show the changes"} if task["result"] else {}
     if has_changes(task):
         labels |= {"undo": "Undo its changes"} if task.get("applied_in") else {"apply": "Apply its changes"}
@@ -427,7 +429,7 @@ def _task_labels(task: Mapping[str, Any]) -> dict[str, str]:
     return labels | ({} if task["ended_at"] else {"stop": "Stop", "kill": "Cancel"})
 
 
-def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
+def actions_of(entry: Entry, state: FleetState) -> list[replies.Action]:
     """Return the actions of an entry. Those of a session come from the node; a sub-agent can only be read."""
     listed = entry.row["actions"] if entry.kind == "session" else []
     labels = {"show": "Show it"} if entry.kind in ("subagent", "task", "item", "ready") else {}
@@ -436,20 +438,20 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
         labels |= {"deny": "Dismiss"} if is_only_dismissed(items[0]) else {"allow": "Allow", "deny": "Deny"}
     if (
         entry.kind == "session"
-        and entry.row["session"]
+        and entry.session["session"]
         and not entry.row.get("task")
         and any(one["do"] == "show" and not one["refused"] for one in listed)
     ):
         labels |= {"diff": "Show the changes", "record": "Record its highlights"}
     # Likewise a hold is known here before the session's machine reports the pause.
-    if entry.kind == "session" and entry.row["session"] in {one.get("session") for one in state.holds} - {None}:
+    if entry.kind == "session" and entry.session["session"] in {one.get("session") for one in state.holds} - {None}:
         labels["resume"] = "Resume"
     if entry.kind == "session" and entry.row.get("background") and not entry.row.get("task"):
         labels["end_command"] = "End a command in the background"
     if any(one["do"] == "diff" and not one["refused"] for one in listed):
         labels |= {"apply": "Apply its changes", "undo": "Undo its changes"}
     elif entry.kind == "task":
-        labels |= _task_labels(entry.row)
+        labels |= _task_labels(entry.task)
     elif entry.kind in ("session", "ready") and (task := state.all_tasks().get(entry.row.get("task") or "")):
         labels |= _task_labels(task)
     if entry.kind == "ready" and entry.row.get("task"):  # The list of tasks may not have the result yet.
@@ -460,11 +462,12 @@ def actions_of(entry: Entry, state: FleetState) -> list[Mapping[str, Any]]:
     return [*listed, *({"do": do, "label": labels[do], "refused": None} for do in own)]
 
 
-def find_entry(state: FleetState, subject: Mapping[str, Any]) -> Entry | None:
+def find_entry(state: FleetState, subject: replies.Row) -> Entry | None:
     """Return the entry of the task or session that an inbox item or the like names."""
     if task := state.all_tasks().get(subject.get("task") or ""):
         # A pane may have seen the end of the task before the poll has.
-        return _task(state, dict(subject) if subject.get("ended_at") and not task["ended_at"] else task)
+        has_ended = subject.get("ended_at") and not task["ended_at"]
+        return _task(state, cast("replies.Task", dict(subject)) if has_ended else task)
     for ready in state.ready:
         if ready["id"] == subject.get("task"):
             return _ready(state, ready)

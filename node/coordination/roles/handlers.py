@@ -15,6 +15,7 @@ from mesh.base.errors import NOT_FOUND, Refused, Unreachable, Usage
 from mesh.base.names import base32
 from mesh.base.ports import Member
 from mesh.base.printable import one_line
+from node.base import replies
 from node.base.agents.transcript import encodable
 from node.base.features import Node
 from node.base.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
@@ -248,7 +249,7 @@ class RoleHandlers:
         fleet = self.node.get(FLEET)
         rows = reduce(lambda rows, extend: extend(rows), fleet.extensions, fleet.rows())
         if row := terminal_row(rows, named):
-            return self._machine(row["node"]), BindOrder(address.role, address.project, "", row["terminal"])
+            return self._machine(row["node"]), BindOrder(address.role, address.project, "", row["terminal"] or "")
         session = self.roles.resolve(named).session
         if not session:
             raise Usage(
@@ -336,7 +337,7 @@ def _role_row(call: Call, holder: Holder, folder: str) -> Row:
     }
 
 
-def _agent_row(holder: Holder, details: Row, caller: Party) -> Row:
+def _agent_row(holder: Holder, details: replies.Session, caller: Party) -> Row:
     """Describe a session in few words, because a model reads them."""
     row: Row = {
         name: getattr(holder, name) or None for name in ("session", "role", "project", "name", "agent", "status")

@@ -9,9 +9,11 @@ from dataclasses import dataclass
 from typing import Any
 
 from mesh.base.errors import OurFault, Refused, Usage
+from node.base import replies
 from node.base.agents.catalog import GATE
 from node.base.features import Node
 from node.base.operations.call import Call, OnEvent
+from node.base.replies import Name, Reply
 from node.base.system.open_at import open_file, open_inner
 from node.coordination.tools.run_command import command_outcome
 from node.coordination.tools.submissions import Submission
@@ -42,11 +44,16 @@ class Results:
     node: Node
 
     async def _run(
-        self, operation: str, one: Submission, by: Call | None = None, on_event: OnEvent | None = None, **args: object
-    ) -> Any:
+        self,
+        operation: Name[Reply],
+        one: Submission,
+        by: Call | None = None,
+        on_event: OnEvent | None = None,
+        **args: object,
+    ) -> Reply:
         agent, pid = (by.agent, by.caller.pid) if by else (None, 0)
-        call = Call(operation, {one.kind: one.target, **args}, pid=pid, agent=agent, on_event=on_event)
-        return await self.node.handlers[operation](call)
+        call = Call(str(operation), {one.kind: one.target, **args}, pid=pid, agent=agent, on_event=on_event)
+        return await self.node.handler(operation)(call)
 
     async def status(self, one: Submission) -> _Json:
         """Describe it, with its agent's last message or the end of its command's output."""
@@ -58,7 +65,7 @@ class Results:
                 "reason": one.failure or f"it starts after {one.order and one.order.after}",
             }
         if one.kind == "job":
-            return job_status(one, await self._run("job.show", one))
+            return job_status(one, await self._run(replies.JOB_SHOW, one))
         task = self.node.get(TASKS).task(one.target)
         row, agent = self.node.get(TASKS).json(task), task.spec.agent
         outcome = {} if agent else await command_outcome(self.node.get(TASKS), task)
@@ -85,7 +92,7 @@ class Results:
             return job_status(
                 one,
                 await self._run(
-                    "job.follow", one, None, lambda event: on_status(job_status(one, event["job"])), through=True
+                    replies.JOB_FOLLOW, one, None, lambda event: on_status(job_status(one, event["job"])), through=True
                 ),
             )
         await self.node.get(TASKS).wait_final(self.node.get(TASKS).task(one.target).key)
@@ -165,7 +172,7 @@ class Results:
         }
 
 
-def job_status(one: Submission, row: Mapping[str, Any]) -> _Json:
+def job_status(one: Submission, row: replies.Job) -> _Json:
     """Describe a job in the shape of a task, by its last step."""
     step = row["steps"][-1] if row["steps"] else {}
     return {

@@ -8,6 +8,7 @@ from typing import Any
 import trio
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.base.features import Node
 from node.base.messages.place import NO_FOLDER
 from node.base.messages.tasks import ARGV_BYTES_MAX
@@ -56,7 +57,7 @@ async def run_command(node: Node, call: Call, agent: str, folder: str) -> tuple[
     has_returned = False
     try:
         with waiting:
-            ended: Any = await node.handlers["run"](Call("run", args, agent=call.agent, on_event=take))
+            ended = await node.handler(replies.RUN)(Call("run", args, agent=call.agent, on_event=take))
             notes += ended.get("notes", ())
             if ended.get("hint"):
                 notes.append(ended["hint"])
@@ -81,7 +82,7 @@ async def command_outcome(tasks: Tasks, task: Task) -> dict[str, object]:
             tail, total = b"", piece.end
         else:
             tail, total = (tail + piece.data)[-OUTPUT_BYTES_MAX:], piece.offset + len(piece.data)
-    outcome = {"exit_code": tasks.json(task)["exit_code"], "output": tail.decode(errors="replace")}
+    outcome: dict[str, object] = {"exit_code": tasks.json(task)["exit_code"], "output": tail.decode(errors="replace")}
     if task.reason == NO_FOLDER:
         outcome["exit_code"] = exit_code_of(task)
     if total > len(tail):

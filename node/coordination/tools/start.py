@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.errors import OurFault, PeerFault, Refused, Unreachable, Usage
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS, keeps_budget
 from node.base.agents.registry import DEFAULT
 from node.base.features import Node
@@ -120,7 +121,7 @@ class Starter:
     def _has_limit(self, one: Submission) -> bool:
         return one.caller is not None and self.node.get(TASKS).context.brakes.session_left(one.caller) is not None
 
-    async def _start_job(self, one: Submission, order: Order, ref: str) -> Any:
+    async def _start_job(self, one: Submission, order: Order, ref: str) -> replies.Job:
         if one.party.kind == "task":
             raise Refused(
                 "a delegated task cannot start a job, which role, verify and its own machine need",
@@ -138,9 +139,11 @@ class Starter:
         step = {"name": "task", "prompt": order.prompt, **{key: value for key, value in given.items() if value}}
         plan = self.node.get(AGENT_TOOLS).plan_of(order.prompt.strip().split("\n")[0][:80], step)
         args = {"cwd": one.cwd, "plan": plan, "budget_usd": budget_usd, "ref": ref}
-        return await self.node.handlers["job.start"](Call("job.start", args, agent=one.caller))
+        return await self.node.handler(replies.JOB_START)(Call("job.start", args, agent=one.caller))
 
-    async def _delegate(self, one: Submission, order: Order, member: Member | None, ref: str, notes: list[str]) -> Any:
+    async def _delegate(
+        self, one: Submission, order: Order, member: Member | None, ref: str, notes: list[str]
+    ) -> replies.Task:
         def note(event: Mapping[str, Any]) -> None:
             notes.extend([event["text"]] if event["kind"] == "note" else [])
 
@@ -157,13 +160,13 @@ class Starter:
         *preferred, last = await self._agents(one, order, member)
         for agent in preferred:
             try:
-                return await self.node.handlers["delegate"](
+                return await self.node.handler(replies.DELEGATE)(
                     Call("delegate", {**args, "agent": agent}, agent=one.caller, on_event=note)
                 )
             except Refused as refused:
                 if refused.reason != "no_machine":
                     raise
-        return await self.node.handlers["delegate"](
+        return await self.node.handler(replies.DELEGATE)(
             Call("delegate", {**args, "agent": last}, agent=one.caller, on_event=note)
         )
 

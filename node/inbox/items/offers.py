@@ -5,9 +5,10 @@ from __future__ import annotations
 import re
 from collections.abc import Mapping, Sequence
 from itertools import zip_longest
-from typing import Any
+from typing import Any, cast
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.agents.calls import edited_paths
 from node.base.messages.inbox import (
     DECISION,
@@ -33,11 +34,9 @@ _USUAL = ("approve", "accept", "ok")
 """First options of a decision that are its usual answer."""
 _NO_RULE = "no rule can cover exactly this call"
 
-Row = Mapping[str, Any]
-
 
 def with_offers(
-    row: Row,
+    row: replies.InboxItem,
     spans: Spans = (),
     *,
     may_deny: bool = True,
@@ -45,7 +44,7 @@ def with_offers(
     lasting: Sequence[Lasting] = (),
     no_lasting: str | None = None,
     no_rule: bool = False,
-) -> dict[str, Any]:
+) -> replies.InboxItem:
     """Add the questions, the title, the summary and the actions to an item's row.
 
     Args:
@@ -75,16 +74,16 @@ def with_offers(
     }
 
 
-def offered(row: Row) -> dict[str, Any]:
+def offered(row: replies.InboxItem) -> replies.InboxItem:
     """Return a row with its offers, which a node that still runs an older version leaves out."""
     return (
-        dict(row)
+        row.copy()
         if "asked" in row
         else with_offers({"can_answer": True, "complete": True, **row}) | {"of_older_node": True}
     )
 
 
-def answer_arguments(row: Row, action: Row, given: Row) -> dict[str, Any]:
+def answer_arguments(row: replies.InboxItem, action: replies.ItemAction, given: Mapping[str, Any]) -> dict[str, Any]:
     """Build the arguments of the operation ``answer`` from an item's action and what the person gave for it."""
     args = {"id": row["id"], "digest": row["digest"], **action["send"], **given}
     if row.get("of_older_node") and "choices" in args:  # It would pass the word "choose" on as the answer.
@@ -93,17 +92,17 @@ def answer_arguments(row: Row, action: Row, given: Row) -> dict[str, Any]:
     return args
 
 
-def is_only_dismissed(row: Row) -> bool:
+def is_only_dismissed(row: replies.InboxItem) -> bool:
     """Tell whether an item reports something that has happened, so that there is nothing to allow or deny."""
     return row.get("mode") == PROBLEM
 
 
-def action_of(row: Row, do: str) -> Row | None:
+def action_of(row: replies.InboxItem, do: str) -> replies.ItemAction | None:
     """Return an item's action with a name, even if it is refused; None if it has none."""
     return next((one for one in row["actions"] if one["do"] == do), None)
 
 
-def _questions(row: Row, spans: Spans) -> tuple[list[Asked], str]:
+def _questions(row: replies.InboxItem, spans: Spans) -> tuple[list[Asked], str]:
     text = row["command"]
     if row.get("mode") == DECISION:
         return read_spans(text, spans) or ([Asked(text, tuple(map(Choice, row["options"] or ())))], "")
@@ -114,8 +113,8 @@ def _questions(row: Row, spans: Spans) -> tuple[list[Asked], str]:
     return parse_older(text, row.get("questions") or 1, numbered=row.get("mode") == SCREEN), ""
 
 
-def _question_json(row: Row, question: Asked) -> dict[str, Any]:
-    choices: list[dict[str, Any]] = [
+def _question_json(row: replies.InboxItem, question: Asked) -> replies.ItemQuestion:
+    choices: list[replies.ItemChoice] = [
         {"label": one.label, "about": one.about or None, "action": None, "asks": None, "draft": None}
         for one in question.choices
     ]
@@ -125,9 +124,9 @@ def _question_json(row: Row, question: Asked) -> dict[str, Any]:
         choices[0]["action"] = "allow"
         for choice in choices:
             if (row["kind"], choice["label"]) == (PROPOSAL, EDIT):
-                choice.update(asks="new text", draft=question.text.partition("\n")[0])
+                choice.update({"asks": "new text", "draft": question.text.partition("\n")[0]})
             elif (row["kind"], choice["label"]) == (GATE, "changes"):
-                choice.update(asks="what should be different")
+                choice.update({"asks": "what should be different"})
     words: str | None = "instead"
     if row.get("mode") == SCREEN or row.get("starts") or row.get("says"):
         words = None
@@ -136,7 +135,7 @@ def _question_json(row: Row, question: Asked) -> dict[str, Any]:
     return {"text": question.text, "several": question.several, "words": words, "choices": choices}
 
 
-def _summary(row: Row, questions: Sequence[Asked]) -> str:
+def _summary(row: replies.InboxItem, questions: Sequence[Asked]) -> str:
     if row.get("mode") in (DECISION, PROPOSAL, PROBLEM):
         return str(row["what"])
     lines = (questions[0].text if questions else row["command"]).split("\n")
@@ -149,14 +148,14 @@ def _summary(row: Row, questions: Sequence[Asked]) -> str:
     return str(lines[0] or row["what"])
 
 
-def _action(do: str, label: str, needs: str | None, refused: str | None, **more: object) -> dict[str, Any]:
+def _action(do: str, label: str, needs: str | None, refused: str | None, **more: object) -> replies.ItemAction:
     send = {"answer": {"deny": "deny", "answer": CHOOSE}.get(do, "allow")}
     done = {"deny": "denied", "answer": "answered"}.get(do, "allowed")
-    action = {"do": do, "label": label, "needs": needs, "refused": refused}
-    return {**action, "send": send, "done": done, "usual": False, "warning": None, **more}
+    action: replies.ItemAction = {"do": do, "label": label, "needs": needs, "refused": refused}
+    return {**action, "send": send, "done": done, "usual": False, "warning": None, **cast("replies.ItemAction", more)}
 
 
-def _actions(row: Row, may_deny: bool, yes_label: str) -> list[dict[str, Any]]:
+def _actions(row: replies.InboxItem, may_deny: bool, yes_label: str) -> list[replies.ItemAction]:
     elsewhere = row.get("how") or f"answer on {row['name']} or on another machine; this one requested the task"
     no_yes, no_deny = None, None if may_deny else elsewhere
     if not row["can_answer"]:
@@ -188,7 +187,7 @@ def _mode_label(mode: str) -> str:
     return "Approve, and accept its edits" if mode == ACCEPT_EDITS else f"Allow, then {mode} mode"
 
 
-def _always(row: Row, refused: str | None) -> dict[str, Any]:
+def _always(row: replies.InboxItem, refused: str | None) -> replies.ItemAction:
     if row.get("modes") or row.get("wakes"):
         refused = refused or "a plan is approved only once"
     elif row.get("why") or row.get("mode") == PASS:
@@ -206,13 +205,13 @@ def _always(row: Row, refused: str | None) -> dict[str, Any]:
     return _action("always", "Allow always", "confirm", refused, send=send, warning=warning)
 
 
-def _also(choice: Lasting, refused: str | None) -> dict[str, Any]:
+def _also(choice: Lasting, refused: str | None) -> replies.ItemAction:
     label = f"Allow, and {choice.label}"
     send = {"answer": "allow", "also": choice.name}
     return _action("also", label, "confirm", refused, send=send, warning=f"{label}?")
 
 
-def read_picks(row: Row, choices: Sequence[str], words: Sequence[str]) -> tuple[tuple[Pick, ...], str]:
+def read_picks(row: replies.InboxItem, choices: Sequence[str], words: Sequence[str]) -> tuple[tuple[Pick, ...], str]:
     """Read an answer that has for each question the numbers of choices, such as ``1,3``, and own words.
 
     Returns:

@@ -4,14 +4,13 @@ from __future__ import annotations
 
 import json
 import re
-from collections.abc import Mapping
 from functools import lru_cache
-from typing import Any
 
 from hive.shell.invocation import Invocation
 from hive.shell.parts import HOME
 from hive.shell.pattern import tool_name
 from hive.shell.shell import read_line_untrusted
+from node.base import replies
 from node.base.agents.registry import all_of, title_of
 from node.base.messages.inbox import PERMISSION, QUESTION
 from node.inbox.items.call_text import EDIT_TOOLS, PLAN_ACTION, PLAN_TOOL
@@ -30,10 +29,8 @@ _BY_TOOL = {
     "Agent": "Start a sub-agent?",
 }
 
-Row = Mapping[str, Any]
 
-
-def item_tool(row: Row) -> str | None:
+def item_tool(row: replies.InboxItem) -> str | None:
     """Return the tool that an item asks about, by its name in rules."""
     action = _ACTION.match(row["what"]) if row["kind"] == PERMISSION else None
     if action is None:
@@ -41,7 +38,7 @@ def item_tool(row: Row) -> str | None:
     return PLAN_TOOL if action[3] else action[2] and tool_name(action[2])
 
 
-def item_title(row: Row) -> str:
+def item_title(row: replies.InboxItem) -> str:
     """Say what is at stake, such as ``Run git push?``."""
     tool = item_tool(row)
     if tool is None:

@@ -7,6 +7,7 @@ session. Only a line with ``content=yes`` adds the start of an inbox item's text
 from __future__ import annotations
 
 import json
+from typing import Final
 
 from hive.redaction.redact import redact
 from mesh.base.printable import one_line
@@ -20,7 +21,7 @@ VALUE_CHARS_MAX = 400
 CONTENT_CHARS_MAX = 200
 """Characters of an inbox item's text in a notice; the rest is cut off."""
 
-_PUBLIC = (
+_PUBLIC: Final = (
     "node",
     "name",
     "session",
@@ -33,7 +34,7 @@ _PUBLIC = (
     "context_pct",
     "errors",
 )
-_LOCAL = (*_PUBLIC, "title", "cwd", "branch", "model", "waiting_for")
+_LOCAL: Final = (*_PUBLIC, "title", "cwd", "branch", "model", "waiting_for")
 _PHRASES = {
     "needs_you": "needs you",
     "your_turn": "has finished its turn",
@@ -80,7 +81,7 @@ def headline(notice: Notice) -> str:
         )
     if "session" not in row:
         return f"Test notification from {row['name']}"
-    short_id = row["session"][: sessions_of(row["agent"]).id_chars]
+    short_id = str(row["session"])[: sessions_of(row["agent"]).id_chars]
     where = f"Session {short_id} of {row['project'] or row['agent']} on {row['name']}"
     if event == "your_turn" and row.get("cut_short"):
         return f"{where} has stopped before the end of its turn"

@@ -7,11 +7,12 @@ cannot flood a phone. The times in a row come from another machine's clock, and 
 from __future__ import annotations
 
 import math
-from collections.abc import Iterable, Sequence
+from collections.abc import Sequence
 from fnmatch import fnmatchcase
 
+from node.base import replies
 from node.base.config.project_names import names_of
-from node.inbox.notices.triggers import REMEMBERED_MAX, Notice, Row, Sent, Trigger
+from node.inbox.notices.triggers import REMEMBERED_MAX, Notice, Sent, Trigger
 
 GAP_S = 10.0
 """Shortest time between two notices of one line."""
@@ -19,10 +20,10 @@ LOOK_S = 5.0
 """Longest time between two looks at the inbox, because an item that is not published reports no change."""
 
 
-def _holds(trigger: Trigger, item: Row) -> bool:
+def _holds(trigger: Trigger, item: replies.InboxItem) -> bool:
     pairs = trigger.pairs
     return pairs["inbox"] in ("any", item["kind"]) and all(
-        item[name] is not None and any(fnmatchcase(one, pairs[name]) for one in names_of(item[name]))
+        item[name] is not None and any(fnmatchcase(one, pairs[name]) for one in names_of(item[name] or ""))
         for name in ("project", "agent")
         if name in pairs
     )
@@ -45,7 +46,7 @@ class ItemSchedule:
         self._quiet_s: dict[str, float] = {}
 
     def look(
-        self, triggers: Sequence[Trigger], items: Sequence[Row], sessions: Iterable[Row], now_s: float
+        self, triggers: Sequence[Trigger], items: list[replies.InboxItem], sessions: list[replies.Session], now_s: float
     ) -> list[Notice]:
         """Return the notices that are due; they count as sent. An item waits while somebody types in its session's
         terminal.
@@ -55,7 +56,7 @@ class ItemSchedule:
         self._quiet_s = {line: until_s for line, until_s in self._quiet_s.items() if until_s > now_s}
         notices = []
         for trigger in triggers:
-            due: dict[str, Row] = {}
+            due: dict[str, replies.InboxItem] = {}
             for item in items:
                 key = f"{trigger.id} {item['node']} {item['id']}"
                 # A limit's item may arrive after one for which it stands.

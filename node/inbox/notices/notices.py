@@ -15,6 +15,7 @@ import trio
 
 from mesh.base.clock import Now
 from mesh.base.errors import MeshError, OurFault
+from node.base import replies
 from node.base.config.gate_rules import SESSION_ACTS, masked, parse_rule_untrusted
 from node.base.config.project_names import names_of
 from node.base.home.lock import write_note
@@ -26,7 +27,7 @@ from node.inbox.notices.command import run_command
 from node.inbox.notices.desktop import show_notification
 from node.inbox.notices.inbox_items import ItemSchedule
 from node.inbox.notices.post import post
-from node.inbox.notices.triggers import Notice, Row, Schedule, Sent, Trigger
+from node.inbox.notices.triggers import Notice, Schedule, Sent, Trigger
 
 WAITING_MAX = 64
 """Notices of one line that wait to be sent; further ones are dropped, with a warning."""
@@ -66,7 +67,7 @@ class Notices:
         self,
         me: str,
         path: str,
-        rows: Callable[[], Sequence[Row]],
+        rows: Callable[[], list[replies.Session]],
         say: Callable[[str, str, str], Awaitable[object]],
         environ: Mapping[str, str],
         clock: Callable[[], Now],
@@ -76,7 +77,7 @@ class Notices:
         self._path, self._rows, self._say, self._environ, self._clock = path, rows, say, dict(environ), clock
         self._schedule = Schedule(me, sent_untrusted(read_plain(path, SENT_BYTES_MAX) or b""))
         self._item_schedule = ItemSchedule(self._schedule.sent)
-        self._items: Callable[[], Sequence[Row]] = tuple
+        self._items: Callable[[], list[replies.InboxItem]] = list
         self._link: Callable[[], str] = str
         self._triggers: dict[str, tuple[int, Trigger]] = {}
         self._failures: dict[str, str] = {}
@@ -101,7 +102,7 @@ class Notices:
         self._acts.append(act)
         self._has_act.set()
 
-    def follow_inbox(self, items: Callable[[], Sequence[Row]], link: Callable[[], str]) -> None:
+    def follow_inbox(self, items: Callable[[], list[replies.InboxItem]], link: Callable[[], str]) -> None:
         """Set the sources of the inbox's rows, and of the address that a tap on a notice opens, which may be empty and
         holds no token.
         """
@@ -207,8 +208,8 @@ class Notices:
         triggers = [*(trigger for _, trigger in self._triggers.values()), *self._pushed]
         of_items = [trigger for trigger in triggers if "inbox" in trigger.pairs]
         of_sessions = [trigger for trigger in triggers if "inbox" not in trigger.pairs]
-        items, now = self._items() if of_items else (), self._clock()
-        rows = self._rows() if of_sessions or items else ()
+        items, now = self._items() if of_items else [], self._clock()
+        rows = self._rows() if of_sessions or items else []
         return self._schedule.look(of_sessions, rows, now) + self._item_schedule.look(
             of_items, items, rows, now.steady_s
         )
@@ -273,7 +274,7 @@ class Notices:
                 elif kind == "run":
                     await run_command(target, self._environ | content.variables(notice))
                 elif kind == "say":
-                    await self._say(notice.row["agent"], notice.row["session"], target)
+                    await self._say(notice.row["agent"], str(notice.row["session"]), target)
                 else:
                     await show_notification(self._environ, content.headline(notice), content.desktop_text(notice))
         except MeshError as error:

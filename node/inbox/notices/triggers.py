@@ -10,10 +10,11 @@ import math
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import Any, NamedTuple
+from typing import Final, NamedTuple, cast
 
 from mesh.base.clock import Now, parse_rfc3339_ms
 from mesh.base.crypto import digest
+from node.base import replies
 from node.base.config.gate_rules import SESSION_ACTS, Rule, format_rule
 from node.base.config.project_names import names_of
 from node.sessions.share.named_repositories import RESTRICTING_ACTS
@@ -34,9 +35,8 @@ REMEMBERED_MAX = 5_000
 LOCAL_KINDS = ("run", "say", *SESSION_ACTS)
 """Kinds of ``then`` that act, and therefore see only the sessions of this machine."""
 
-Row = Mapping[str, Any]
 _BRAKES = ("pause", "stop")
-_THRESHOLDS = ("cost_usd", "context_pct", "errors")
+_THRESHOLDS: Final = ("cost_usd", "context_pct", "errors")
 _UNITS_S = {"s": 1, "m": 60, "h": 3_600, "d": 86_400}
 
 
@@ -71,7 +71,7 @@ class Trigger:
         self.tells_of_turns = rule.pairs.get("status") == "your_turn" and self.kind not in ("say", *SESSION_ACTS)
         self.background_wait_s = BACKGROUND_WAIT_S
 
-    def holds(self, row: Row) -> bool:
+    def holds(self, row: replies.Session) -> bool:
         """Return whether a session meets all conditions; an unknown value meets none."""
         pairs = self.pairs
         if row["status"] == "ended" and "status" not in pairs and pairs.get("health") != "died":
@@ -91,13 +91,15 @@ class Trigger:
                 )
             )
             and ("branch" not in pairs or (row["branch"] is not None and fnmatchcase(row["branch"], pairs["branch"])))
-            and all(row[name] is not None and row[name] >= float(pairs[name]) for name in _THRESHOLDS if name in pairs)
+            and all(
+                row[key] is not None and (row[key] or 0) >= float(pairs[key]) for key in _THRESHOLDS if key in pairs
+            )
             and ("health" not in pairs or pairs["health"] in _health(row))
             and ("conflict" not in pairs or ("conflict" in _health(row)) == (pairs["conflict"] == "yes"))
         )
 
 
-def _health(row: Row) -> list[str]:
+def _health(row: replies.Session) -> list[str]:
     return [word.partition(":")[0] for word in row["health"]] + (["stuck"] if row["status"] == "stuck" else [])
 
 
@@ -105,7 +107,7 @@ class Notice(NamedTuple):
     """A line that fires for a session, and the status that the session had before its present one, if known."""
 
     trigger: Trigger
-    row: Row
+    row: replies.Noticed
     old_status: str = ""
 
 
@@ -153,7 +155,7 @@ class Schedule:
         self._watches: dict[str, _Watch] = {}
         self._quiet: dict[tuple[str, str, str], tuple[float, int]] = {}
 
-    def look(self, triggers: Sequence[Trigger], rows: Iterable[Row], now: Now) -> list[Notice]:
+    def look(self, triggers: Sequence[Trigger], rows: Iterable[replies.Session], now: Now) -> list[Notice]:
         """Return the notices that are due; they count as sent."""
         known, self._watches, self.next_s = self._watches, {}, math.inf
         self._quiet = {key: last for key, last in self._quiet.items() if last[0] > now.steady_s}
@@ -173,7 +175,7 @@ class Schedule:
                     and (trigger.kind in _BRAKES or not row["typing"])
                     and self._take(trigger, session, watch.period, now.steady_s)
                 ):
-                    due.append(Notice(trigger, row, watch.old_status))
+                    due.append(Notice(trigger, cast("replies.Noticed", row), watch.old_status))
         return due
 
     def _take(self, trigger: Trigger, session: str, period: _Period, now_s: float) -> bool:
@@ -198,7 +200,7 @@ class Schedule:
         return not repeats
 
 
-def _follow(watch: _Watch, trigger: Trigger, row: Row, sent: Sent | None, now: Now) -> None:
+def _follow(watch: _Watch, trigger: Trigger, row: replies.Session, sent: Sent | None, now: Now) -> None:
     """End or begin a period. The times in a row, from another machine's clock, count only for what began before the
     watch.
     """

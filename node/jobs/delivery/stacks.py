@@ -14,6 +14,7 @@ from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import base32
+from node.base import replies
 from node.base.git.command import GitFailed
 from node.base.git.repository import read_config
 from node.base.supervisor import Supervisor, contained
@@ -49,7 +50,7 @@ class Stacks:
         self._watchers: dict[str, Watcher] = {}
         self._steering = trio.Lock()
 
-    async def start(self, request: StartRequest) -> Json:
+    async def start(self, request: StartRequest) -> replies.Job:
         """Start a job from the last commit, once the forge is known to take its pull requests.
 
         Raises:

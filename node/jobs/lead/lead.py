@@ -12,6 +12,7 @@ from typing import Final, Literal
 from msgspec.structs import replace
 
 from mesh.base.clock import rfc3339
+from node.base import replies
 from node.jobs.lead import change, decisions, documents, final_review, gates, lead_turns, results
 from node.jobs.lead.orders import on_answer, on_order, refusal
 from node.jobs.lead.status import DETAILED_MAX
@@ -105,11 +106,11 @@ def state_of(job: Job) -> tuple[Literal["planning", "running", "waiting", "held"
     return None
 
 
-def view(job: Job) -> dict[str, object]:
+def view(job: Job) -> replies.Job:
     """Return the lead's fields of a job's JSON; ``gate`` is the first of ``gates``."""
     lead = job.lead
     shown = [] if job.ended else sorted((one for one in lead.gates if one.action), key=lambda one: bool(one.name))
-    rows = [
+    rows: list[replies.Approval] = [
         {
             "kind": one.kind,
             "name": one.name or None,
@@ -124,7 +125,7 @@ def view(job: Job) -> dict[str, object]:
         "gate": rows[0] if rows else None,
         "gates": rows,
         "handled": [{"at": _time(one.at), "what": one.what, "why": one.why} for one in lead.handled],
-        "untrusted": lead.outside and {"source": lead.outside.source, "at": _time(lead.outside.at)},
+        "untrusted": {"source": lead.outside.source, "at": _time(lead.outside.at)} if lead.outside else None,
         "lead": {"task": last.task or None, "agent": last.choice.agent or None, "context_pct": last.context_pct}
         if lead.is_led
         else None,

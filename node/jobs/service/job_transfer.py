@@ -14,6 +14,7 @@ from collections.abc import AsyncGenerator, Sequence
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
 from pathlib import Path
+from typing import cast
 
 import msgspec
 import trio
@@ -24,6 +25,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import base32
 from mesh.base.ports import Channel, Member
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.config.policy_rules import NO_CAPS
 from node.base.git.bare import make_bare
@@ -115,7 +117,7 @@ class Handover:
 
     # The machine of the repository -----------------------------------------------------------------------------
 
-    async def give(self, request: StartRequest, member: Member) -> Json:
+    async def give(self, request: StartRequest, member: Member) -> replies.Job:
         """Start a job on another machine; returns it with ``notes`` for the person."""
         is_older = member.revision is not None and member.revision < ACCESS_REVISION
         if is_older and request.settings.is_auto:
@@ -142,7 +144,7 @@ class Handover:
                     else [],
                 )
                 is_sent = True
-                return await receive_reply(channel, member.name) | {"notes": list(notes)}
+                return cast("replies.Job", await receive_reply(channel, member.name)) | {"notes": list(notes)}
         except (MeshError, trio.Cancelled) as error:
             if is_sent and isinstance(error, Unreachable):
                 raise Unreachable(
@@ -194,7 +196,7 @@ class Handover:
         await self._keep(job, msgspec.structs.replace(origin, base=base), member)
         return job
 
-    async def send_update(self, id_: str, base: Base, update: Update, member: Member) -> Json:
+    async def send_update(self, id_: str, base: Base, update: Update, member: Member) -> replies.Job:
         """Send a job that was given away its rebased branch; returns the job."""
         refs = JobRefs(self._context.own_git, Path(base.top), id_)
         await refs.change([f"update {refs.prefix}sent/{update.head}-{update.base} {update.base}"])
@@ -202,7 +204,7 @@ class Handover:
         async with open_call(self._context.channels, member, UPDATE, args) as channel:
             await receive_reply(channel, member.name)
             await self._send_pack(channel, base, update.commit, [update.line])
-            return await receive_reply(channel, member.name)
+            return cast("replies.Job", await receive_reply(channel, member.name))
 
     async def forget_branch(self, id_: str, origin: Origin) -> None:
         """Set aside the refs of a job that was given away and discarded."""
@@ -210,7 +212,7 @@ class Handover:
 
     # The machine that runs the job -----------------------------------------------------------------------------
 
-    async def take(self, channel: Channel, sender: Member, args: Json) -> Json:
+    async def take(self, channel: Channel, sender: Member, args: Json) -> replies.Job:
         """Receive a job, and start it or ask a person, as this machine's policy says for the sender's tasks."""
         transfer, jobs = parse_job_transfer_untrusted(args), self.jobs
         is_asked = self._is_asked(transfer, sender)
@@ -244,7 +246,7 @@ class Handover:
                     await jobs.forget_base(transfer.job, base)
                 raise
 
-    async def take_update(self, channel: Channel, sender: Member, id_: str, args: Json) -> Json:
+    async def take_update(self, channel: Channel, sender: Member, id_: str, args: Json) -> replies.Job:
         """Receive the rebased branch of a job from the machine that gave it, and have the job take it in."""
         try:
             update = msgspec.convert(args.get("update"), Update)

@@ -18,6 +18,7 @@ from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import base32
+from node.base import replies
 from node.base.agents.catalog import keeps_budget
 from node.base.journal.journal import Journal
 from node.base.supervisor import Supervisor, contained
@@ -34,7 +35,7 @@ from node.jobs.service.journal_rows import notice_of, rows_of
 from node.jobs.service.run_action import ActionRunner, history_origin, remaining
 from node.jobs.service.runner import JobRun
 from node.jobs.service.start import UNFINISHED_MAX, Brief, StartRequest, check_agent
-from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Json, Origin, Stored, UnreadableJob
+from node.jobs.service.store import ALL_MAX, LISTED_MAX, JobStore, Origin, Stored, UnreadableJob
 from node.jobs.state.actions import Action, Ask, Record
 from node.jobs.state.events import Conditions, Event, Order
 from node.jobs.state.job import ENDED, Job, Settings
@@ -204,7 +205,7 @@ class Jobs:
 
     # Starting --------------------------------------------------------------------------------------------------
 
-    async def start(self, request: StartRequest) -> Json:
+    async def start(self, request: StartRequest) -> replies.Job:
         """Start a job on this machine; returns it with ``notes`` for the person.
 
         Raises:
@@ -352,7 +353,7 @@ class Jobs:
             parallel=brief.parallel,
         )
 
-    async def create(self, id_: str, brief: Brief, origin: Origin) -> Json:
+    async def create(self, id_: str, brief: Brief, origin: Origin) -> replies.Job:
         """Store a job whose base is in its repository, and run it."""
         ports, top, job = self.ports, Path(origin.base.top), self.new_job(id_, brief, origin.base)
         origin = msgspec.structs.replace(origin, anchor=self._anchor)
@@ -394,7 +395,7 @@ class Jobs:
         """List the projects in which a job still has work for an agent."""
         return {run.job.project for run in self._runs.values() if needs_agents(run.job)}
 
-    def summary(self, job: Job, origin: Origin) -> Json:
+    def summary(self, job: Job, origin: Origin) -> replies.Job:
         """Return a job's row in lists."""
         me = self.ports.context.directory.me
         return view.job_json(job, node=base32(me.node), name=me.name, details=False) | _more_fields(job, origin)
@@ -521,7 +522,7 @@ class Jobs:
 
     # Showing ---------------------------------------------------------------------------------------------------
 
-    def listed(self, *, all_: bool = False) -> list[Json]:
+    def listed(self, *, all_: bool = False) -> list[replies.Job]:
         """List the unfinished jobs and the newest finished ones, newest first."""
         store = self.ports.store
         unfinished = [self.json(id_, details=False) for id_ in store.unfinished()]
@@ -531,7 +532,7 @@ class Jobs:
             reverse=True,
         )
 
-    def json(self, id_: str, *, details: bool = True) -> Json:
+    def json(self, id_: str, *, details: bool = True) -> replies.Job:
         """Convert a job to the JSON object that scripts rely on; of one that cannot be read, as much as is known."""
         store = self.ports.store
         why = "it cannot be shown"
@@ -550,15 +551,15 @@ class Jobs:
             "actions": [],
         }
 
-    def _completed(self, summary: Json) -> Json:
+    def _completed(self, summary: replies.Job) -> replies.Job:
         me = self.ports.context.directory.me
         empty = Job(summary["job"], "", "", "", "", 0, Settings(), state="cancelled")
-        here = {} if summary.get("given_to") else {"node": base32(me.node), "name": me.name}
+        here: replies.Job = {} if summary.get("given_to") else {"node": base32(me.node), "name": me.name}
         # The pull requests of a finished job still ask, and the stored summary has no items.
-        items = {"inbox": list(run.items.values())} if (run := self._runs.get(summary["job"])) else {}
+        items: replies.Job = {"inbox": list(run.items.values())} if (run := self._runs.get(summary["job"])) else {}
         return self.summary(empty, Origin(Base("", "", ""))) | summary | here | items
 
-    def _json(self, run: JobRun, *, details: bool) -> Json:
+    def _json(self, run: JobRun, *, details: bool) -> replies.Job:
         job, ports, me = run.job, self.ports, self.ports.context.directory.me
         left_s = (
             None
@@ -595,7 +596,7 @@ class Jobs:
             }
         return row | ({"state": "held", "reason": run.trouble} if run.trouble else {})
 
-    def is_at_rest(self, row: Json, *, through: bool) -> bool:
+    def is_at_rest(self, row: replies.Job, *, through: bool) -> bool:
         """Return whether a command that follows a job ends at this row of it; with ``through`` only at the
         job's end.
         """
@@ -613,7 +614,7 @@ class Jobs:
 
     # Steering --------------------------------------------------------------------------------------------------
 
-    async def order(self, id_: str, order: Order) -> Json:
+    async def order(self, id_: str, order: Order) -> replies.Job:
         """Give a job an order, and return the job after it.
 
         Raises:
@@ -651,13 +652,13 @@ class Jobs:
                     await self._changed.wait()
             return self._json(run, details=True)
 
-    async def _abandon(self, id_: str, order: Order, *, with_tasks: bool) -> Json:
+    async def _abandon(self, id_: str, order: Order, *, with_tasks: bool) -> replies.Job:
         """End a job whose engine cannot be used; its refs stay until it is deleted."""
         store = self.ports.store
         if id_ in store.unfinished():
             for task in store.tasks(id_) if with_tasks else ():
                 await self.ports.cancel_task(task)
-            ended: Json = {
+            ended: replies.Job = {
                 "state": "cancelled",
                 "reason": order.text or "it was given up",
                 "ended": rfc3339(self.ports.context.now_ms()),
@@ -704,12 +705,12 @@ class Jobs:
             await ports.store.delete(id_)
 
 
-_STOPPED_ACTIONS = [
+_STOPPED_ACTIONS: list[replies.Action] = [
     {"do": do, "label": do.capitalize(), "needs": "confirm", "refused": None} for do in ("resume", "cancel")
 ]
 
 
-def _more_fields(job: Job, origin: Origin) -> Json:
+def _more_fields(job: Job, origin: Origin) -> replies.Job:
     return {
         "repository": None if origin.given_by else origin.base.top or None,
         "identity": identity_of_base(origin.base) or None,

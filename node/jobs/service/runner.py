@@ -16,13 +16,14 @@ import trio
 
 from mesh.base.db import StorageFull
 from mesh.base.errors import MeshError, Refused, Usage
+from node.base import replies
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
 from node.jobs import engine
 from node.jobs.branch.base import Base, updated_base
 from node.jobs.plan.profile import Profile
 from node.jobs.service.delta import Delta, delta_of
-from node.jobs.service.store import Change, JobStore, Json, Origin, Stored, copy_job, decode_job
+from node.jobs.service.store import Change, JobStore, Origin, Stored, copy_job, decode_job
 from node.jobs.state.actions import Action, Ask, Cancel
 from node.jobs.state.events import Conditions, Ended, Event, Failed, Order, Started, Tick
 from node.jobs.state.job import ENDED, Job
@@ -48,7 +49,7 @@ class Surroundings(Protocol):
     def conditions(self, run: JobRun) -> Conditions:
         """Return the present conditions of a job, without a profile."""
 
-    def summary(self, job: Job, origin: Origin) -> Json:
+    def summary(self, job: Job, origin: Origin) -> replies.Job:
         """Return a job's row in lists."""
 
     def committed(self, run: JobRun, before: Job | None, event: Event | None) -> None:

@@ -6,13 +6,14 @@ from collections.abc import Sequence
 from contextlib import suppress
 from dataclasses import dataclass
 from functools import reduce
-from typing import Any, TypeVar
+from typing import Any, TypeVar, cast
 
 import msgspec
 from msgspec import Struct
 from msgspec.structs import fields, replace
 
 from mesh.base.db import Connection, Database
+from node.base import replies
 from node.jobs.branch.base import Base
 from node.jobs.plan.plan import Plan
 from node.jobs.service.delta import Delta, apply_delta
@@ -99,7 +100,7 @@ class Change:
     created_ms: int
     origin: Origin
     body: bytes
-    summary: Json
+    summary: replies.Job
     added: Sequence[Action] = ()
     removed: Sequence[str] = ()
     task: str = ""
@@ -190,9 +191,9 @@ def _put(connection: Connection, change: Change) -> None:
         )
 
 
-def _summary(id_: str, data: bytes) -> Json:
+def _summary(id_: str, data: bytes) -> replies.Job:
     try:
-        found = msgspec.json.decode(data, type=Json)
+        found = cast("replies.Job", msgspec.json.decode(data, type=Json))
     except (ValueError, RecursionError, msgspec.MsgspecError):
         found = {}
     return found | {"job": id_}
@@ -211,7 +212,7 @@ class JobStore:
         """Write a job and the change of its outbox; returns once they are on disk."""
         await self._database.write(lambda connection: _put(connection, change))
 
-    async def abandon(self, id_: str, summary: Json, now_ms: int) -> None:
+    async def abandon(self, id_: str, summary: replies.Job, now_ms: int) -> None:
         """Finish a job without its engine, for good."""
 
         def write(connection: Connection) -> None:
@@ -292,13 +293,12 @@ class JobStore:
         query = "SELECT id FROM job WHERE created_ms >= ? AND instr(origin, CAST(? AS BLOB))"
         return [id_ for (id_,) in self._rows(query, since_ms, caller)]
 
-    def summary(self, id_: str) -> Json:
+    def summary(self, id_: str) -> replies.Job:
         """Read a job's row of lists."""
-        return next(
-            (_summary(id_, data) for (data,) in self._rows("SELECT summary FROM job WHERE id = ?", id_)), {"job": id_}
-        )
+        rows = list(self._rows("SELECT summary FROM job WHERE id = ?", id_))
+        return _summary(id_, rows[0][0]) if rows else {"job": id_}
 
-    def finished(self, count: int) -> list[Json]:
+    def finished(self, count: int) -> list[replies.Job]:
         """Read the rows of the newest finished jobs."""
         return [
             _summary(*row)

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Collection
 from functools import partial
 from shlex import quote
-from typing import TypedDict
 
 import msgspec
 import trio
@@ -20,6 +19,7 @@ from hive.unit import APPROVE, LESSON, NOTE, Unit
 from mesh.base.clock import rfc3339
 from mesh.base.names import NodeId, name_key
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.peers.machine_names import title
@@ -47,14 +47,6 @@ class Saved(msgspec.Struct, frozen=True):
     machines: dict[NodeId, str]
     is_orphaned: bool = False
     is_declined: bool = False
-
-
-class SavedRow(TypedDict):
-    """A saved lesson for a command. It ``is_known`` if agents here got it already, and it allows no call."""
-
-    content: str
-    line: str
-    is_known: bool
 
 
 class DepartedLessons:
@@ -160,20 +152,20 @@ class DepartedLessons:
     def _orphans(self) -> list[Saved]:
         return sorted((saved for saved in self._file.state.values() if saved.is_orphaned), key=lambda s: s.at_ms)
 
-    async def listed(self, call: Call) -> list[SavedRow]:
+    async def listed(self, call: Call) -> list[replies.SavedLesson]:
         """List the lessons that went with some ``machines``, each given by its name or title, or as ``all``."""
         await self.save()
         wanted = set(map(name_key, call.texts("machines", count_max=1024, bytes_max=1 << 17)))
         speakers = self._live.session_answerers()
-        rows = []
+        rows: list[replies.SavedLesson] = []
         for saved in self._orphans():
             titles = saved.machines.values()
             if wanted.intersection(map(name_key, ["all", *titles, *(text.rpartition("~")[0] for text in titles)])):
                 is_known = saved.unit.stance != APPROVE and any(node in speakers for node in saved.machines)
-                rows.append(SavedRow(content=saved.unit.content_id.hex(), line=_line(saved), is_known=is_known))
+                rows.append({"content": saved.unit.content_id.hex(), "line": _line(saved), "is_known": is_known})
         return rows
 
-    async def keep(self, call: Call) -> object:
+    async def keep(self, call: Call) -> replies.KeptLessons:
         """Make the saved lessons with some ``contents`` this machine's own."""
         return {"imported": await self._keep(set(call.texts("contents", count_max=SAVED_MAX, bytes_max=1 << 20)))}
 

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
@@ -34,8 +35,8 @@ DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(
     "lessons",
     _open_departed,
     operations=(
-        Operation("hive.departed", "listed", agents="refused", command="lesson import"),
-        Operation("hive.keep", "keep", agents="refused", command="lesson import"),
+        Operation(replies.HIVE_DEPARTED, "listed", agents="refused", command="lesson import"),
+        Operation(replies.HIVE_KEEP, "keep", agents="refused", command="lesson import"),
     ),
 )
 LESSONS: Feature[HiveHandlers] = Feature(

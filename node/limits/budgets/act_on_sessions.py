@@ -68,7 +68,7 @@ class Acts:
             MeshError: The session could not be paused.
         """
         row, kind, line = notice.row, notice.trigger.kind, notice.trigger.line
-        subject = Subject(row["agent"], row["session"], row["project"], task=bool(row["task"]))
+        subject = Subject(row["agent"], str(row["session"]), row["project"], task=bool(row["task"]))
         if kind in ("pause", "stop", "end"):
             await self.pauses.pause(
                 subject.agent, subject.session, BY_RULE + notice.trigger.id, line, stop=kind != "pause"

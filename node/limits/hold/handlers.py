@@ -14,6 +14,7 @@ from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Damaged, MeshError, Refused, 
 from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, typed_project, unbase32
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.messages.hold import (
     COMMAND_BYTES_MAX,
@@ -37,7 +38,6 @@ from node.limits.hold.records import plain
 from node.limits.hold.remote import count_waiting, end_commands
 from node.limits.hold.service import SOURCE, Holds, hold_json
 from node.limits.hold.stop import BackgroundCommand, BackgroundCommands
-from node.sessions.fleet.filter import FleetRow
 from node.tasks.service import Tasks
 from node.tasks.state.holds import StoredHolds
 from node.terminals.terminal import PREFIX_CHARS_MIN
@@ -59,7 +59,7 @@ class HoldHandlers:
 
     holds: Holds
     tasks: Tasks
-    sessions: Callable[[], list[FleetRow]]
+    sessions: Callable[[], list[replies.Session]]
     proposals: NodeQuestions
     ender: CommandEnder
 
@@ -100,19 +100,19 @@ class HoldHandlers:
             status["commands"] = commands
         return status
 
-    def _held_sessions(self, only: str | None) -> list[FleetRow]:
+    def _held_sessions(self, only: str | None) -> list[replies.Session]:
         """List the running sessions that are on hold, or only the one that is ``AGENT:SESSION``."""
         held = {hold.target for hold in self.holds.context.store.holds().in_force if hold.scope == SESSION}
         if only is not None:
             held &= {only}
         return [row for row in self.sessions() if _target_of(row) in held and row["status"] != "ended"]
 
-    async def _end_commands(self, row: FleetRow, order: EndCommands, reports: dict[str, object]) -> None:
+    async def _end_commands(self, row: replies.Session, order: EndCommands, reports: dict[str, object]) -> None:
         machine = self.holds.context.directory.member(NodeId(unbase32(row["node"])))
         if machine is None:
             return
         report = await end_commands(self.holds, self.ender, machine, order)
-        reports[row["session"]] = {
+        reports[str(row["session"])] = {
             "ended": [plain(command, COMMAND_BYTES_MAX) for command in report.ended],
             "running": [plain(command, COMMAND_BYTES_MAX) for command in report.running],
             "background": [plain(command, COMMAND_BYTES_MAX) for command in report.background],
@@ -338,7 +338,7 @@ class HoldHandlers:
         )
 
 
-def _target_of(row: FleetRow) -> str:
+def _target_of(row: replies.Session) -> str:
     return f"{row['agent']}:{row['session']}"
 
 

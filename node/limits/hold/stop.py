@@ -7,18 +7,24 @@ while an older node still runs. The caller brings the way to call them and its o
 from __future__ import annotations
 
 from collections import Counter
-from collections.abc import Awaitable, Callable, Collection, Mapping, Sequence
+from collections.abc import Awaitable, Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from shlex import quote
-from typing import Any, Literal, TypedDict
+from typing import Any, Literal, Protocol, TypedDict, cast
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import one_line
+from node.base import replies
 
 Row = Mapping[str, Any]
-Ask = Callable[[str, Mapping[str, object]], Awaitable[Any]]
-"""Calls an operation with its arguments."""
+
+
+class Ask(Protocol):
+    """Calls an operation with its arguments."""
+
+    def __call__(self, name: replies.Name[replies.Reply], args: Row, /) -> Awaitable[replies.Reply]: ...  # noqa: D102
+
 
 RESUME_ALL = "hivemesh fleet release --sessions"
 TITLE_CHARS_MAX = 60
@@ -151,11 +157,11 @@ class Outcome:
         ]
 
 
-async def pause_session(ask: Ask, row: Row, reason: str | None = None, *, now: bool = False) -> Outcome:
+async def pause_session(ask: Ask, row: replies.Session, reason: str | None = None, *, now: bool = False) -> Outcome:
     """Pause the session of a row of ``fleet`` at its next tool call; with ``now``, also end its running command."""
     held = await ask("hold.on", {"session": row["session"], "reason": reason} | _about_commands(now))
     warnings = _unheard([one for one in held["machines"] if one["node"] == row["node"]])
-    back = f"hivemesh session resume {quote(row['session'][:13])}"
+    back = f"hivemesh session resume {quote(str(row['session'])[:13])}"
     outcome = Outcome([_paused(row, back, held)], warnings + await _without_hooks(ask, [row]))
     return _with_commands(outcome, held, now=now)
 
@@ -192,7 +198,7 @@ def _with_commands(outcome: Outcome, held: Row, *, now: bool) -> Outcome:
     return outcome
 
 
-def _ended_meanwhile(held: Row, paused: Sequence[Row]) -> list[Stopped]:
+def _ended_meanwhile(held: Row, paused: Sequence[replies.Session]) -> list[Stopped]:
     """List the sessions that have exited since a command of theirs was ended or left."""
     listed = {row["session"] for row in paused}
     return [
@@ -219,14 +225,16 @@ def _summarize(stopped: Sequence[Stopped], machines: Sequence[Row]) -> str:
     return "; ".join(parts)
 
 
-async def stop_task(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
+async def stop_task(ask: Ask, row: replies.Session | replies.Task, reason: str | None = None) -> Outcome:
     """Cancel a task, given its JSON or its agent's row of ``fleet``. A job's step would retry, so it is paused."""
-    task = row if "attempt" in row else _last_attempts(await ask("tasks", {})).get(row["task"])
-    if task["ended_at"] if task else row["status"] == "ended":
-        return Outcome([Stopped("task", row["task"], _task_label(row), row["name"], "none")])
-    job, step = (task.get("job"), task.get("step")) if task else (await _steps(ask)).get(row["task"], (None, None))
+    id_ = str(row["task"])
+    task = cast("replies.Task", row) if "attempt" in row else _last_attempts(await ask(replies.TASKS, {})).get(id_)
+    if task["ended_at"] if task else row.get("status") == "ended":
+        return Outcome([Stopped("task", id_, _task_label(row), row["name"], "none")])
+    job, step = (task.get("job"), task.get("step")) if task else (await _steps(ask)).get(id_, (None, None))
     # The proof of a profile and the check of ``job accept`` have no job that could pause.
-    if job and not job.startswith("profile-") and (await ask("job.show", {"job": job}))["state"] not in _ENDED_JOBS:
+    is_proof = job and job.startswith("profile-")
+    if job and not is_proof and (await ask(replies.JOB_SHOW, {"job": job}))["state"] not in _ENDED_JOBS:
         return await pause_job(ask, job, step, row["name"], reason)
     return Outcome([await _cancel(ask, task) if task else await _cancel_by_mail(ask, row)])
 
@@ -234,7 +242,7 @@ async def stop_task(ask: Ask, row: Row, reason: str | None = None) -> Outcome:
 async def pause_job(ask: Ask, job: str, step: str | None, machine: str, reason: str | None = None) -> Outcome:
     """Pause a job, or one of its steps, once the running turns have ended."""
     order = {"job": job, "verb": "pause", "step": step, "text": reason}
-    await ask("job.order", {key: value for key, value in order.items() if value})
+    await ask(replies.JOB_ORDER, {key: value for key, value in order.items() if value})
     noun, suffix = ("step", f"/{step}") if step else ("job", "")
     name = quote(job[:12] + suffix)
     return Outcome([Stopped("job", job + suffix, f"{noun} {name}", machine, "paused", f"hivemesh job resume {name}")])
@@ -250,7 +258,7 @@ async def stop_all(ask: Ask, reason: str | None = None, *, may_cancel: bool = Tr
     """
     held = await ask("hold.on", {"sessions": True, "reason": reason} | _about_commands(now))
     require_sessions(held)
-    listed = await ask("fleet", {"own": True, "without_git": True})
+    listed = await ask(replies.FLEET, {"own": True, "without_git": True})
     running = [row for row in listed if row["session"] and row["status"] != "ended"]
     delegated = {row["task"]: row for row in running if row["task"] and not row.get("terminal")}
     outcome = await _cancel_agents(ask, delegated, may_cancel=may_cancel)
@@ -284,7 +292,7 @@ def require_sessions(held: dict[str, Any]) -> None:
         )
 
 
-async def resume_session(ask: Ask, row: Row) -> Outcome:
+async def resume_session(ask: Ask, row: replies.Session) -> Outcome:
     """End the pauses of a session.
 
     Raises:
@@ -314,21 +322,22 @@ async def resume_all(ask: Ask) -> Outcome:
     return Outcome([], warnings + _unheard(found["machines"]), summary)
 
 
-async def _cancel_agents(ask: Ask, listed: Mapping[str, Row], *, may_cancel: bool) -> Outcome:
+async def _cancel_agents(ask: Ask, listed: Mapping[str, replies.Session], *, may_cancel: bool) -> Outcome:
     """Cancel the agents of this machine's tasks, and those that it knows only from their ``listed`` sessions."""
-    tasks, outcome = _last_attempts(await ask("tasks", {})), Outcome()
+    tasks, outcome = _last_attempts(await ask(replies.TASKS, {})), Outcome()
     known = [one for one in tasks.values() if one["kind"] == "agent" and one["state"] in ("starting", "running")]
     unknown = [row for id_, row in listed.items() if id_ not in tasks]
     jobs = {id_: job for id_, (job, _) in (await _steps(ask)).items()} if unknown else {}
-    for agent in (*known, *unknown):
-        label, cancel = _task_label(agent), _cancel if agent["task"] in tasks else _cancel_by_mail
-        if job := agent.get("job") or jobs.get(agent["task"]):
+    agents: list[replies.Task | replies.Session] = [*known, *unknown]
+    for agent in agents:
+        label, task = _task_label(agent), tasks.get(str(agent["task"]))
+        if job := agent.get("job") or jobs.get(str(agent["task"])):
             outcome.warnings.append(f"{label} of the job {job[:12]} finishes its turn")
         elif not may_cancel:
             outcome.warnings.append(f"{label} on {agent['name']} still runs: this device may not cancel tasks")
         else:
             try:
-                outcome.stopped.append(await cancel(ask, agent))
+                outcome.stopped.append(await (_cancel(ask, task) if task else _cancel_by_mail(ask, agent)))
             except MeshError as error:
                 outcome.warnings.append(f"{label} still runs: {error.message}")
     if commands := sum(task["kind"] == "run" and task["state"] == "running" for task in tasks.values()):
@@ -336,11 +345,11 @@ async def _cancel_agents(ask: Ask, listed: Mapping[str, Row], *, may_cancel: boo
     return outcome
 
 
-async def _cancel(ask: Ask, task: Row) -> Stopped:
-    found = await ask("cancel", {"task": task["task"]})
+async def _cancel(ask: Ask, task: replies.Task) -> Stopped:
+    found = await ask(replies.CANCEL, {"task": task["task"]})
     requester = person = None
     with suppress(MeshError):  # The task is cancelled, whether or not its owner can be named.
-        peers = await ask("peers", {"members": True})
+        peers = await ask(replies.PEERS, {"members": True})
         person = next((one["owner"] for one in peers if one["node"] == task["requester"] and not one["mine"]), None)
         requester = task["requester_name"]
     back = f"hivemesh task retry {task['task'][:12]}"
@@ -359,33 +368,33 @@ async def _cancel(ask: Ask, task: Row) -> Stopped:
     )
 
 
-async def _cancel_by_mail(ask: Ask, row: Row) -> Stopped:
+async def _cancel_by_mail(ask: Ask, row: replies.Session | replies.Task) -> Stopped:
     """Only the two machines of a task can cancel it, but mail reaches its worker from any."""
     sent = await ask("mail.send", {"to": row["task"], "kind": "stop", "text": "stop"})
     if sent["state"] == "refused":
         raise Refused(f"{_task_label(row)} was not stopped: {sent['reason']}", hint=f"cancel it on {row['name']}")
-    back = f"on the machine that requested it, type there: hivemesh task retry {quote(row['task'][:12])}"
-    return Stopped("task", row["task"], _task_label(row), row["name"], "cancelling", back, row.get("title"))
+    back = f"on the machine that requested it, type there: hivemesh task retry {quote(str(row['task'])[:12])}"
+    return Stopped("task", str(row["task"]), _task_label(row), row["name"], "cancelling", back, row.get("title"))
 
 
-async def _steps(ask: Ask) -> dict[str, tuple[str, str]]:
+async def _steps(ask: Ask) -> dict[str | None, tuple[str, str]]:
     """Map tasks to their jobs and steps; empty if the list fails or is invalid, so that the agents still stop."""
     try:
-        found = await ask("job.list", {})
+        found = await ask(replies.JOB_LIST, {})
         return {step["task"]: (str(job["job"]), str(step["step"])) for job in found["jobs"] for step in job["steps"]}
     except (MeshError, KeyError, TypeError):
         return {}
 
 
-def _lacks_hooks(row: Row) -> bool:
+def _lacks_hooks(row: replies.Session) -> bool:
     return "unguarded" in row["health"] and not row.get("guarded_again")
 
 
-def _is_in_turn(row: Row) -> bool:
+def _is_in_turn(row: replies.Session) -> bool:
     return row["status"] != "your_turn" and not row.get("background")
 
 
-async def _without_hooks(ask: Ask, paused: Collection[Row]) -> list[str]:
+async def _without_hooks(ask: Ask, paused: Collection[replies.Session]) -> list[str]:
     warnings = [
         f"{_label(row)} runs without hooks, so it goes on; to interrupt it: hivemesh open {_name(row)}"
         for row in paused
@@ -414,16 +423,17 @@ def _unheard(machines: Sequence[Row]) -> list[str]:
     return warnings
 
 
-def _last_attempts(tasks: Sequence[Row]) -> dict[str, Row]:
+def _last_attempts(tasks: Sequence[replies.Task]) -> dict[str, replies.Task]:
     return {task["task"]: task for task in reversed(tasks)}
 
 
-def _stopped_session(row: Row, did: Literal["paused", "ended"], back: str | None = None) -> Stopped:
+def _stopped_session(row: replies.Session, did: Literal["paused", "ended"], back: str | None = None) -> Stopped:
     kind = "terminal" if row.get("terminal") else "session"
-    return Stopped(kind, row[kind], _label(row), row["name"], did, back, session=row["session"])
+    id_ = str(row.get("terminal") or row["session"])
+    return Stopped(kind, id_, _label(row), row["name"], did, back, session=row["session"])
 
 
-def _paused(row: Row, back: str, held: Row) -> Stopped:
+def _paused(row: replies.Session, back: str, held: Row) -> Stopped:
     paused = _stopped_session(row, "paused", back)
     for machine in held["machines"]:
         if machine["node"] == row["node"] and machine["state"] == "unheard":
@@ -436,16 +446,16 @@ def _paused(row: Row, back: str, held: Row) -> Stopped:
     return replace(paused, running=[doing])
 
 
-def _name(row: Row) -> str:
-    return quote(row["terminal"][:12] if row.get("terminal") else row["session"][:13])
+def _name(row: replies.Session) -> str:
+    return quote(str(row["terminal"])[:12] if row.get("terminal") else str(row["session"])[:13])
 
 
-def _label(row: Row) -> str:
+def _label(row: replies.Session) -> str:
     return f"terminal {row['terminal_name']}" if row.get("terminal") else f"session {_name(row)}"
 
 
-def _task_label(task: Row) -> str:
-    return f"task {quote(task['task'][:12])}"
+def _task_label(task: replies.Task | replies.Session) -> str:
+    return f"task {quote(str(task['task'])[:12])}"
 
 
 def _sessions(count: int) -> str:

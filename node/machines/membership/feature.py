@@ -15,6 +15,7 @@ from mesh.replica.promotion import PURPOSE as PROMOTION_PURPOSE
 from mesh.replica.promotion import OwnerKeyReceiver
 from mesh.replica.rotate_key import PURPOSE as ROTATION_PURPOSE
 from mesh.replica.rotate_key import KeyRotation
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN, PURPOSE_UNCLAIMED
@@ -171,7 +172,7 @@ PROMOTION: Feature[PromoteHandlers] = Feature(
     _open_promotion,
     operations=(
         Operation("mesh.promote.plan", "plan", agents="allowed"),
-        Operation("mesh.promote.decline", "decline", agents="refused", command="pair"),
+        Operation(replies.MESH_PROMOTE_DECLINE, "decline", agents="refused", command="pair"),
         Operation("mesh.promote", "promote", agents="refused"),
     ),
 )
@@ -179,8 +180,8 @@ UNCLAIMED: Feature[object] = Feature(
     "unclaimed work",
     "node.machines.membership.unclaimed:UnclaimedWork",
     operations=(
-        Operation("tasks.unclaimed", "listed", agents="refused", command="task list --unclaimed"),
-        Operation("apply.into", "copy", agents="refused", command="apply --into"),
+        Operation(replies.TASKS_UNCLAIMED, "listed", agents="refused", command="task list --unclaimed"),
+        Operation(replies.APPLY_INTO, "copy", agents="refused", command="apply --into"),
     ),
     serves={PURPOSE_UNCLAIMED: "serve"},
 )

@@ -48,7 +48,7 @@ class PromoteHandlers:
         member = self._member(call)
         return self._plan(member) | {"is_second": any(other.node == member.node for other in self._candidates())}
 
-    async def decline(self, call: Call) -> object:
+    async def decline(self, call: Call) -> dict[str, None]:
         """Store that the person knows that this is the only admin."""
         await self._set_notice(b"never")
         return {}

@@ -21,6 +21,7 @@ from mesh.base.errors import OurFault, Refused, Usage
 from mesh.base.names import base32, unbase32
 from mesh.base.ports import Incoming, Member
 from mesh.base.printable import one_line, truncate
+from node.base import replies
 from node.base.features import Node
 from node.base.git.bare import cut_history, make_bare
 from node.base.git.tree_check import is_git_name
@@ -54,7 +55,7 @@ class UnclaimedWork:
         self._tasks = node.get(TASKS)
         self._context = self._tasks.context
 
-    async def listed(self, call: Call) -> object:
+    async def listed(self, call: Call) -> replies.Unclaimed:
         """List that work on all of the person's machines; the machines in ``going`` count as gone."""
         request = WantUnclaimed(tuple(map(unbase32, call.texts("going", count_max=1024, bytes_max=1 << 15))))
         replica = self._node.replica
@@ -67,10 +68,10 @@ class UnclaimedWork:
         workers = [member for member in replica.members() if member.mine and member.is_in and "worker" in member.roles]
         answers = await ask_all(workers, ask_one, wait_s=PURPOSE_UNCLAIMED.serve_s)
         lists = [(replica.me, await self._here(request.going)), *answers.got]
-        rows = [
-            {"task": base32(task), "node": base32(worker.node), "name": worker.name, "what": line}
-            | {"here": worker.node == replica.me.node}
-            for worker, found in lists
+        me = replica.me.node
+        rows: list[replies.UnclaimedTask] = [
+            {"task": base32(task), "node": base32(host.node), "name": host.name, "what": line, "here": host.node == me}
+            for host, found in lists
             for task, line in zip(found.tasks, found.lines, strict=False)
         ]
         total = sum(found.total for _, found in lists)
@@ -109,7 +110,7 @@ class UnclaimedWork:
             has_artifacts or (task.left and task.left.tree.largest) or is_kept(self._context.folder_of(task.key))
         )
 
-    async def copy(self, call: Call) -> object:
+    async def copy(self, call: Call) -> replies.CopiedWork:
         """Write all that a task or terminal has here into a new folder."""
         task = self._tasks.task(call.text("task", bytes_max=128))
         target = Path(call.text("folder", bytes_max=4096))

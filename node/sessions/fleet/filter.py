@@ -6,9 +6,10 @@ import unicodedata
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
-from typing import Any
+from typing import Final, cast
 
 from mesh.base.clock import parse_rfc3339_ms
+from node.base import replies
 from node.base.config.project_names import names_of
 
 ENDED_MS_MIN = 12 * 3_600_000
@@ -16,26 +17,24 @@ ENDED_MS_MIN = 12 * 3_600_000
 HIGH_CONTEXT_PCT = 80
 FOCUSES = ("attention", "over-budget", "high-context", "unknown", "conflict")
 
-_PUBLIC = frozenset(
-    {
-        "node",
-        "name",
-        "session",
-        "agent",
-        "project",
-        "role",
-        "status",
-        "since",
-        "age_s",
-        "stale",
-        "overdue",
-        "shared_by",
-        "see",
-        "terminal",
-        "terminal_name",
-    }
+_PUBLIC: Final = (
+    "node",
+    "name",
+    "session",
+    "agent",
+    "project",
+    "role",
+    "status",
+    "since",
+    "age_s",
+    "stale",
+    "overdue",
+    "shared_by",
+    "see",
+    "terminal",
+    "terminal_name",
 )
-_SEARCHED = (
+SEARCHED: Final = (
     "name",
     "session",
     "agent",
@@ -55,18 +54,16 @@ _ALARMING = frozenset(
 )
 """Words of status and health that ask for attention."""
 
-FleetRow = dict[str, Any]
 
-
-def names_and_status(row: FleetRow) -> FleetRow:
+def names_and_status(row: replies.Session) -> replies.Session:
     """Return a row with the same fields, of which all but names and status are empty."""
 
     def empty(value: object) -> object:
         return [] if isinstance(value, list) else None
 
-    return {key: value if key in _PUBLIC else empty(value) for key, value in row.items()} | {
-        "tokens": dict.fromkeys(row["tokens"])
-    }
+    public: dict[str, object] = {key: row[key] for key in _PUBLIC if key in row}
+    reduced = cast("replies.Session", {key: public.get(key, empty(value)) for key, value in row.items()})
+    return {**reduced, "tokens": dict.fromkeys(row["tokens"])}
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +86,7 @@ class FleetFilter:
     focus: str | None = None
     budgets: Sequence[Mapping[str, str]] = ()
 
-    def selects(self, row: FleetRow, now_ms: int) -> bool:
+    def selects(self, row: replies.Session, now_ms: int) -> bool:
         """Return whether a session is listed."""
         return (
             self._is_current(row, now_ms)
@@ -100,14 +97,14 @@ class FleetFilter:
             and (self.focus is None or self._in_focus(row, self.focus))
         )
 
-    def _is_current(self, row: FleetRow, now_ms: int) -> bool:
+    def _is_current(self, row: replies.Session, now_ms: int) -> bool:
         wanted = row["status"] != "ended" or self.everything or self.status is not None
         if self.looked_ms is None:
             return wanted and not row.get("overdue")
         ended_ms = max(parse_rfc3339_ms(row[key] or "") or 0 for key in ("since", "last_active"))
         return wanted or ended_ms >= min(self.looked_ms, now_ms - ENDED_MS_MIN)
 
-    def _in_focus(self, row: FleetRow, focus: str) -> bool:
+    def _in_focus(self, row: replies.Session, focus: str) -> bool:
         found = {
             "over-budget": any(_exceeds(row, pairs) for pairs in self.budgets),
             "high-context": (row["context_pct"] or 0) >= HIGH_CONTEXT_PCT,
@@ -121,17 +118,17 @@ class FleetFilter:
         )
 
 
-def _exceeds(row: FleetRow, pairs: Mapping[str, str]) -> bool:
+def _exceeds(row: replies.Session, pairs: Mapping[str, str]) -> bool:
     in_scope = all(
-        any(fnmatchcase(one, pairs[key]) for one in names_of(row.get(key) or ""))
+        any(fnmatchcase(one, pairs[key]) for one in names_of(str(row.get(key) or "")))
         for key in ("project", "branch", "agent", "role")
         if key in pairs
     )
     return in_scope and row["cost_usd"] is not None and row["cost_usd"] >= float(pairs["cost_usd"])
 
 
-def _contains(row: FleetRow, words: str) -> bool:
-    text = _folded(" ".join(row.get(key) or "" for key in _SEARCHED))
+def _contains(row: replies.Session, words: str) -> bool:
+    text = _folded(" ".join(row[key] or "" for key in SEARCHED if key in row))
     return all(word in text for word in _folded(words).split())
 
 

@@ -15,12 +15,13 @@ from mesh.base.ports import Member
 from mesh.records.kinds import CHECKOUT, SESSION, TERMINAL, TERMINAL_ACCESS
 from mesh.records.sealing import FleetSealer
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.operations.call import Call
 from node.base.operations.unheard import unheard_note
 from node.base.peers.machine_names import find_machine
 from node.base.peers.member_changes import MEMBER_CHANGED
-from node.sessions.fleet.filter import FOCUSES, FleetFilter, FleetRow, names_and_status
+from node.sessions.fleet.filter import FOCUSES, FleetFilter, names_and_status
 from node.sessions.fleet.last_look import LastLook
 from node.sessions.publishing.session_records import fleet_rows, remote_bodies_untrusted
 from node.sessions.share.client import ShareClient
@@ -33,10 +34,10 @@ WATCH_S_MAX = 5.0
 """Longest time between two events of ``fleet --watch``, because the shown ages change."""
 
 
-def row_for(call: Call, row: FleetRow, repositories: Mapping[str, str]) -> FleetRow:
+def row_for(call: Call, row: replies.Session, repositories: Mapping[str, str]) -> replies.Session:
     """Return as much of a row as the caller may read; no session of another person is of an agent's own project."""
     project = None if "shared_by" in row else row["project"]
-    return row if call.may_read(project, repositories.get(row["session"], "")) else names_and_status(row)
+    return row if call.may_read(project, repositories.get(row["session"] or "", "")) else names_and_status(row)
 
 
 @dataclass(slots=True)
@@ -60,11 +61,11 @@ class FleetHandlers:
     shared: ShareClient
     at_work: Callable[[], list[SessionState]] = list
     rules: Callable[[], Iterable[str]] = tuple
-    extensions: list[Callable[[list[FleetRow]], list[FleetRow]]] = field(default_factory=list)
+    extensions: list[Callable[[list[replies.Session]], list[replies.Session]]] = field(default_factory=list)
     on_look: Callable[[bool], Awaitable[None]] | None = None
     warnings: Callable[[], Awaitable[list[str]]] | None = None
 
-    def rows(self) -> list[FleetRow]:
+    def rows(self) -> list[replies.Session]:
         """Return the sessions of all machines of the owner."""
         remote = remote_bodies_untrusted(self.replica.entries(SESSION), self.replica.me.node, self.sealer)
         return fleet_rows(self.listed_here(), remote, self.replica.me, self.replica.member, self.read_clock())
@@ -82,7 +83,7 @@ class FleetHandlers:
         """Return the sessions of this machine."""
         return [*self.watcher.listed(), *self.at_work()]
 
-    async def fleet(self, call: Call) -> object:
+    async def fleet(self, call: Call) -> list[replies.Session]:
         """List the sessions, once or after each change; with ``own``, without those that other people share.
 
         ``without_git`` is for a caller that needs only names: no machine reads its checkouts for it.
@@ -107,7 +108,7 @@ class FleetHandlers:
         return self._select(call, wanted, shared)
 
     async def _watch(self, call: Call, wanted: FleetFilter, is_asked: Callable[[Member], bool]) -> None:
-        lists: dict[str, list[FleetRow]] = {}
+        lists: dict[str, list[replies.Session]] = {}
         for row in (await self.shared.sessions(is_asked))[0]:
             lists.setdefault(row["node"], []).append(row)
         async with (
@@ -128,7 +129,7 @@ class FleetHandlers:
         await self.last_look.record()
         return {}
 
-    def _select(self, call: Call, wanted: FleetFilter, shared: Iterable[FleetRow]) -> list[FleetRow]:
+    def _select(self, call: Call, wanted: FleetFilter, shared: Iterable[replies.Session]) -> list[replies.Session]:
         """Filter only what the caller may read, so that a filter reveals nothing else."""
         now_ms = self.read_clock().wall_ms
         rows = [*self.rows(), *shared]

@@ -9,7 +9,6 @@ from __future__ import annotations
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from functools import lru_cache
-from typing import Any
 
 from mesh.base.clock import Now
 from mesh.base.codec import Malformed
@@ -17,6 +16,7 @@ from mesh.base.crypto import digest
 from mesh.base.names import NodeId, base32
 from mesh.base.ports import Entry, Member, Sealer
 from mesh.records.record import Record
+from node.base import replies
 from node.sessions.status.summary import SessionBody, SessionState, body_untrusted, encode_body, fleet_row
 
 DETAILS_S_A_SESSION = 0.25
@@ -135,7 +135,7 @@ def fleet_rows(
     me: Member,
     member_of: Callable[[NodeId], Member | None],
     now: Now,
-) -> list[dict[str, Any]]:
+) -> list[replies.Session]:
     """List the sessions of all the owner's machines, those that wait for the user first.
 
     Args:
@@ -170,7 +170,7 @@ def fleet_rows(
                 now_ms=now.wall_ms,
             )
         )
-    first: dict[tuple[str, str], dict[str, Any]] = {}
+    first: dict[tuple[str, str | None], replies.Session] = {}
     for row in sorted(rows, key=lambda r: (r["stale"], r["age_s"])):
         first.setdefault((row["agent"], row["session"]), row)
     rows = [row for row in rows if not row["stale"] or first[row["agent"], row["session"]] is row]

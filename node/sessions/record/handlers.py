@@ -17,6 +17,7 @@ from mesh.base.errors import Refused
 from mesh.base.names import base32
 from mesh.base.ports import Channels, Incoming
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.features import Node
 from node.base.messages.record import (
     CONVERSATION_BYTES_MAX,
@@ -28,7 +29,6 @@ from node.base.messages.record import (
 )
 from node.base.messages.sessions import TIME_MS_MAX, TurnPart
 from node.base.operations.call import Call
-from node.base.operations.server import OperationHandler
 from node.base.supervisor import Supervisor, contained
 from node.sessions.conversations import Conversations
 from node.sessions.feature import SESSION_DETAILS
@@ -56,7 +56,7 @@ class ConversationHandlers:
         answers: Handlers of the other requests on the same channel, by their type.
     """
 
-    show: OperationHandler
+    show: Callable[[Call], Awaitable[replies.SessionDetails]]
     conversations: Conversations
     replica: Replica
     channels: Channels
@@ -77,12 +77,12 @@ class ConversationHandlers:
     async def read(self, call: Call) -> object:
         """Send each part as an event, and return the facts of the session."""
         since_ms, until_ms = (call.optional_integer(name, low=0, high=TIME_MS_MAX) for name in ("since_ms", "until_ms"))
-        found: Any = await self.show(call)
-        row = found["state"] or found
+        found = await self.show(call)
+        row = found["state"] or cast("replies.Session", found)
         _check_readable(found["session"], row)
         request = AskConversation(
             found["agent"],
-            found["session"],
+            str(found["session"]),
             since_ms or 0,
             TIME_MS_MAX if until_ms is None else until_ms,
             call.flag("highlights"),
@@ -152,7 +152,7 @@ class ConversationHandlers:
                 await send(message)
 
 
-def _check_readable(session: str | None, row: dict[str, Any]) -> None:
+def _check_readable(session: str | None, row: replies.Session) -> None:
     if session is None:
         raise no_session(row)
     if "shared_by" in row:
@@ -176,5 +176,5 @@ def _next_batch(parts: Iterator[TurnPart | int | None]) -> list[Struct]:
 def open_record(node: Node, nursery: Supervisor) -> ConversationHandlers:
     """Create the handlers."""
     return ConversationHandlers(
-        node.handlers["session.show"], node.get(SESSION_DETAILS).conversations, node.replica, node.channels
+        node.handler(replies.SESSION_SHOW), node.get(SESSION_DETAILS).conversations, node.replica, node.channels
     )

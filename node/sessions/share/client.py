@@ -14,6 +14,7 @@ from mesh.base.codec import Malformed, Struct
 from mesh.base.errors import MeshError, PeerFault, Refused, Unreachable, Usage
 from mesh.base.names import NodeId, OwnerId, base32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Channel, Channels, Directory, Member
+from node.base import replies
 from node.base.messages.share import (
     REPEAT_S,
     SESSIONS_MAX,
@@ -45,7 +46,7 @@ PAUSE_S = 0.2
 LOOK_S = 1.0
 """Seconds between two checks for further machines to watch."""
 
-Rows = list[dict[str, Any]]
+Rows = list["replies.Session"]
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -16,6 +16,7 @@ from mesh.base.ports import Member
 from mesh.overlay.overlay import Overlay
 from mesh.records.kinds import Role
 from mesh.replica.replica import Replica
+from node.base import replies
 from node.base.agents.transcript import encodable, fit
 from node.base.config.people import find_person
 from node.base.config.policy_rules import person_text
@@ -54,7 +55,7 @@ class ShareHandlers:
     overlay: Overlay
     table: ShareTable
     client: ShareClient
-    rows: Callable[[], Sequence[Mapping[str, Any]]]
+    rows: Callable[[], Sequence[replies.Session]]
     listed_here: Callable[[], list[SessionState]]
     journal: Journal
     projects: Projects

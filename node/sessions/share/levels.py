@@ -3,11 +3,12 @@
 from __future__ import annotations
 
 from collections.abc import Iterable, Mapping
-from dataclasses import MISSING, fields
+from dataclasses import MISSING, fields, replace
 from typing import Any
 
 from mesh.base.names import base32
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.messages.share import SESSIONS_MAX, SharedSession
 from node.sessions.status.summary import NO_PROJECT, SessionBody, body_untrusted, encode_body, fleet_row
 
@@ -35,14 +36,13 @@ FIELDS = {
 """Fields of a session by level, lowest level first. A field that is not named here never reaches another person."""
 LEVELS = tuple(FIELDS)
 
-_EMPTY: dict[str, Any] = {field.name: None for field in fields(SessionBody) if field.default is MISSING} | {
-    "health": ()
-}
+_NONE: dict[str, Any] = {field.name: None for field in fields(SessionBody) if field.default is MISSING}
+EMPTY_BODY = SessionBody(**_NONE | {"health": ()})
 
 
 def reduced(body: SessionBody, see: str) -> SessionBody:
     """Return a session with the fields of a level only."""
-    return SessionBody(**_EMPTY | {name: getattr(body, name) for name in FIELDS[see]})
+    return replace(EMPTY_BODY, **{name: getattr(body, name) for name in FIELDS[see]})
 
 
 def shared_sessions(bodies: Iterable[SessionBody], levels: Mapping[str, str]) -> list[SharedSession]:
@@ -54,7 +54,7 @@ def shared_sessions(bodies: Iterable[SessionBody], levels: Mapping[str, str]) ->
     ]
 
 
-def shared_row_untrusted(session: SharedSession, sender: Member) -> dict[str, Any]:
+def shared_row_untrusted(session: SharedSession, sender: Member) -> replies.Session:
     """Convert another person's session to a row of ``fleet``; machine and person are those that the link proved.
 
     Raises:

@@ -8,10 +8,11 @@ from __future__ import annotations
 
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass, field, replace
-from typing import Annotated, Any, TypedDict
+from typing import Annotated, TypedDict
 
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Count, Range, Size, decode_untrusted, encode
+from node.base import replies
 from node.base.agents.pricing import Cost, ModelTotal, PriceTable, cost_of
 from node.base.agents.service_errors import cause_of
 from node.base.agents.transcript import Kind, fit, one_line
@@ -359,7 +360,7 @@ def _cut_short(facts: SessionFacts) -> str:
 
 def _subagent_body(sub: Subagent, text: Callable[[str | None, str], str | None]) -> SubagentBody:
     status = sub.status
-    ids = _shown(sub.id, "session") or "?", _shown(sub.parent, "session") or None
+    ids = one_line(sub.id, _BOUNDS["session"]) or "?", _shown(sub.parent, "session") or None
     doing = text(status.waiting_for or status.doing, "brief")
     return SubagentBody(
         *ids, text(sub.kind, "kind"), text(sub.title, "brief"), status.word, _time(status.since_ms), doing
@@ -437,13 +438,13 @@ def health_words(body: SessionBody) -> list[str]:
     return _with_checks(body.health, body.findings)
 
 
-def finding_row(finding: Finding) -> dict[str, Any]:
+def finding_row(finding: Finding) -> replies.HealthFinding:
     """Return a check that is on as JSON."""
     return {
         "check": one_line(finding.check, 16),
         "score": finding.score,
         "since": rfc3339(finding.since_ms),
-        "text": _shown(finding.text, "finding"),
+        "text": one_line(finding.text, _BOUNDS["finding"]),
     }
 
 
@@ -483,7 +484,7 @@ def published(listed: Iterable[SessionState]) -> list[SessionState]:
 
 def fleet_row(
     body: SessionBody, *, node: str, node_name: str, heard_ms: int | None, stale: bool, now_ms: int
-) -> dict[str, Any]:
+) -> replies.Session:
     """Return one session as a row of ``fleet --json``.
 
     Control characters are removed from the texts again, because they may come from another machine.
@@ -504,7 +505,7 @@ def fleet_row(
         "node": node,
         "name": node_name,
         "session": _shown(body.session, "session"),
-        "agent": _shown(body.agent, "agent"),
+        "agent": one_line(body.agent, _BOUNDS["agent"]),
         "project": None if body.project == NO_PROJECT else _shown(body.project, "project"),
         "title": _shown(body.title, "title"),
         "cwd": _shown(body.cwd, "cwd"),
@@ -529,8 +530,9 @@ def fleet_row(
         },
         "cost_usd": None if body.cost_micro is None else body.cost_micro / 1_000_000,
         "context_pct": body.context_pct,
-        "limit": limit
-        and {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)},
+        "limit": {"window": limit.window, "used_pct": limit.used_pct, "resets_at": rfc3339(limit.resets_at_ms)}
+        if limit
+        else None,
         "health": [one_line(word, 32) for word in health_words(body)],
         "task": _shown(body.task, "session"),
         "age_s": None if heard_ms is None else max(0, (now_ms - heard_ms) // 1000),
@@ -551,15 +553,15 @@ def _shown(value: str | None, bound: str) -> str | None:
     return None if value is None else one_line(value, _BOUNDS[bound])
 
 
-def _subagent_rows(subagents: Iterable[SubagentBody]) -> list[dict[str, Any]]:
+def _subagent_rows(subagents: Iterable[SubagentBody]) -> list[replies.Subagent]:
     depths: dict[str | None, int] = {}
-    rows = []
+    rows: list[replies.Subagent] = []
     for sub in subagents:
         parent = sub.parent if sub.parent in depths else None
         depths[sub.id] = depths.get(parent, 0) + 1
         rows.append(
             {
-                "id": _shown(sub.id, "session"),
+                "id": one_line(sub.id, _BOUNDS["session"]),
                 "parent": _shown(parent, "session"),
                 "depth": depths[sub.id],
                 "kind": _shown(sub.kind, "kind"),

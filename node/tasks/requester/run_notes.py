@@ -12,12 +12,13 @@ from collections.abc import Iterator, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
-from typing import Any
+from typing import cast
 
 import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.printable import escaped_exactly
+from node.base import replies
 from node.base.git.repository import find_repository
 from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
@@ -93,16 +94,16 @@ class RunNotes:
         differences = await self._differences(task, is_known=task.ignored is not None)
         return list(self._sentences(task, self._told(task).new_differences(differences))) if differences else []
 
-    async def at_end(self, task: Task, shown: Mapping[str, Any]) -> dict[str, Any]:
+    async def at_end(self, task: Task, shown: replies.Task) -> replies.Task:
         """Add the differences and the last notes to the JSON of a task that has ended."""
         if not self._compares(task):
-            return dict(shown)
+            return shown.copy()
         differences = await self._differences(task, is_known=task.started_ms is not None)
         start = self.memory.start_of(task.key)
         self.memory.end(task.key)
         is_complete = task.ignored is not None or not task.is_warm
         packages, of_packages = await self._packages(task)
-        result = {**shown, "differences": _differences_json(differences, packages, is_complete=is_complete)}
+        result = shown | {"differences": _differences_json(differences, packages, is_complete=is_complete)}
         older = await find_older_builds(self.context, task, {*(start.unsent or ()), *_sent_names(task)})
         if result["differences"] is not None:
             result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
@@ -278,16 +279,16 @@ def _first_few(differences: Sequence[Difference], chars: int) -> str:
     return ", ".join(names) + (f" and {more:,} more (-v lists them)" if more else "")
 
 
-def _without_told(task: Mapping[str, Any], told: Told) -> dict[str, Any]:
+def _without_told(task: replies.Task, told: Told) -> replies.Task:
     """Leave out of a task's JSON the worker's notes that were told before. Sizes and ids are no news."""
-    news = dict(task)
+    news = task.copy()
     detail, _, remarks = str(task["detail"] or "").partition(NOTE)
     # All versions join their remarks into one field, as whole sentences.
     if new := [sentence for sentence in _SENTENCE_END.split(remarks) if sentence and told.is_new(sentence)]:
         detail += NOTE + " ".join(new)
     news["detail"] = detail.strip() or None
     for field in ("left", "lost_in_home"):
-        if task[field] and not _has_new_path(field, task[field], told):
+        if task[field] and not _has_new_path(field, task[field] or {}, told):
             news[field] = None
     # Other copies may be the only ones, so each is named.
     news["output_set_aside"] = [
@@ -298,7 +299,7 @@ def _without_told(task: Mapping[str, Any], told: Told) -> dict[str, Any]:
     return news
 
 
-def _has_new_path(kind: str, listed: Mapping[str, Any], told: Told) -> bool:
+def _has_new_path(kind: str, listed: replies.OutputPaths, told: Told) -> bool:
     new = [row for row in listed.get("paths") or [{"path": ""}] if told.is_new((kind, row["path"]))]
     return bool(new)
 
@@ -330,10 +331,10 @@ def _with_options(task: Task, differences: Sequence[Difference]) -> str:
 
 def _differences_json(
     differences: Sequence[Difference] | None, packages: Sequence[OtherPackage] | None, *, is_complete: bool
-) -> dict[str, object] | None:
+) -> replies.Differences | None:
     if differences is None:
         return None
-    rows = [
+    rows: list[replies.Difference] = [
         {
             "path": os.fsencode(difference.path).decode(errors="replace"),
             "kind": difference.kind,
@@ -341,5 +342,5 @@ def _differences_json(
         }
         for difference in differences[:LISTED_MAX]
     ]
-    others = None if packages is None else [asdict(other) for other in packages]
+    others = None if packages is None else [cast("replies.PackageDifference", asdict(other)) for other in packages]
     return {"paths": rows, "more": len(differences) - len(rows), "complete": is_complete, "packages": others}

@@ -6,9 +6,11 @@ import os
 import posixpath
 from collections import defaultdict
 from collections.abc import Container, Iterable, Iterator, Mapping
+from typing import cast
 
 from mesh.base.clock import rfc3339
 from mesh.base.printable import escaped_exactly
+from node.base import replies
 from node.base.messages.output import NAME_BYTES_MAX, NAMED_MAX, DeletedOutput, LeftOutput, LeftPath, LeftPaths
 from node.base.storage.disk_budget import REASON_WORDS
 from node.tasks.state.artifact_patterns import literal
@@ -67,13 +69,13 @@ def deleted_words(deleted: DeletedOutput) -> str:
     return f"saved output was deleted {why} on {str(rfc3339(deleted.at_ms))[:10]}: {name_largest(deleted.paths)}"
 
 
-def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
+def left_json(left: LeftOutput | None, folder: bytes) -> replies.Task:
     """Return the fields of a task's JSON (docs/reference/json.md); ``folder`` is where its command started."""
     left = left or LeftOutput(LeftPaths(), LeftPaths(), ())
-    deleted = None
+    deleted: replies.OutputDeleted | None = None
     if left.deleted:
         paths = _paths_json(left.deleted.paths) or {"paths": [], "more": 0}
-        deleted = {"at": rfc3339(left.deleted.at_ms), "reason": left.deleted.reason, **paths}
+        deleted = {"at": cast("str", rfc3339(left.deleted.at_ms)), "reason": left.deleted.reason, **paths}
     return {
         "output_deleted": deleted,
         "output_goes_at": rfc3339(left.early_ms) if left.early_ms else None,
@@ -96,10 +98,11 @@ def left_json(left: LeftOutput | None, folder: bytes) -> dict[str, object]:
     }
 
 
-def _paths_json(paths: LeftPaths, start: bytes | None = None) -> dict[str, object] | None:
+def _paths_json(paths: LeftPaths, start: bytes | None = None) -> replies.OutputPaths | None:
     rows = []
     for one in paths.largest:
-        row = {"path": one.path.decode(errors="replace"), "files": one.files, "bytes": one.size_bytes}
+        path = one.path.decode(errors="replace")
+        row: replies.OutputPath = {"path": path, "files": one.files, "bytes": one.size_bytes}
         if start is not None:
             row["pattern"] = pattern_of(one, start)
         rows.append(row)

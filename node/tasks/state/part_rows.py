@@ -10,6 +10,7 @@ from collections.abc import Callable, Hashable, Sequence
 
 from mesh.base.crypto import Entropy
 from mesh.base.names import NodeId, TaskId
+from node.base import replies
 from node.base.operations.task_command import read_shard
 from node.tasks.state.task import REQUESTED, Key, Task
 
@@ -31,9 +32,7 @@ def run_of(task: Task) -> bytes:
     return key.task[_OWN_BYTES : -len(_MARK)]
 
 
-def fold_parts(
-    tasks: Sequence[Task], name_of: Callable[[NodeId], str]
-) -> tuple[list[Task], dict[Key, dict[str, object]]]:
+def fold_parts(tasks: Sequence[Task], name_of: Callable[[NodeId], str]) -> tuple[list[Task], dict[Key, replies.Task]]:
     """Replace the parts of each run by the one that matters most, with a summary of all.
 
     Args:
@@ -59,7 +58,7 @@ def fold_parts(
         if index not in parts or (parts[index].final and not task.final):
             parts[index] = task
     folded = []
-    summaries: dict[Key, dict[str, object]] = {}
+    summaries: dict[Key, replies.Task] = {}
     for row, parts in rows.items():
         folded.append(min(parts.values(), key=_rank))
         if row in counts:
@@ -71,7 +70,7 @@ def _rank(task: Task) -> tuple[bool, bool, bool]:
     return task.final, task.state == "done", task.state == "cancelled"
 
 
-def _summary(parts: Sequence[Task], count: int, name_of: Callable[[NodeId], str]) -> dict[str, object]:
+def _summary(parts: Sequence[Task], count: int, name_of: Callable[[NodeId], str]) -> replies.Parts:
     return {
         "count": count,
         "done": sum(task.state == "done" for task in parts),

@@ -8,6 +8,7 @@ from typing import Annotated
 
 from mesh.base.codec import LATER, Range, Size
 from mesh.base.errors import PeerFault
+from node.base import replies
 from node.base.messages.transfer import ARTIFACTS_MAX
 
 COUNT_MAX = (1 << 53) - 1
@@ -184,7 +185,7 @@ def applied_ref_of(text_id: str) -> str:
     return f"{REFS}{text_id}-applied"
 
 
-def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> dict[str, object] | None:
+def result_json(result: TaskResult | None, artifacts: Sequence[str] = ()) -> replies.Result | None:
     """Convert a result to its JSON object (docs/reference/json.md); ``ref`` is null if there is none.
 
     Args:

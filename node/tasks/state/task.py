@@ -17,6 +17,7 @@ from mesh.base.crypto import digest
 from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId, base32
 from mesh.base.printable import truncate
+from node.base import replies
 from node.base.agents.prompt_text import as_written
 from node.base.config.policy_rules import NO_CAPS, TaskCaps
 from node.base.messages.agents import AgentReport
@@ -263,7 +264,7 @@ def report_of(task: Task, ahead: int = 0) -> TaskReport:
     )
 
 
-def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]:
+def task_json(task: Task, name_of: Callable[[NodeId], str]) -> replies.Task:
     """Convert a task to the JSON object that scripts rely on (docs/reference/json.md).
 
     Args:
@@ -276,7 +277,7 @@ def task_json(task: Task, name_of: Callable[[NodeId], str]) -> dict[str, object]
     tree, agent_request, report = task.spec.tree, task.spec.agent, task.agent
     extra_files = task.spec.extra_files
     cost_micro = report.cost_micro if report else None
-    shown: dict[str, object] = {
+    shown: replies.Task = {
         "task": task.text_id,
         "attempt": task.key.attempt,
         "node": base32(task.worker),

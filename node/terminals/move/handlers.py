@@ -11,13 +11,13 @@ from functools import partial
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32
+from node.base import replies
 from node.base.agents.transcript import encodable
 from node.base.features import Node
 from node.base.messages.move import Arrived, Done, Expect, Locate, Location, Release
 from node.base.operations.best_row import best_row
 from node.base.operations.call import Call
 from node.sessions.feature import FLEET
-from node.sessions.fleet.filter import FleetRow
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.feature import TERMINALS
 from node.terminals.move.context import sandboxed
@@ -126,16 +126,16 @@ class MoveHandlers:
         if not PREFIX_CHARS_MIN <= len(prefix.encode()) <= 64:
             raise NoSuchTerminal(f"there is no session or terminal {text[:80]!r}", hint="see hivemesh fleet --all")
         rows = [row for row in self.node.get(FLEET).rows() if node is None or row["node"] == base32(node)]
-        row = best_row(find_by_id("sessions", prefix, rows, lambda row: row["session"]), self.moves.context.me)
+        row = best_row(find_by_id("sessions", prefix, rows, lambda row: str(row["session"])), self.moves.context.me)
         if row is None:
             return node or self.moves.context.me, prefix
         if row.get("task"):
             raise Refused(
                 "this session belongs to a delegated task, and is never resumed outside it",
                 reason="sandboxed",
-                hint=f"hivemesh say {row['task'][:12]} TEXT",
+                hint=f"hivemesh say {str(row['task'])[:12]} TEXT",
             )
-        return terminals.find_machine(row["node"]).node, row["session"]
+        return terminals.find_machine(row["node"]).node, str(row["session"])
 
     async def _locate(self, call: Call, text: str) -> Location:
         """Follow a session from machine to machine, to the one that has it."""
@@ -178,12 +178,12 @@ class MoveHandlers:
             "folder": os.fsdecode(record.folder),
         }
 
-    def mark_rows(self, rows: list[FleetRow]) -> list[FleetRow]:
+    def mark_rows(self, rows: list[replies.Session]) -> list[replies.Session]:
         """Add ``moved_to`` to the rows of ``fleet``; a machine knows it of its own copies."""
         context = self.moves.context
         me, sessions = base32(context.me), {one.id: one.session for one in context.terminals.local()}
 
-        def moved_to(row: FleetRow) -> str | None:
+        def moved_to(row: replies.Session) -> str | None:
             session = row.get("session") or sessions.get(row.get("terminal") or "")
             return self.moves.moved_to(row["agent"], session) if session and row["node"] == me else None
 

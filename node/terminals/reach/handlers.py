@@ -14,6 +14,7 @@ from mesh.base.errors import MeshError, Refused, Unreachable, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Member
+from node.base import replies
 from node.base.agents.transcript import encodable
 from node.base.features import Node
 from node.base.messages.reach import (
@@ -34,7 +35,6 @@ from node.base.operations.server import OperationHandler
 from node.base.peers.asking import too_old
 from node.base.peers.machine_names import title
 from node.sessions.feature import FLEET, WATCHER
-from node.sessions.fleet.filter import FleetRow
 from node.sessions.show import detail
 from node.sessions.transcripts import store
 from node.tasks.feature import TASKS
@@ -112,9 +112,9 @@ class ReachHandlers:
     def _viewers(self, id_: str) -> list[int]:
         return [pid for pid, shown in reversed(self._attached.items()) if shown == id_]
 
-    async def _way_to_session(self, row: FleetRow) -> dict[str, object]:
-        machine, agent, session, ended = self._machine(row), row["agent"], row["session"], row["status"] == "ended"
-        way = {
+    async def _way_to_session(self, row: replies.Session) -> dict[str, object]:
+        machine, agent, session, ended = self._machine(row), row["agent"], str(row["session"]), row["status"] == "ended"
+        way: dict[str, object] = {
             "node": row["node"],
             "name": row["name"],
             "terminal": None,
@@ -273,7 +273,7 @@ class ReachHandlers:
             "session": terminal.session or None,
         }
 
-    def _machine(self, row: FleetRow) -> Member:
+    def _machine(self, row: replies.Session) -> Member:
         replica = self.node.replica
         return next(member for member in (replica.me, *replica.members()) if base32(member.node) == row["node"])
 
@@ -304,9 +304,10 @@ class ReachHandlers:
             )
         if found["status"] == "ended":
             raise Refused("that session has ended", reason="ended", hint=f"hivemesh open {found['session']}")
-        return outside_terminal(self._machine(found).node, found["agent"], found["session"], found["project"] or "")
+        machine = self._machine(found)
+        return outside_terminal(machine.node, found["agent"], str(found["session"]), found["project"] or "")
 
-    def _find(self, call: Call) -> Terminal | FleetRow:
+    def _find(self, call: Call) -> Terminal | replies.Session:
         """Find a terminal of ours, or else the row of a session, also of one that is too old to be listed."""
         text = encodable(call.text("terminal", bytes_max=512))
         with suppress(NoSuchTerminal):
@@ -318,16 +319,16 @@ class ReachHandlers:
         rows = [
             row
             for row in self.node.get(FLEET).rows()
-            if node in (None, row["node"]) and row["session"].startswith(prefix)
+            if node in (None, row["node"]) and str(row["session"]).startswith(prefix)
         ]
         with suppress(detail.NoSuchSession):
             stored = detail.pick(
-                reader, prefix if len(prefix) >= PREFIX_CHARS_MIN else "", [row["session"] for row in rows]
+                reader, prefix if len(prefix) >= PREFIX_CHARS_MIN else "", [str(row["session"]) for row in rows]
             )
-            same = find_by_id("sessions", prefix, rows, lambda row: row["session"], exact_wins=True)
+            same = find_by_id("sessions", prefix, rows, lambda row: str(row["session"]), exact_wins=True)
             if row := best_row(same, me.node):
                 return row
             if stored and node in (None, base32(me.node)):
-                old = {"agent": stored.agent, "session": stored.session, "status": "ended", "task": None, "cwd": None}
-                return {"node": base32(me.node), "name": me.name, **old}
+                old: replies.Session = {"agent": stored.agent, "session": stored.session, "status": "ended"}
+                return {"node": base32(me.node), "name": me.name, **old, "task": None, "cwd": None}
         raise NoSuchTerminal(f"there is no terminal or session {text[:80]!r}", hint="see hivemesh fleet --all")

@@ -16,6 +16,7 @@ from mesh.base.errors import MeshError, PeerFault, Refused, Usage
 from mesh.base.names import NodeId, base32, unbase32
 from mesh.base.ports import CHANNEL_MESSAGE_BYTES_MAX, Incoming, Member
 from mesh.base.printable import one_line, truncate
+from node.base import replies
 from node.base.agents.prompt_text import Author, prompt_for
 from node.base.agents.registry import find_agent
 from node.base.features import Node
@@ -116,8 +117,8 @@ class Starter:
     async def resume(self, call: Call) -> object:
         """Continue an ended session on its machine, in its terminal if it still has one."""
         sandbox = call.flag("sandbox")
-        shown: Any = await self.node.handlers["session.show"](Call("session.show", {"session": call.text("session")}))
-        row = shown["state"] or {"node": shown.get("node"), "terminal": None, "task": None, "status": "ended"}
+        shown = await self.node.handler(replies.SESSION_SHOW)(Call("session.show", {"session": call.text("session")}))
+        row = shown["state"] or {"node": shown.get("node", ""), "terminal": None, "task": None, "status": "ended"}
         if "shared_by" in row or row["task"] or not shown["session"]:
             raise Usage("only a session of yours that is no task can be continued", hint="see hivemesh fleet --all")
         if row["status"] != "ended":

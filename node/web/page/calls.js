@@ -18,7 +18,7 @@ export const toolName = (tool) => Object.keys(TOOLS).find((name) => TOOLS[name].
 export const isFileTool = (tool) => ["Read", "Edit", "Write", "NotebookEdit"].includes(toolName(tool));
 
 /** Make the paths in a text relative to a session's project. Its folder may lie inside that, and has ~ for the home. */
-export function inProject(text, { cwd, project }) {
+export function inProject(text, /** @type {Session | InboxItem} */ { cwd, project }) {
   if (!cwd) return text;
   const names = cwd.split("/");
   const top = names.slice(0, names.lastIndexOf(project) + 1 || undefined).join("/");

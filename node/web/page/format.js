@@ -41,11 +41,11 @@ export const commandLine = (argv) => argv.map((word) => (/^[\w@%+=:,./-]+$/.test
 /** Build an address of this page. */
 export const link = (...parts) => `#/${parts.map((part) => encodeURIComponent(part.toWellFormed?.() ?? part)).join("/")}`;
 
-export const sessionId = (row) => row.session ?? row.terminal;
-export const sessionLink = (row, ...more) => link("sessions", row.node, sessionId(row), ...more);
+export const sessionId = (/** @type {Session} */ row) => row.session ?? row.terminal;
+export const sessionLink = (/** @type {Session} */ row, ...more) => link("sessions", row.node, sessionId(row), ...more);
 // A terminal that nobody has named is called like its program.
-const givenName = (row) => !/^(shell|claude|codex)(-\d+)?$/.test(row.terminal_name) && row.terminal_name;
-const ownTitle = (row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name;
+const givenName = (/** @type {Session} */ row) => !/^(shell|claude|codex)(-\d+)?$/.test(row.terminal_name) && row.terminal_name;
+const ownTitle = (/** @type {Session} */ row) => [givenName(row), row.title].filter(Boolean).join(": ") || row.terminal_name;
 const rowsByTitle = new WeakMap();
 
 /** The start of an id that no other listed session has. Codex's ids begin with the time. */
@@ -55,7 +55,7 @@ export function shortId(id) {
 }
 
 /** A title that several sessions have follows the id, since a narrow row loses its end. */
-export function sessionTitle(row) {
+export function sessionTitle(/** @type {Session} */ row) {
   if (!rowsByTitle.has(state.sessions)) rowsByTitle.set(state.sessions, Map.groupBy(state.sessions, ownTitle));
   const title = ownTitle(row);
   if (!title) return `${agentName(row) ?? "Session"} ${shortId(sessionId(row))}`;
@@ -63,15 +63,15 @@ export function sessionTitle(row) {
   return isShared ? `${shortId(sessionId(row))} ${title}` : title;
 }
 
-export const isOver = (task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
+export const isOver = (/** @type {Task} */ task) => ["done", "failed", "cancelled", "timed_out", "refused", "lost"].includes(task.state);
 
 // The variables of `run --split` would fill the whole title, so a label such as (1/2) stands for them.
 const SHARD = /^env HIVEMESH_SHARD=(\d+)\/(\d+) HIVEMESH_SHARD_INDEX=\1 HIVEMESH_SHARD_COUNT=\2$/;
 
-export const shardOf = (task) => task.argv[1].split("=")[1];
-const partsText = ({ count, done, failed }) => `${done} of ${count} parts done${failed ? `, ${failed} failed` : ""}`;
+export const shardOf = (/** @type {Task} */ task) => task.argv[1].split("=")[1];
+const partsText = (/** @type {Parts} */ { count, done, failed }) => `${done} of ${count} parts done${failed ? `, ${failed} failed` : ""}`;
 
-export function taskTitle(task) {
+export function taskTitle(/** @type {Task} */ task) {
   const words = task.argv ?? [];
   const shard = words.length > 4 && SHARD.exec(words.slice(0, 4).join(" "));
   const [label, argv] = shard ? [`(${task.parts ? partsText(task.parts) : shardOf(task)}) `, words.slice(4)] : ["", words];
@@ -79,9 +79,9 @@ export function taskTitle(task) {
 }
 
 const PAUSES = ["paused", "stopped"];
-export const isPaused = (row) => row.health.some((word) => PAUSES.includes(word));
+export const isPaused = (/** @type {Session} */ row) => row.health.some((word) => PAUSES.includes(word));
 /** The status that people are shown. A command in the background keeps a session `working` after its turn. */
-export const statusOf = (row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && (row.background || isPaused(row)) ? "your_turn" : row.status);
+export const statusOf = (/** @type {Session} */ row) => (row.status === "needs_you" ? row.status : row.stopping ? "stopping" : row.status === "working" && (row.background || isPaused(row)) ? "your_turn" : row.status);
 /** The words of a session's health, without the pause while "stopping" stands for it. */
-export const healthOf = (row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)))
+export const healthOf = (/** @type {Session} */ row) => row.health.filter((word) => !(statusOf(row) === "stopping" && PAUSES.includes(word)))
   .concat(["limit", "lost"].includes(row.cut_short) && !isPaused(row) ? ["cut short"] : []);

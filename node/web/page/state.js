@@ -13,10 +13,10 @@ export const state = {
   route: [],
   /** Lists that the node sends at each change; null until the first. */
   status: null,
-  sessions: null,
-  inbox: null,
-  tasks: null,
-  peers: null,
+  sessions: /** @type {Session[]} */ (null),
+  inbox: /** @type {InboxItem[]} */ (null),
+  tasks: /** @type {Task[]} */ (null),
+  peers: /** @type {Peer[]} */ (null),
   topology: null,
   hold: null,
   /** Jobs to accept and results to apply. */
@@ -36,14 +36,14 @@ export const now = () => Date.now() + state.skewMs;
 export const waitingCount = () => (state.inbox ? state.inbox.length + state.ready.length : 0);
 export const may = (right) => Boolean(state.me?.rights.includes(right));
 
-export const agentName = (row) => state.me?.agents?.find((agent) => agent.name === row.agent)?.title ?? row.agent;
+export const agentName = (/** @type {Session | Task | InboxItem | Step} */ row) => state.me?.agents?.find((agent) => agent.name === row.agent)?.title ?? row.agent;
 
 /** Whether an inbox item is a session's. One of a task, or of an agent that is starting, has only the id of the task or terminal. */
-export const belongsTo = (item, row) =>
+export const belongsTo = (/** @type {InboxItem} */ item, /** @type {Session} */ row) =>
   item.node === row.node && ((Boolean(item.session) && item.session === row.session) || (Boolean(item.task) && [row.task, row.terminal].includes(item.task)));
 
 /** A row's machine, with its suffix and state only if another machine has the same name. */
-export function machineName(row) {
+export function machineName(/** @type {Session | Task | InboxItem | Job | Step | Peer} */ row) {
   const namesakes = [state.status?.node, ...(state.peers ?? [])].filter((machine) => machine && machine.name === row.name && (machine.state !== "expelled" || machine.node === row.node));
   if (namesakes.length < 2 || !row.node) return row.name;
   const word = row.node === state.status?.node.id ? "live" : namesakes.find((machine) => machine.node === row.node)?.state;
@@ -59,7 +59,7 @@ export function absentLabels(names) {
 }
 
 /** A row's project, by the one name that stands for all clones of its repository. */
-export function projectName(row) {
+export function projectName(/** @type {(Session | Task | InboxItem | Job) & Pick<Session, "shared_by">} */ row) {
   const usual = state.status?.project_names ?? {};
   return !row.shared_by && Object.hasOwn(usual, row.project) ? usual[row.project] : row.project;
 }

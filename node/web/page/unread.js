@@ -10,11 +10,11 @@ let seen = load();
 
 addEventListener("storage", () => (seen = load()));
 
-const hasNews = (row) => Boolean(row.session && row.last_active) && seen.get(row.session) !== row.last_active;
+const hasNews = (/** @type {Session} */ row) => Boolean(row.session && row.last_active) && seen.get(row.session) !== row.last_active;
 // A session at work always has news.
-export const isUnread = (row) => hasNews(row) && !["working", "ended"].includes(statusOf(row));
+export const isUnread = (/** @type {Session} */ row) => hasNews(row) && !["working", "ended"].includes(statusOf(row));
 
-export function markRead(row) {
+export function markRead(/** @type {Session} */ row) {
   if (document.hidden || !hasNews(row)) return;
   seen.delete(row.session);
   seen = new Map([...seen, [row.session, row.last_active]].slice(-SESSIONS_MAX));

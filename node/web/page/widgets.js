@@ -51,7 +51,7 @@ export function diffLines(text, paint = (line, marked) => marked) {
   return lines.length > 2000 ? text : withChangesMarked(lines).map((line, at) => h("span.block", { class: colour(lines[at], at) }, paint(lines[at], line), "\n"));
 }
 
-export const changedLines = ({ added, removed }) => h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`));
+export const changedLines = (/** @type {GitState} */ { added, removed }) => h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`));
 
 /** A line of short facts; empty ones are left out. */
 export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));
@@ -96,8 +96,8 @@ export function search(name, label) {
   return field("input.search", name, { type: "search", placeholder: "Search", "aria-label": label, "data-key": "/" });
 }
 
-/** Keep the rows in whose texts all typed words occur. */
-export function matching(name, rows, texts) {
+/** Keep the rows in whose texts all typed words occur. @template Row */
+export function matching(name, /** @type {Row[]} */ rows, /** @type {(row: Row) => any[]} */ texts) {
   const wanted = draft(name).toLowerCase().split(/\s+/).filter(Boolean);
   return wanted.length ? rows.filter((row) => wanted.every((word) => texts(row).join(" ").toLowerCase().includes(word))) : rows;
 }
@@ -105,8 +105,8 @@ export function matching(name, rows, texts) {
 const PAGE_ROWS = 100;
 const shownRows = new Map();
 
-/** Draw the first rows of a long list, and a button for more. */
-export function paged(name, rows, draw) {
+/** Draw the first rows of a long list, and a button for more. @template Row */
+export function paged(name, /** @type {Row[]} */ rows, /** @type {(rows: Row[]) => any} */ draw) {
   const shown = shownRows.get(name) ?? PAGE_ROWS;
   const more = () => (shownRows.set(name, shown + 2 * PAGE_ROWS), redraw());
   return [draw(rows.slice(0, shown)), rows.length > shown && button(`Show more (${rows.length - shown} left)`, more, { class: "more" })];
@@ -169,7 +169,7 @@ export function tabs(...parts) {
 }
 
 /** Whether a row lists an action, and if so the node's reason against it, or "". */
-export function refusal(row, name) {
+export function refusal(/** @type {Session | Task | WorkerMachine} */ row, name) {
   const found = row.actions?.find((one) => one.do === name);
   return found ? (found.refused ?? "") : null;
 }

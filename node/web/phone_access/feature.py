@@ -7,6 +7,7 @@ from functools import partial
 from typing import Any
 
 from mesh.records.kinds import SESSION
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
@@ -34,7 +35,7 @@ def _open(node: Node, nursery: Supervisor) -> _Handlers:
     web, notices = node.get(WEB).server, node.get(NOTICES)
     remote = Remote(node, web, nursery)
     route = WatchRoute(node.get(FLEET).rows, partial(node.replica.changes, {SESSION, MEMBER_CHANGED}))
-    links = LinkHandlers(remote, route, node.handlers["session.show"])
+    links = LinkHandlers(remote, route, node.handler(replies.SESSION_SHOW))
     node.wrap("share.list", links.list_shares)
     node.wrap("unshare", links.unshare)
     web.routes.append(

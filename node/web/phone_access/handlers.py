@@ -7,12 +7,13 @@ from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import AbstractAsyncContextManager, asynccontextmanager, suppress
 from dataclasses import dataclass, field
 from functools import partial
-from typing import Any, NamedTuple, Protocol
+from typing import Any, NamedTuple, Protocol, cast
 
 import trio
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import PortTaken, Refused, Usage
+from node.base import replies
 from node.base.config.settings import set_setting
 from node.base.features import Node
 from node.base.operations.call import Call
@@ -364,7 +365,7 @@ class LinkHandlers:
         if not 0 < life_s <= LINK_LIFE_S_MAX:
             raise Usage(f"a link lasts from 1s to {LINK_LIFE_S_MAX // 86_400}d", hint="for example: --watch 1h")
         remote.refuse_on_relay("share --help")
-        shown: Any = await self.show_session(call)
+        shown = cast("replies.SessionDetails", await self.show_session(call))
         state = shown["state"] or {}
         if "shared_by" in state:
             raise Refused(f"this session is {state['shared_by']}'s, and only they can share it", reason="shared")

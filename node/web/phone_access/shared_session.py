@@ -6,13 +6,14 @@ import json
 from collections import Counter
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from typing import Any, NamedTuple
+from typing import Any, Final, NamedTuple
 
 import trio
 
 from hive.redaction.redact import redact_fields
 from mesh.base.clock import rfc3339
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.web.ports import Changes
 from node.web.route import Request, Send, Stream, sse
 from node.web.tokens import Token
@@ -29,7 +30,7 @@ LOOK_S = 10.0
 """Longest time between two readings."""
 
 Row = Mapping[str, Any]
-_STATE = ("agent", "project", "title", "branch", "model", "status", "since", "waiting_for", "doing")
+_STATE: Final = ("agent", "project", "title", "branch", "model", "status", "since", "waiting_for", "doing")
 _PART = ("kind", "at", "text", "tool", "input", "diff", "result", "ok")
 _AWAY = "The session cannot be read at the moment; its machine may be away."
 
@@ -51,7 +52,7 @@ class Watched(NamedTuple):
         return cls(*json.loads(token.subject))
 
 
-def view_of(row: Row | None, turns: Sequence[Row]) -> dict[str, object]:
+def view_of(row: replies.Session | None, turns: Sequence[Row]) -> dict[str, object]:
     """Build a viewer's copy of a session from a list of fields: no machine, folder, cost, sub-agent or
     other session.
     """
@@ -75,7 +76,7 @@ class WatchRoute:
         changes: Reports that they may have changed.
     """
 
-    def __init__(self, rows: Callable[[], Sequence[Row]], changes: Changes) -> None:
+    def __init__(self, rows: Callable[[], Sequence[replies.Session]], changes: Changes) -> None:
         self._rows, self._changes = rows, changes
         self._viewers: Counter[str] = Counter()
 
@@ -122,7 +123,7 @@ class WatchRoute:
                 with trio.move_on_at(due_s):
                     await changes.receive()
 
-    def _row(self, watched: Watched) -> Row | None:
+    def _row(self, watched: Watched) -> replies.Session | None:
         same = (row for row in self._rows() if (row["agent"], row["session"]) == (watched.agent, watched.session))
         row = min(same, key=lambda row: (row["stale"], row["status"] == "ended"), default=None)
         return row and {**row, "age_s": None}

@@ -9,8 +9,9 @@ from urllib.parse import quote
 
 from hive.redaction.redact import redact
 from mesh.base.printable import one_line, truncate
+from node.base import replies
 from node.inbox.notices import content
-from node.inbox.notices.triggers import Notice, Row
+from node.inbox.notices.triggers import Notice
 
 PADDED_BYTES = 2_048
 """Size of every message, so that the push service learns nothing from it. RFC 8291 leaves room for 3,993."""
@@ -59,12 +60,12 @@ def message_of(notice: Notice) -> Message | None:
     if is_delegated != (row["status"] == "ended"):
         return None
     text = content.desktop_text(notice) if row.get("title") else ""
-    view = f"sessions/{row['node']}/{quote(row['session'], safe='')}"
+    view = f"sessions/{row['node']}/{quote(str(row['session']), safe='')}"
     # The many tasks of a job must not fill the phone's screen.
     return Message(title, text, view, "delegated" if is_delegated else "")
 
 
-def _of_items(items: Sequence[Row]) -> Message:
+def _of_items(items: Sequence[replies.InboxItem]) -> Message:
     """Word the first item. A lock screen shows few words, so the text begins with the command or the question."""
     item = items[0]
     title = f"{item['project'] or item['agent'] or 'HiveMesh'} on {item['name']}"
@@ -78,4 +79,4 @@ def _of_items(items: Sequence[Row]) -> Message:
         text = item["what"]
     ids = frozenset(item["id"] for item in items)
     # Redacted before it is cut, so that no secret is cut in two.
-    return Message(title, one_line(redact(text), content.CONTENT_CHARS_MAX), f"inbox/{item['id']}", items=ids)
+    return Message(title, one_line(redact(text or ""), content.CONTENT_CHARS_MAX), f"inbox/{item['id']}", items=ids)

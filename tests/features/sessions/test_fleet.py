@@ -216,4 +216,5 @@ def test_wait_takes_a_session_with_more_subagents_than_its_record_holds(world: W
 
     until("all sub-agents are counted, and the search for the session's process is over", counted)
     check_replies("Session", *world.laptop.ask("fleet", "--all"))
+    check_replies("Peer", *world.laptop.ask("machine", "list", "--rights"))
     assert world.laptop.run("wait", "crowd").out == "ended\n"

@@ -24,11 +24,11 @@ def apply_example(copy: Path) -> set[str]:
     return {name for name, _, _ in parts}
 
 
-def test_seven_files_make_a_command_that_asks_all_machines_and_names_the_missing(tmp_path: Path) -> None:
+def test_nine_files_make_a_command_that_asks_all_machines_and_names_the_missing(tmp_path: Path) -> None:
     copy = tmp_path / "copy"
     for package in ("mesh", "node", "hive", "query"):
         shutil.copytree(ROOT / package, copy / package, ignore=shutil.ignore_patterns("*.pyc.*"))
-    assert len(apply_example(copy)) == 7
+    assert len(apply_example(copy)) == 9
     with open_network(tmp_path) as network:
         laptop, mini = network.node("laptop"), network.node("mini")
         for node in (laptop, mini):

@@ -13,6 +13,7 @@ from collections.abc import Callable
 from functools import partial
 from typing import Any
 
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.cli.commands.demo.agent import SESSION, ScriptedAgent
 from node.cli.commands.demo.environment import DemoEnvironment, StepFailed, wait_for
@@ -183,7 +184,7 @@ class Demo:
         return "The machines now talk directly to each other, with no server or account."
 
     def _sees_both(self, name: str) -> bool:
-        peers = self._env.call(name, "peers")
+        peers: list[replies.Peer] = self._env.call(name, "peers")
         return len(peers) == 2 and all(p["state"] == "live" and p["link"] == "direct" for p in peers)
 
     # 3 ---------------------------------------------------------------------------------------------------------
@@ -215,18 +216,16 @@ class Demo:
         self._wait_for_status("your_turn")
         return f"The agent on {STUDIO} gets your answer and finishes its work."
 
-    def _prompt(self) -> dict[str, Any] | None:
-        return next(
-            (item for item in self._env.call(LAPTOP, "inbox") if item["session"] == SESSION and item["can_answer"]),
-            None,
-        )
+    def _prompt(self) -> replies.InboxItem | None:
+        items: list[replies.InboxItem] = self._env.call(LAPTOP, "inbox")
+        return next((item for item in items if item["session"] == SESSION and item["can_answer"]), None)
 
-    def _wait_for_status(self, status: str) -> list[dict[str, Any]]:
+    def _wait_for_status(self, status: str) -> list[replies.Session]:
         """Wait until another machine shows the samples as ended and the scripted session with a status, and return
         their rows.
         """
 
-        def rows() -> list[dict[str, Any]]:
+        def rows() -> list[replies.Session]:
             found = self._rows_of(STUDIO)
             true = {(row["session"] == SESSION, row["status"], row["stale"]) for row in found} == {
                 (True, status, False),
@@ -236,17 +235,17 @@ class Demo:
 
         return list(wait_for(f"{BUILDER} shows the session on {STUDIO} as {status}", rows))
 
-    def _show_fleet(self, rows: list[dict[str, Any]]) -> None:
+    def _show_fleet(self, rows: list[replies.Session]) -> None:
         own = self._rows_of(LAPTOP)
         self._tell("On any machine, `hivemesh fleet --all` shows that the agent is waiting:")
-        for row in [*rows, *sorted(own, key=lambda row: row["last_active"], reverse=True)[:3]]:
+        for row in [*rows, *sorted(own, key=lambda row: row["last_active"] or "", reverse=True)[:3]]:
             text = row["waiting_for"] or row["title"] or row["last_words"] or ""
             self._say(cut(f"        {row['status']:<9} {row['name']:<7} {row['agent']:<7} {text}", COLUMNS))
         self._tell(f"The ended sessions on {STUDIO} are a packaged sample.")
         if own:
             self._tell(f"The sessions on {LAPTOP} are your own newest ones.")
 
-    def _rows_of(self, name: str) -> list[dict[str, Any]]:
+    def _rows_of(self, name: str) -> list[replies.Session]:
         return [row for row in self._env.call(BUILDER, "fleet", "--all") if row["name"] == name and row["session"]]
 
     # 4 ---------------------------------------------------------------------------------------------------------

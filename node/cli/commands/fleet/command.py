@@ -10,9 +10,10 @@ from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
 from functools import partial
 from shlex import quote
-from typing import Any, NamedTuple
+from typing import NamedTuple
 
 from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.commands.fleet.format import formatted
 from node.cli.commands.fleet.tree import tree_lines
@@ -22,7 +23,6 @@ from node.cli.names.labels import clone_names, labelled
 from node.cli.shared.sessions.fleet_table import (
     STATES,
     STATUSES,
-    FleetRow,
     addresses,
     in_order,
     on_screen,
@@ -44,7 +44,7 @@ SESSIONS = Listing(
 ENDED_PUBLISHED_MAX = 50
 """Ended sessions that a machine publishes; it may have more where as many are listed."""
 
-Select = Callable[[list[FleetRow]], list[FleetRow]]
+Select = Callable[[list["replies.Session"]], list["replies.Session"]]
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
@@ -72,7 +72,7 @@ def _fleet(arguments: argparse.Namespace, console: Console) -> int:
     if len(clones) > 1:
         del args["project"]
 
-    def select(rows: list[FleetRow]) -> list[FleetRow]:
+    def select(rows: list[replies.Session]) -> list[replies.Session]:
         if len(clones) > 1:
             rows = [row for row in rows if row["project"] in clones]
         if arguments.state and "status" not in args:
@@ -93,7 +93,7 @@ def _fleet(arguments: argparse.Namespace, console: Console) -> int:
     # Only its start counts as a look, because a screen that stays on over a weekend is not watched.
     draw = partial(_draw, _no_sessions(args, filtered=not is_whole), tree=arguments.tree)
     begun = partial(_record_look, console) if is_whole else None
-    return watch(console, "fleet", args | {"table": console.on_terminal}, select, draw, begun)
+    return watch(console, replies.FLEET, args | {"table": console.on_terminal}, select, draw, begun)
 
 
 def show_fleet(
@@ -133,9 +133,8 @@ def show_fleet(
     return 0
 
 
-def _sessions(console: Console, args: Mapping[str, object]) -> list[FleetRow]:
-    found: Any = call(console.home, "fleet", {**args, "warnings": True}, on_event=console.show_event)
-    return list(found)
+def _sessions(console: Console, args: Mapping[str, object]) -> list[replies.Session]:
+    return call(console.home, replies.FLEET, {**args, "warnings": True}, on_event=console.show_event)
 
 
 def _record_look(console: Console) -> None:
@@ -148,7 +147,7 @@ def _record_look(console: Console) -> None:
             call(console.home, "fleet.looked")
 
 
-def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> tuple[list[str], list[str]]:
+def _screen(console: Console, found: list[replies.Session], *, tree: bool) -> tuple[list[str], list[str]]:
     """Return the lines of the table, and those below it: the totals, and how to answer the longest waiting session."""
     rows = [on_screen(row) for row in labelled(console, found)]
     columns = console.columns or 80
@@ -162,7 +161,7 @@ def _screen(console: Console, found: list[FleetRow], *, tree: bool) -> tuple[lis
     return screen_lines(rows, unusual, time.time(), columns=columns, colour=console.coloured), below
 
 
-def _draw(empty: str, console: Console, found: list[FleetRow], *, tree: bool) -> None:
+def _draw(empty: str, console: Console, found: list[replies.Session], *, tree: bool) -> None:
     """Print as much of the table as fits on the screen, so that its top, with the sessions that need the
     user, stays.
     """
@@ -182,12 +181,12 @@ class _Hint(NamedTuple):
     is_usual: bool = True
 
 
-def answer_hint(console: Console, row: FleetRow) -> str | None:
+def answer_hint(console: Console, row: replies.Session) -> str | None:
     """Return the way to answer a session, if it needs the user."""
     return next((hint.text for hint in _answer_hints(console, [row] if row else []).values()), None)
 
 
-def _answer_hints(console: Console, found: Sequence[FleetRow]) -> dict[str, _Hint]:
+def _answer_hints(console: Console, found: Sequence[replies.Session]) -> dict[str, _Hint]:
     """Return the way to answer each session that needs the user, by its id or else its terminal's."""
     rows = in_order(found)
     waiting = [
@@ -195,12 +194,12 @@ def _answer_hints(console: Console, found: Sequence[FleetRow]) -> dict[str, _Hin
         for row, address in zip(rows, addresses(rows), strict=True)
         if row["status"] == "needs_you" and not row["stale"] and "shared_by" not in row
     ]
-    inbox: Any = call(console.home, "inbox") if waiting else []
+    inbox = call(console.home, replies.INBOX) if waiting else []
     hints = {row["session"] or row["terminal"]: _answer_hint(row, quote(address), inbox) for row, address in waiting}
-    return {asker: hint._replace(text=console.advice(shown(hint.text))) for asker, hint in hints.items()}
+    return {str(asker): hint._replace(text=console.advice(shown(hint.text))) for asker, hint in hints.items()}
 
 
-def _answer_hint(row: FleetRow, address: str, inbox: list[dict[str, Any]]) -> _Hint:
+def _answer_hint(row: replies.Session, address: str, inbox: list[replies.InboxItem]) -> _Hint:
     """Name a session as the table does. ``allow`` then shows the whole request, and asks."""
     asker = row["session"] or row.get("terminal")
     items = [item for item in inbox if item["node"] == row["node"] and asker in (item["session"], item["task"])]
@@ -212,7 +211,7 @@ def _answer_hint(row: FleetRow, address: str, inbox: list[dict[str, Any]]) -> _H
     item = items[0]
     if len(items) == 1 and item.get("how"):
         if item["mode"] not in ("dialog", "pass", "screen", "decision"):
-            return _Hint(item["how"], is_usual=False)
+            return _Hint(str(item["how"]), is_usual=False)
         if item["kind"] == "permission" and item["can_answer"] and item["mode"] in ("dialog", "pass"):
             return _Hint(f"to answer: hivemesh allow {address}, or hivemesh deny {address}")
     return _Hint("to answer: hivemesh inbox")
@@ -225,8 +224,8 @@ def _print_formatted(console: Console, args: Mapping[str, object], select: Selec
 
 def _watch_formatted(console: Console, args: Mapping[str, object], select: Select, template: str) -> None:
     """Print the line of each session, and again whenever it changes, also by the session's end."""
-    printed: dict[tuple[str, str], str] | None = None
-    for found in updates(console, "fleet", {**args, "all": True}):
+    printed: dict[tuple[str, str | None], str] | None = None
+    for found in updates(console, replies.FLEET, {**args, "all": True}):
         lines = {}
         for row in in_order(select(found)):
             key = row["node"], row["session"] or row["terminal"]
@@ -238,7 +237,7 @@ def _watch_formatted(console: Console, args: Mapping[str, object], select: Selec
         console.flush()
 
 
-def _cut(found: list[FleetRow]) -> list[str]:
+def _cut(found: list[replies.Session]) -> list[str]:
     """Return the machines of which only the newest ended sessions are known here."""
     ended = [
         machine(row)

@@ -3,15 +3,15 @@
 from __future__ import annotations
 
 import re
-from collections.abc import Mapping
-from typing import Any
+from typing import Any, Final
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.console import shown
 from node.cli.shared.sessions.git_text import git_marks
 
-NUMBERS = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s", "attached")
-FIELDS = (
+NUMBERS: Final = ("tokens", "cost_usd", "context_pct", "errors", "subagents", "age_s", "attached")
+FIELDS: Final = (
     "node",
     "name",
     "session",
@@ -44,7 +44,7 @@ _TOKEN = re.compile(r"\{\{|\}\}|\\[tn\\]|\{([^{}:]*)(?::([^{}]*))?\}|[{}]")
 _SPEC = re.compile(r"([<>^]?(?:[1-9][0-9]{0,2})?)(?:\.([0-9]{1,3})(f?))?")
 
 
-def formatted(template: str, row: Mapping[str, Any]) -> str:
+def formatted(template: str, row: replies.Session) -> str:
     """Fill a template with the fields of a session; an unknown value is a dash.
 
     Raises:
@@ -53,7 +53,7 @@ def formatted(template: str, row: Mapping[str, Any]) -> str:
     return _TOKEN.sub(lambda token: _LITERALS.get(token[0]) or _field(token[1], token[2] or "", row), template)
 
 
-def _field(name: str | None, spec: str, row: Mapping[str, Any]) -> str:
+def _field(name: str | None, spec: str, row: replies.Session) -> str:
     if name is None:
         raise Usage("--format has a brace without its partner", hint="a field is {project}; a brace itself is {{ or }}")
     if name not in FIELDS:
@@ -65,7 +65,7 @@ def _field(name: str | None, spec: str, row: Mapping[str, Any]) -> str:
             hint="for example: {project:<12} {session:.8} {cost_usd:>6.2f}",
         )
     width, precision, _ = found.groups()
-    value = _plain(name, row.get(name))
+    value = _plain(name, next((row[field] for field in FIELDS if field == name and field in row), None))
     if value in (None, ""):
         return format("-", width)
     if name in NUMBERS and precision:
@@ -74,8 +74,10 @@ def _field(name: str | None, spec: str, row: Mapping[str, Any]) -> str:
 
 
 def _plain(name: str, value: Any) -> Any:
+    if name == "git" and value is not None:
+        return git_marks(value)
     if isinstance(value, dict):
-        return git_marks(value) if name == "git" else sum(count or 0 for count in value.values()) or None
+        return sum(count or 0 for count in value.values()) or None
     if isinstance(value, list):
         return len(value) if name in NUMBERS else ",".join(value)
     return str(value).lower() if isinstance(value, bool) else value

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field
-from typing import Any
 
+from node.base import replies
 from node.cli.console import counted, shown
-from node.cli.shared.sessions.fleet_table import FleetRow, addresses, git_note, in_order, status_of, title_of
+from node.cli.shared.sessions.fleet_table import addresses, git_note, in_order, status_of, title_of
 from node.cli.table import COLOURS, cut, machine, painted
 
 DEPTH_MAX = 16
@@ -21,7 +21,7 @@ class _Entry:
     children: list[_Entry] = field(default_factory=list)
 
 
-def tree_lines(rows: Sequence[FleetRow], *, columns: int | None, colour: bool) -> list[str]:
+def tree_lines(rows: Sequence[replies.Session], *, columns: int | None, colour: bool) -> list[str]:
     """Draw the rows; the project and the machine with the most urgent session come first. Without ``columns`` nothing
     is cut.
     """
@@ -50,7 +50,7 @@ def tree_lines(rows: Sequence[FleetRow], *, columns: int | None, colour: bool) -
     return lines
 
 
-def _parents(rows: Sequence[FleetRow]) -> list[int | None]:
+def _parents(rows: Sequence[replies.Session]) -> list[int | None]:
     """Return for each row the place of the listed row that started it; a circle is broken."""
     places = {
         row[key]: at
@@ -67,10 +67,10 @@ def _parents(rows: Sequence[FleetRow]) -> list[int | None]:
     return parents
 
 
-def _entry(row: FleetRow, address: str) -> _Entry:
+def _entry(row: replies.Session, address: str) -> _Entry:
     text = "  ".join(part for part in (address, row["agent"], git_note(row), title_of(row, address)) if part)
     entry = _Entry(text, status_of(row))
-    known: dict[str, _Entry] = {}
+    known: dict[str | None, _Entry] = {}
     for subagent in row.get("subagents") or ():
         child = _Entry(_subagent_text(subagent), shown(subagent["status"]))
         known.get(subagent["parent"], entry).children.append(child)
@@ -80,7 +80,7 @@ def _entry(row: FleetRow, address: str) -> _Entry:
     return entry
 
 
-def _subagent_text(subagent: Mapping[str, Any]) -> str:
+def _subagent_text(subagent: replies.Subagent) -> str:
     return ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or str(subagent["id"])
 
 

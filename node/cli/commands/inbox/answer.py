@@ -11,6 +11,7 @@ from typing import Any
 
 from mesh.base.errors import AMBIGUOUS, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
+from node.base import replies
 from node.base.agents.parts.prompts import LASTING_NAMES
 from node.cli.client import NodeError, call
 from node.cli.commands.inbox.command import ALL_BYTES, why_not_answerable
@@ -56,7 +57,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     parser.set_defaults(act=_answer, **({} if name == "answer" else {"answer": name}))
 
 
-def _picked(item: Mapping[str, Any], texts: list[str]) -> dict[str, Any]:
+def _picked(item: replies.InboxItem, texts: list[str]) -> dict[str, Any]:
     """Build the arguments for answers of which the numbers are choices."""
     action = action_of(item, "answer")
     if action is None:
@@ -122,9 +123,9 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
     return 0
 
 
-def _find(console: Console, named: str, answer: str) -> Any:
+def _find(console: Console, named: str, answer: str) -> replies.InboxItem:
     """Find the item to answer by the start of its id, or by the name of what asks."""
-    waiting: Any = call(console.home, "inbox", {"covered": True})
+    waiting = call(console.home, replies.INBOX, {"covered": True})
     start = named.lower()
     items = find_by_id("inbox items", start, waiting, lambda item: str(item["id"]))
     # Another machine can choose an item's id, and must not get the answer that is meant for a session of that name.
@@ -150,13 +151,13 @@ def _is_address(console: Console, typed: str) -> bool:
     if not console.may_ask() or console.yes:
         return False
     try:
-        rows: Any = call(console.home, "fleet", {"own": True, "without_git": True})
+        rows = call(console.home, replies.FLEET, {"own": True, "without_git": True})
     except NodeError:
         return False
     return typed in map(str.lower, addresses(rows))
 
 
-def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -> Any:
+def _confirm_item(console: Console, target: Target, waiting: list[replies.InboxItem], answer: str) -> replies.InboxItem:
     """Return the one open item of a thing. For any answer but a denial it is shown first, and a person must agree.
 
     Raises:
@@ -184,7 +185,7 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
             hint=f"read it with `hivemesh show {item['id'][:12]}`, and answer it by that id",
         )
     # Only now, and only this one: the node takes an item that it has sent in full as seen.
-    whole: Any = call(console.home, "inbox", {"id": item["id"], "whole_bytes": ALL_BYTES})
+    whole = call(console.home, replies.INBOX, {"id": item["id"], "whole_bytes": ALL_BYTES})
     item, now = next(iter(whole), item), datetime.now(UTC)
     for line in (f"{item['name']}: {item['what']}", *quoted_text(item, columns_of(sys.stderr)), *item_notes(item, now)):
         console.warn(shown(line), quotes=True)
@@ -193,16 +194,16 @@ def _confirm_item(console: Console, target: Target, waiting: Any, answer: str) -
     return item
 
 
-def _is_asked_by(item: Mapping[str, Any], target: Target) -> bool:
+def _is_asked_by(item: replies.InboxItem, target: Target) -> bool:
     if target.kind == "job":
-        return item["id"] in target.facts["inbox"]
+        return item["id"] in target.facts.get("inbox", ())
     return target.id in (item["id"], item.get("task")) or (
         # A question by mail stays open while the agent goes on, so a yes for the session does not mean it.
         target.session is not None and item.get("session") == target.session and item.get("mode") != "decision"
     )
 
 
-def _print_answered(console: Console, word: str, item: Mapping[str, Any], found: Mapping[str, Any]) -> None:
+def _print_answered(console: Console, word: str, item: replies.InboxItem, found: Mapping[str, Any]) -> None:
     where = "" if item["kind"] == "task" else f" on {shown(item['name'])}"
     first, *further = str(item["command"] or "").split("\n")
     subject = f": {shown(first)}{' ...' * bool(further)}" if first and item.get("mode") != "decision" else ""

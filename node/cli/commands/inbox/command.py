@@ -8,6 +8,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words
 from node.cli.commands.inbox.results import list_results, print_results
@@ -53,22 +54,23 @@ def _inbox(arguments: argparse.Namespace, console: Console) -> int:
     # The node takes an item that it has sent in full as seen, which one that is left out here is not.
     unseen = {"unseen": True} if filters_of(arguments) or arguments.limit else {}
 
-    def select(rows: Any) -> Any:
+    def select(rows: list[replies.InboxItem]) -> list[replies.InboxItem]:
         if not unseen:
             return rows
         kept = ITEMS.select(console, arguments, rows)
-        seen: Any = [call(console.home, "inbox", args | {"id": row["id"]}) for row in kept]
-        return [row for found in seen for row in found]
+        return [seen for row in kept for seen in call(console.home, replies.INBOX, args | {"id": row["id"]})]
 
     if arguments.watch:
-        return watch(console, "inbox", args | unseen, select, lambda _, rows: _print_inbox(console, rows, arguments))
-    found: Any = call(console.home, "inbox", args | unseen)
+        return watch(
+            console, replies.INBOX, args | unseen, select, lambda _, rows: _print_inbox(console, rows, arguments)
+        )
+    found = call(console.home, replies.INBOX, args | unseen)
     if arguments.id and not found:
         raise Usage(f"no inbox item has the id {arguments.id[:40]!r}", hint="list the items: hivemesh inbox")
     return console.show(select(found), _print_listing, arguments)
 
 
-def _print_listing(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+def _print_listing(console: Console, found: list[replies.InboxItem], arguments: argparse.Namespace) -> None:
     _print_inbox(console, found, arguments)
     if not arguments.id and not console.quiet:
         console.flush()
@@ -76,7 +78,7 @@ def _print_listing(console: Console, found: Any, arguments: argparse.Namespace) 
         mention_new(console)
 
 
-def _print_inbox(console: Console, found: list[dict[str, Any]], arguments: argparse.Namespace) -> None:
+def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: argparse.Namespace) -> None:
     empty = "no such items" if filters_of(arguments) else "nothing waits for you"
     now = datetime.now(UTC)
     found = sorted(map(offered, found), key=lambda row: not row["actionable"])
@@ -146,7 +148,7 @@ def _print_hooks(console: Console) -> None:
         console.note("; ".join(parts))
 
 
-def item_lines(console: Console, row: Mapping[str, Any], now: datetime) -> list[str]:
+def item_lines(console: Console, row: replies.InboxItem, now: datetime) -> list[str]:
     """Return the lines below an inbox item: its description, the command or question, and how to answer."""
     lines = [str(row["what"]), *quoted_text(row, console.columns), *item_notes(row, now)]
     if row.get("can_answer") is False and not row.get("how"):
@@ -161,6 +163,6 @@ def item_lines(console: Console, row: Mapping[str, Any], now: datetime) -> list[
     return [*lines, console.advice(row.get("how") or answer_command(row))]
 
 
-def why_not_answerable(row: Mapping[str, Any]) -> str:
+def why_not_answerable(row: replies.InboxItem) -> str:
     """Return why an item cannot be answered from here."""
     return str(row.get("how") or offered(row)["actions"][0]["refused"])

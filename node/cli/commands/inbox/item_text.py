@@ -6,18 +6,19 @@ from collections.abc import Iterator, Mapping
 from datetime import datetime
 from typing import Any
 
+from node.base import replies
 from node.cli.console import age, shown
 from node.cli.text_width import width_of
 
 START_LINES = 12
 
 
-def has_choices(row: Mapping[str, Any]) -> bool:
+def has_choices(row: replies.InboxItem) -> bool:
     """Return whether an item has a question with choices."""
     return any(question["choices"] for question in row.get("asked", ()))
 
 
-def text_lines(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def text_lines(row: replies.InboxItem) -> Iterator[tuple[str, str]]:
     """Yield the lines of an item's text, not escaped. Each has a mark, so that none can pass for HiveMesh's own."""
     if not has_choices(row):
         is_command = row.get("form") in ("command", None) and row.get("kind") != "question"
@@ -50,13 +51,13 @@ def ready_words(ready: Mapping[str, Any]) -> str:
     return "a job is ready to accept" if ready["kind"] == "job" else "a task's result is ready to apply"
 
 
-def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
+def item_notes(row: replies.InboxItem, now: datetime) -> list[str]:
     """Return the reasons of the agent and the gate, the hive's advice and the deadline of an item, not escaped."""
     lines = []
     if names := sorted({one["name"] for one in row.get("covers") or ()} - {row.get("name")}):
         lines.append(f"agents wait for this on {', '.join(names)} too")
     if row.get("effect"):
-        lines.append(row["effect"])
+        lines.append(str(row["effect"]))
     if row.get("agent_reason"):
         lines.append(f"the agent says: {row['agent_reason']}")
     if row.get("why"):
@@ -66,12 +67,12 @@ def item_notes(row: Mapping[str, Any], now: datetime) -> list[str]:
         reasons = advice["because"] if row["kind"] == "proposal" else advice["because"][:3]
         lines.append(opening + "; ".join(reason["text"] for reason in reasons))
     if row.get("until") and row["mode"] != "there":
-        left = age((datetime.fromisoformat(row["until"]) - now).total_seconds())
+        left = age((datetime.fromisoformat(str(row["until"])) - now).total_seconds())
         lines.append("denied for now; allow lets it pass once; " * (row["mode"] == "pass") + f"{left} left to answer")
     return lines
 
 
-def quoted_text(row: Mapping[str, Any], columns: int | None) -> list[str]:
+def quoted_text(row: replies.InboxItem, columns: int | None) -> list[str]:
     """Format an item's text for a width."""
     text, form = str(row["command"]), row.get("form")
     if not form and not has_choices(row):

@@ -7,6 +7,7 @@ from datetime import UTC, datetime
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.names.labels import labelled
@@ -77,7 +78,7 @@ def _waiting_id(console: Console, named: str, results: list[dict[str, Any]]) -> 
     matching = [row for row in results if row["id"].startswith(named)]
     if named and [row["kind"] for row in matching] == ["copy"]:  # Its task may be on another machine.
         return str(matching[0]["id"])
-    task: Any = call(console.home, "task", {"task": named})
+    task = call(console.home, replies.TASK, {"task": named})
     if all(row["id"] != task["task"] for row in results):
         raise Usage(
             f"no result of task {shown(task['task'])[:12]} waits for you",

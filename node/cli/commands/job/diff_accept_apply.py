@@ -6,6 +6,7 @@ import os
 from contextlib import suppress
 
 from mesh.base.errors import Refused
+from node.base import replies
 from node.cli.client import NodeError, call, stream
 from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.commands.job.text import caution_lines
@@ -108,20 +109,21 @@ def _accept(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.commands.job.follow import follow, report_end
 
         job = follow(console, found["job"])
-        if job["update"]["state"] != "done":
+        update = job["update"] or {}
+        if update["state"] != "done":
             return report_end(job, console) or 1
-        if job["update"]["files"]:
+        if update["files"]:
             _confirm_update(console, job)
         found = _call_accept(console, args)
     return console.show(found, _print_accepted)
 
 
-def _earlier_update(arguments: argparse.Namespace, console: Console) -> Any:
+def _earlier_update(arguments: argparse.Namespace, console: Console) -> replies.Job | None:
     """Return a job whose update still runs, for ``--update``; show a person the change of one that has finished."""
     is_watched = not console.yes and console.may_ask() and console.is_typed()
     if not (arguments.update or is_watched):
         return None
-    job: Any = call(console.home, "job.show", {"job": arguments.id}, timeout_s=GIT_S)
+    job = call(console.home, replies.JOB_SHOW, {"job": arguments.id}, timeout_s=GIT_S)
     if not (update := job.get("update")):
         return None
     if arguments.update and update["state"] not in ("done", "cancelled"):
@@ -136,16 +138,17 @@ def _call_accept(console: Console, args: Mapping[str, object]) -> Any:
     return call(console.home, "job.accept", args, timeout_s=None, on_event=console.show_event)
 
 
-def _confirm_update(console: Console, job: Any) -> None:
+def _confirm_update(console: Console, job: replies.Job) -> None:
     """Show an agent's change, and raise Refused unless the person then agrees; ``--yes`` was given too early for it."""
-    named, step = shown(job["job"][:12]), job["update"]["step"]
+    update = job["update"] or {}
+    named, step = shown(job["job"][:12]), update["step"]
     if not console.as_json:
         console.note("the agent's change:")
         show_diff(console, job["job"], step)
         console.flush()
     if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):
         raise Refused(
-            f"the job is updated and not merged yet; an agent changed {_some(job['update']['files'])}",
+            f"the job is updated and not merged yet; an agent changed {_some(update['files'])}",
             reason="updated",
             hint=f"read hivemesh diff {named}/{shown(step)}, then: hivemesh job accept {named}",
         )

@@ -8,6 +8,7 @@ from collections.abc import Callable
 from typing import Any
 
 from mesh.base.errors import NotRunning
+from node.base import replies
 from node.cli.client import NodeGone, stream
 from node.cli.commands.job.text import (
     ENDED,
@@ -44,7 +45,7 @@ def wait_job(console: Console, named: str) -> int:
 
 def follow(
     console: Console, named: str, *, past_profile: bool = True, ask_profile: Callable[[], bool] | None = None
-) -> Any:
+) -> replies.Job:
     """Print the progress of a job, also across a restart of the node, and return it when it ends or needs a person.
 
     Args:
@@ -62,12 +63,12 @@ def follow(
     try:
         while True:
             try:
-                with stream(console.home, "job.follow", {"job": named}) as conversation:
+                with stream(console.home, replies.JOB_FOLLOW, {"job": named}) as conversation:
                     for event, _ in conversation.events():
                         give_up_s = None
                         progress.take(event)
                     progress.take({"kind": "job", "job": conversation.result})
-                job: Any = conversation.result
+                job = conversation.result
                 stays = is_detecting(job) and (past_profile or sys.stderr.isatty())
                 if ask_profile and lacks_profile(job) and not stays and not job["needs_person"]:
                     progress.line.clear()
@@ -97,7 +98,7 @@ def follow(
         progress.line.clear()
 
 
-def report_end(job: Any, console: Console) -> int:
+def report_end(job: replies.Job, console: Console) -> int:
     """Print how a job stands and what to do next, and return the exit code."""
     needs_person = job["needs_person"]
     if console.as_json:
@@ -129,7 +130,7 @@ class _Progress:
             self.line.clear()
             self._console.show_event(event)
             return
-        job = event["job"]
+        job: replies.Job = event["job"]
         entries = [
             (entry["at"], entry["step"], entry["text"])
             for entry in notable(job)

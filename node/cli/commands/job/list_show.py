@@ -6,6 +6,7 @@ import time
 from datetime import datetime
 
 from mesh.base.errors import Refused, Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.commands.job.command import JOBS
 from node.cli.commands.job.text import (
@@ -52,14 +53,14 @@ _RUNNING = _CHECKS | {
 def list_jobs(arguments: argparse.Namespace, console: Console) -> int:
     """Run ``job list``."""
 
-    def fetch() -> tuple[Any, list[str]]:
-        found: Any = call(console.home, "job.list", {"all": arguments.all, "here": arguments.here})
+    def fetch() -> tuple[list[replies.Job], list[str]]:
+        found = call(console.home, replies.JOB_LIST, {"all": arguments.all, "here": arguments.here})
         return [as_read(console, job) for job in found["jobs"]], found["unreachable"]
 
     return JOBS.show(console, arguments, fetch, _print_jobs)
 
 
-def _print_jobs(console: Console, jobs: Any) -> None:
+def _print_jobs(console: Console, jobs: list[replies.Job]) -> None:
     heads = (
         Column("JOB"),
         Column("STATE"),
@@ -77,7 +78,7 @@ def _print_jobs(console: Console, jobs: Any) -> None:
         console.note(f"{counted(len(waiting), 'job')} with a question for you: hivemesh job show {short(waiting[0])}")
 
 
-def _row(job: Any) -> tuple[object, ...]:
+def _row(job: replies.Job) -> tuple[object, ...]:
     done = sum(step["state"] == "done" for step in job["steps"])
     since = job["created"] and age(time.time() - datetime.fromisoformat(job["created"]).timestamp())
     return (
@@ -103,7 +104,7 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
         from node.cli.commands.job.diff_accept_apply import show_diff
 
         return show_diff(console, named, step)
-    found: Any = call(console.home, "job.show", {"job": named})
+    found = call(console.home, replies.JOB_SHOW, {"job": named})
     if step and all(one["step"] != step for one in found["steps"]):
         raise Usage(f"job {short(found)} has no step {step[:64]!r}", hint=f"see hivemesh job show {short(found)}")
     if step:
@@ -111,8 +112,9 @@ def show(arguments: argparse.Namespace, console: Console) -> int:
     return console.show(found, _print_job, arguments)
 
 
-def _print_step(console: Console, job: Any, name: str, is_whole: bool) -> None:
-    own = job | {key: [one for one in job[key] if one["step"] == name] for key in ("steps", "log")}
+def _print_step(console: Console, job: replies.Job, name: str, is_whole: bool) -> None:
+    own = job | {"steps": [step for step in job["steps"] if step["step"] == name]}
+    own["log"] = [entry for entry in job["log"] if entry["step"] == name]
     step = own["steps"][0]
     fields = {
         "job": f"{job['job']} on {job['name']}, {shown_state(as_read(console, job))}: {job['title']}",
@@ -135,7 +137,7 @@ def _print_fields(console: Console, fields: dict[str, Any]) -> None:
             console.text(f"{'' if number else name:<10}{shown(line)}", indent=10)
 
 
-def _print_job(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+def _print_job(console: Console, found: replies.Job, arguments: argparse.Namespace) -> None:
     _print_head(found, console)
     _print_steps(found, console, is_whole=arguments.log)
     _print_log(found, console, is_whole=arguments.log)
@@ -151,7 +153,7 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
     def read(version: int | None) -> Any:
         found: Any = call(
             console.home,
-            "job.show",
+            replies.JOB_SHOW,
             {"job": job, "document": arguments.document} | ({} if version is None else {"version": version}),
         )
         if "version" not in found and (version is not None or arguments.diff or arguments.findings):
@@ -189,7 +191,7 @@ def _show_document(job: str, arguments: argparse.Namespace, console: Console) ->
     return 0
 
 
-def _print_head(job: Any, console: Console) -> None:
+def _print_head(job: replies.Job, console: Console) -> None:
     base, untrusted = job["base"], job["untrusted"]
     fields = {
         "job": f"{job['job']} on {job['name']}" + (f", round {job['round']}" if job["round"] > 1 else ""),
@@ -206,14 +208,14 @@ def _print_head(job: Any, console: Console) -> None:
         "started": local_time(job["created"]),
         "lead": job.get("reply"),
         "handled": job["handled"] and f"{counted(len(job['handled']), 'matter')} by the lead",
-        "untrusted": untrusted and f"text read: {untrusted['source']} at {_clock(untrusted['at'])}",
+        "untrusted": untrusted and f"text read: {untrusted['source']} at {_clock(str(untrusted['at']))}",
     }
     _print_fields(console, fields)
     for one in job["handled"]:
         console.text(f"{'':<10}{shown(one['what'])}: {shown(one['why'])}", indent=12)
 
 
-def _print_steps(job: Any, console: Console, *, is_whole: bool) -> None:
+def _print_steps(job: replies.Job, console: Console, *, is_whole: bool) -> None:
     if not job["steps"]:
         return
     heads = (
@@ -247,7 +249,7 @@ def _print_steps(job: Any, console: Console, *, is_whole: bool) -> None:
             console.text(f"    {shown(detail)}")
 
 
-def _details(step: Any, *, is_whole: bool) -> list[str]:
+def _details(step: replies.Step, *, is_whole: bool) -> list[str]:
     """Return the lines below a step: why it is in its state, its checks and the findings of its review."""
     lines = (
         [step["reason"]]
@@ -288,7 +290,7 @@ def _details(step: Any, *, is_whole: bool) -> list[str]:
     return lines
 
 
-def _running(row: Any) -> str:
+def _running(row: replies.Job | replies.Step) -> str:
     """Describe the task that runs now for a job or a step; an older machine tells none."""
     if not (now := row.get("running")):
         return ""
@@ -297,7 +299,7 @@ def _running(row: Any) -> str:
     return f"{_RUNNING.get(now['what'], now['what'])}{who}{since or ''}, task {now['task'][:12]}"
 
 
-def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:
+def _print_log(job: replies.Job, console: Console, *, is_whole: bool) -> None:
     entries = job["log"] if is_whole else notable(job)[-LOG_SHOWN_MAX:]
     if entries:
         console.line()
@@ -305,7 +307,7 @@ def _print_log(job: Any, console: Console, *, is_whole: bool) -> None:
         console.line(console.advice(f"the whole log: hivemesh job show {short(job)} --log"))
     for entry in entries:
         console.text(
-            f"{_clock(entry['at'])}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}",
+            f"{_clock(entry['at'] or 0)}  {shown(entry['step']) + '  ' if entry['step'] else ''}{shown(entry['text'])}",
             indent=10,
         )
 

@@ -9,6 +9,7 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.commands.job.text import ENDED, check_lead, read_text, short, standing
 from node.cli.console import Console, shown
@@ -44,14 +45,14 @@ def at_gate(arguments: argparse.Namespace, console: Console) -> int:
     job, _, name = arguments.id.partition("/")
     name, digest = arguments.hold or name, arguments.digest
     if arguments.gate is not None:
-        gate = _gate(_job(console, job), name)
+        gate = _gate(_job(console, job), name) or {}
         _check_kind(job, gate, arguments.gate)
         digest = digest or gate["digest"]
     text = read_text(arguments.text, arguments, console) if arguments.text else ""
     return _order(console, {"job": job, "verb": arguments.verb, "step": name, "text": text, "digest": digest})
 
 
-def _check_kind(job: str, gate: Any, kind: str | None) -> None:
+def _check_kind(job: str, gate: replies.Approval | None, kind: str | None) -> None:
     if kind is not None and (not gate or gate["kind"] != kind):
         raise Refused(
             f"the job waits at {'no gate' if not gate else 'the gate ' + gate['kind']}, not at {kind[:40]}",
@@ -60,7 +61,7 @@ def _check_kind(job: str, gate: Any, kind: str | None) -> None:
         )
 
 
-def _receivers(console: Console, job: Any, named: str) -> list[str]:
+def _receivers(console: Console, job: replies.Job, named: str) -> list[str]:
     """Resolve ``a,b``, ``stage:N`` or ``running`` to the steps that can still be told."""
     states = {step["step"]: step["state"] for step in job["steps"]}
     if named in states or "," in named:
@@ -84,7 +85,7 @@ def _receivers(console: Console, job: Any, named: str) -> list[str]:
     return found
 
 
-def _plan_of(console: Console, job: Any) -> dict[str, Any]:
+def _plan_of(console: Console, job: replies.Job) -> dict[str, Any]:
     import tomllib
 
     found: Any = call(console.home, "job.show", {"job": job["job"], "document": "plan"})
@@ -117,7 +118,7 @@ def _to_steps(console: Console, args: dict[str, Any], step: str) -> int:
     names = _receivers(console, found, step)
     for at, name in enumerate(names):
         try:
-            found = call(console.home, "job.order", args | {"step": name}, timeout_s=ORDER_S)
+            found = call(console.home, replies.JOB_ORDER, args | {"step": name}, timeout_s=ORDER_S)
         except MeshError as error:
             error.hint = f"it was sent only to {', '.join(names[:at])}" if at else error.hint
             raise
@@ -134,7 +135,7 @@ def on_step(arguments: argparse.Namespace, console: Console) -> int:
     args = {"job": job, "step": step or arguments.step, "text": arguments.reason}
     if arguments.verb != "cancel":
         return _to_steps(console, args | {"verb": arguments.verb}, args["step"])
-    return _report(console, call(console.home, "job.cancel", _stated(args), timeout_s=ORDER_S), "", args["step"])
+    return _report(console, call(console.home, replies.JOB_CANCEL, _stated(args), timeout_s=ORDER_S), "", args["step"])
 
 
 def discard(arguments: argparse.Namespace, console: Console) -> int:
@@ -142,7 +143,7 @@ def discard(arguments: argparse.Namespace, console: Console) -> int:
     if console.is_typed():  # Scripts were not asked in version 0.2.0, and `undo` has the work.
         console.confirm_deletion(f"Discard the work of job {shown(arguments.id)}?")
     job: Any = call(
-        console.home, "job.discard", _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
+        console.home, replies.JOB_DISCARD, _stated({"job": arguments.id, "text": arguments.reason}), timeout_s=ORDER_S
     )
     _report(console, job, "")
     if (copy := job.get("set_aside")) and not console.as_json:
@@ -171,7 +172,7 @@ def change(arguments: argparse.Namespace, console: Console) -> int:
         )
         job = call(
             console.home,
-            "job.order",
+            replies.JOB_ORDER,
             args,
             timeout_s=ORDER_S,
             data=_checked(job, json.dumps(edited.plan, default=str).encode(), "the edited plan"),
@@ -232,7 +233,7 @@ def edit_document(console: Console, id_: str, file: str | None = None, kind: str
         os.unlink(path)
 
 
-def _edit_copy(console: Console, job: Any, document: str) -> str | None:
+def _edit_copy(console: Console, job: replies.Job, document: str) -> str | None:
     """Open a document in the user's editor; returns the file, or None if it was not changed."""
     import tempfile
     from pathlib import Path
@@ -273,11 +274,11 @@ def _edit_copy(console: Console, job: Any, document: str) -> str | None:
     return None if is_same else path
 
 
-def _send_plan(console: Console, job: Any, args: dict[str, Any], data: bytes, path: str) -> int:
+def _send_plan(console: Console, job: replies.Job, args: dict[str, Any], data: bytes, path: str) -> int:
     return _order(console, {"job": job["job"], "plan": "data", **args}, _checked(job, data, path))
 
 
-def _checked(job: Any, data: bytes, path: str) -> bytes:
+def _checked(job: replies.Job, data: bytes, path: str) -> bytes:
     """Parse a new plan of a job, and encode it for the node."""
     from msgspec import to_builtins
 
@@ -287,11 +288,11 @@ def _checked(job: Any, data: bytes, path: str) -> bytes:
     return json.dumps(to_builtins(plan), ensure_ascii=False).encode()
 
 
-def _job(console: Console, named: str) -> Any:
-    return call(console.home, "job.show", {"job": named})
+def _job(console: Console, named: str) -> replies.Job:
+    return call(console.home, replies.JOB_SHOW, {"job": named})
 
 
-def _gate(job: Any, name: str) -> Any:
+def _gate(job: replies.Job, name: str) -> replies.Approval | None:
     """Return the open gate of this name, or the first; None if there is none."""
     return next((gate for gate in job.get("gates", ()) if name in ("", gate["name"])), None)
 
@@ -301,11 +302,11 @@ def _stated(args: dict[str, Any]) -> dict[str, Any]:
 
 
 def _order(console: Console, args: dict[str, Any], data: bytes | None = None) -> int:
-    job = call(console.home, "job.order", _stated(args), timeout_s=ORDER_S, data=data)
+    job = call(console.home, replies.JOB_ORDER, _stated(args), timeout_s=ORDER_S, data=data)
     return _report(console, job, _DONE[args["verb"]], args.get("step") or "")
 
 
-def _report(console: Console, job: Any, done: str, name: str = "") -> int:
+def _report(console: Console, job: replies.Job, done: str, name: str = "") -> int:
     if console.as_json:
         console.json(job)
         return 0

@@ -14,6 +14,7 @@ from typing import Any
 from msgspec import to_builtins
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.commands.job.file import PlanFile, load_plan, read_file, show_dry_run
 from node.cli.commands.job.first_check import offer_last_passed, offer_proposal
@@ -148,10 +149,10 @@ def _is_anthrex(words: Sequence[str]) -> bool:
     return GlobalOptions(words).head[:1] == ["anthrex"]
 
 
-def _call_with_questions(args: dict[str, object], data: bytes | None, console: Console) -> Any:
+def _call_with_questions(args: dict[str, object], data: bytes | None, console: Console) -> replies.Job:
     while True:
         try:
-            return call(console.home, "job.start", args, timeout_s=None, on_event=console.show_event, data=data)
+            return call(console.home, replies.JOB_START, args, timeout_s=None, on_event=console.show_event, data=data)
         except NodeError as refusal:
             agreed, question = _QUESTIONS.get(refusal.reason, ("", ""))
             if (
@@ -165,7 +166,7 @@ def _call_with_questions(args: dict[str, object], data: bytes | None, console: C
             args[agreed] = True
 
 
-def _print_plan(job: Any, console: Console, ask_profile: Callable[[], bool] | None) -> int:
+def _print_plan(job: replies.Job, console: Console, ask_profile: Callable[[], bool] | None) -> int:
     """Wait for the planner, and print only its plan on stdout, so that it can be put into a file."""
     console.note(f"job {short(job)}: an agent writes a plan; none of its steps will run")
     job = follow(console, job["job"], ask_profile=ask_profile)

@@ -7,6 +7,7 @@ from collections import Counter
 from datetime import UTC, datetime
 
 from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.client import call
@@ -35,39 +36,39 @@ _COUNTED = {
 }
 
 
-def short(job: Any) -> str:
+def short(job: replies.Job) -> str:
     """Return the start of a job's id."""
     return shown(job["job"][:12])
 
 
-def shown_state(job: Any) -> str:
+def shown_state(job: replies.Job) -> str:
     """Return the state that the list shows for a job."""
     return "paused" if job.get("paused") and job["state"] not in ENDED else str(job["state"])
 
 
-def as_read(console: Console, job: Any) -> Any:
+def as_read(console: Console, job: replies.Job) -> replies.Job:
     """Return a job for :func:`shown_state`. On a terminal a held job is paused, since few are held by a hold."""
     return job | {"paused": True} if console.on_terminal and job["state"] == "held" else job
 
 
-def state_word(job: Any) -> str:
+def state_word(job: replies.Job) -> str:
     """Return a job's state as people read it."""
     return "paused" if job["state"] == "held" else str(job["state"])
 
 
-def standing(job: Any) -> str:
+def standing(job: replies.Job) -> str:
     """Return a job's state as the end of a sentence."""
     return "has failed" if job["state"] == "failed" else f"is {shown(state_word(job))}"
 
 
-def lacks_profile(job: Any) -> bool:
+def lacks_profile(job: replies.Job) -> bool:
     """Return whether a job waits only for the profile of its repository."""
     return bool(
         job["state"] == "waiting" and job["planned"] and not job["inbox"] and not job["gate"] and not job["steps"]
     )
 
 
-def is_detecting(job: Any) -> bool:
+def is_detecting(job: replies.Job) -> bool:
     """Return whether a job waits for a profile that is still being looked for."""
     return lacks_profile(job) and (job["reason"] or "").startswith("finding out how")
 
@@ -77,7 +78,7 @@ def money(usd: float | None) -> str | None:
     return None if usd is None else f"${usd:.2f}"
 
 
-def cost_and_budget(job: Any) -> str | None:
+def cost_and_budget(job: replies.Job) -> str | None:
     """Describe what a job has cost, and of which budget. A job that has used no tokens has cost nothing."""
     if not job["budget_usd"]:
         return money(job["cost_usd"] or None)
@@ -85,7 +86,7 @@ def cost_and_budget(job: Any) -> str | None:
     return f"{spent} of {money(job['budget_usd'])}"
 
 
-def summary(job: Any) -> str:
+def summary(job: replies.Job) -> str:
     """Describe a job's progress, such as ``2 of 5 steps done, 1 running, $0.40``."""
     counts = Counter("lead" if step.get("stage") == "lead" else step["state"] for step in job["steps"])
     total = len(job["steps"])
@@ -112,13 +113,13 @@ def fold(text: str, stream: IO[str], indent: int | None = None) -> str:
     return "\n".join(wrapped(text, columns, indent)) if columns and width_of(text) > columns else text
 
 
-def notable(job: Any) -> list[Any]:
+def notable(job: replies.Job) -> list[Any]:
     """Return the entries of a job's log without those that only name a passing state, or repeat the job's own."""
     now = f"{job['state']}: {job['reason']}" if job["reason"] else job["state"]
     return [entry for entry in job["log"] if entry["text"] not in _PASSING and (entry["step"] or entry["text"] != now)]
 
 
-def waiting_lines(job: Any, console: Console, *, before_next_steps: bool = False) -> list[str]:
+def waiting_lines(job: replies.Job, console: Console, *, before_next_steps: bool = False) -> list[str]:
     """Return the inbox items of a job as the inbox shows them, each with the command that answers it.
 
     With ``before_next_steps``, a plan that is shown in full has no command, since :func:`next_steps` names better ones.
@@ -128,7 +129,7 @@ def waiting_lines(job: Any, console: Console, *, before_next_steps: bool = False
     lines = []
     for item in job["inbox"][:ITEMS_MAX]:
         try:
-            found: Any = call(console.home, "inbox", {"id": item, "whole_bytes": 1 << 20})
+            found = call(console.home, replies.INBOX, {"id": item, "whole_bytes": 1 << 20})
         except MeshError:
             found = []
         own = (
@@ -144,26 +145,26 @@ def waiting_lines(job: Any, console: Console, *, before_next_steps: bool = False
     return lines
 
 
-def _is_whole_gate(items: Any) -> bool:
+def _is_whole_gate(items: list[replies.InboxItem]) -> bool:
     return any(item["kind"] == "gate" and item["can_answer"] and item["complete"] for item in items)
 
 
-def _allowed(job: Any) -> set[str]:
+def _allowed(job: replies.Job) -> set[str]:
     return {action["do"] for action in job["actions"] if not action["refused"]}
 
 
-def _without_repeat(item: Any) -> Any:
+def _without_repeat(item: replies.InboxItem) -> replies.InboxItem:
     """Cut an item's title where it goes on as its text begins."""
     start = item["command"].partition("\n")[0][:20]
     return item | {"what": item["what"].partition(f": {start}")[0]} if start else item
 
 
-def caution_lines(found: Any) -> list[str]:
+def caution_lines(found: replies.Job) -> list[str]:
     """Return the changed tests and open findings of a job's result, between empty lines; an older machine has none."""
     return ["", *map(shown, found["cautions"]), ""] if found.get("cautions") else []
 
 
-def next_steps(job: Any, console: Console) -> list[str]:
+def next_steps(job: replies.Job, console: Console) -> list[str]:
     """Return the commands that a person is likely to want now."""
     named = short(job)
     allowed = _allowed(job)

@@ -8,6 +8,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import project_from
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing
@@ -285,7 +286,7 @@ def _is_known(console: Console, project: str) -> bool:
     name = project_from(project)
     if name in map(project_from, (working_folder() or "").split("/")):
         return True
-    sessions: Any = call(console.home, "fleet", {"own": True, "without_git": True, "all": True})
+    sessions = call(console.home, replies.FLEET, {"own": True, "without_git": True, "all": True})
     if any(row["project"] == name for row in sessions):
         return True
     return bool(call(console.home, "hive.lessons", {"project": name, "all": True}))
@@ -293,7 +294,7 @@ def _is_known(console: Console, project: str) -> bool:
 
 def _print_learned(console: Console, found: Any) -> None:
     print_fields(console, found)
-    items: Any = call(console.home, "inbox")
+    items = call(console.home, replies.INBOX)
     if count := sum(one["kind"] == "proposal" and "edit" in (one.get("options") or ()) for one in items):
         console.flush()
         console.note(f"waiting for your answer: {counted(count, 'proposed lesson')}; see hivemesh inbox")

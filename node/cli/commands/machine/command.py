@@ -8,6 +8,7 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from mesh.base.quantities import parse_duration_s
+from node.base import replies
 from node.cli.client import ANSWER_S, call
 from node.cli.console import Console, age, shown
 from node.cli.lists import Listing, fields, filters_of, refuse_list_options
@@ -86,7 +87,8 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
     on_event = below.append if explain else console.show_event
 
     def fetch() -> tuple[Any, list[str]]:
-        return call(console.home, "peers", {"rights": arguments.rights, "explain": explain}, on_event=on_event), []
+        args = {"rights": arguments.rights, "explain": explain}
+        return call(console.home, replies.PEERS, args, on_event=on_event), []
 
     code = MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))
     for event in below:
@@ -94,21 +96,21 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
     return code
 
 
-def _print_peers(console: Console, found: Any, arguments: argparse.Namespace) -> None:
+def _print_peers(console: Console, found: list[replies.Peer], arguments: argparse.Namespace) -> None:
     if arguments.rights and found:
         _print_rights(console, found)
     else:
         print_table(console, PEERS_HEADS, [peer_cells(row) for row in found], empty=NO_PEERS)
 
 
-def _print_rights(console: Console, found: list[dict[str, Any]]) -> None:
+def _print_rights(console: Console, found: list[replies.Peer]) -> None:
     for row in found:
         console.text(f"{shown(machine(row))}, of {shown(_person(row))}, as {shown(', '.join(row['roles']))}, may here:")
         for one in row["rights"]:
             console.line(f"  {one['right']:<9}{one['answer']:<5}{shown(one['because'])}")
 
 
-def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
+def peer_cells(row: replies.Peer) -> tuple[object, ...]:
     """Format a machine as a row below PEERS_HEADS."""
     return (
         row["state"],
@@ -123,7 +125,7 @@ def peer_cells(row: dict[str, Any]) -> tuple[object, ...]:
     )
 
 
-def _link(row: Any) -> str | None:
+def _link(row: replies.Peer) -> str | None:
     if row.get("ssh"):
         return "ssh"
     return "relayed" if row["link"] == "circuit" else row["link"]
@@ -180,7 +182,7 @@ def _print_mesh(console: Console, found: Any) -> None:
     print_table(console, MEMBERS_HEADS, rows, empty="no members")
 
 
-def _person(row: dict[str, Any]) -> str:
+def _person(row: replies.Peer) -> str:
     return str(row["owner"]) + (" (me)" if row["mine"] else "")
 
 

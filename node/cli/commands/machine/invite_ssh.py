@@ -21,6 +21,7 @@ from typing import Any
 from mesh.base.errors import MeshError, OurFault, Refused, Unreachable, Usage
 from mesh.overlay.dial_policy import dialable
 from node import VERSION
+from node.base import replies
 from node.base.operations.caller import agents_behind_me
 from node.base.peers.rights import inherited_text
 from node.base.system.launchd import INSTALL_DAEMON
@@ -405,7 +406,7 @@ class RemoteMachine:
         if status["node"]["id"] == own["node"]["id"]:
             raise Refused(f"{self._host} is this machine", reason="member", hint="name another machine")
         if status["mesh"]["id"] == own["mesh"]["id"]:
-            peers: Any = call(self._console.home, "peers")
+            peers = call(self._console.home, replies.PEERS)
             return next(
                 (row for row in peers if row["node"] == status["node"]["id"] and row["state"] not in _ENDED), None
             )
@@ -524,7 +525,7 @@ class RemoteMachine:
             ask_about_new(console, added["node"], name)
         gaps = self._try("pipe", "--introduce") or {}
         # The new machine says which ones are undecided, but not what they are called.
-        peers: Any = call(console.home, "peers", {"members": True})
+        peers = call(console.home, replies.PEERS, {"members": True})
         undecided = [peer for peer in labelled(console, peers) if peer["node"] in gaps.get("undecided", ())]
         labels = {peer["node"]: shown(machine(peer)) for peer in undecided}
         if not is_guided:

@@ -10,7 +10,9 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import READING_ROLES
+from node.base import replies
 from node.base.operations.unheard import machine_label
+from node.base.replies import Name, Reply
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import known_machines
@@ -62,7 +64,7 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
     name = shown(plan["name"])
     later = f"hivemesh machine key promote {quote(name)}~{node[:4]}"
     try:
-        _wait_for(console, "peers", LINK_S, lambda peers: any(row["node"] == node and row["link"] for row in peers))
+        _wait_for(console, replies.PEERS, LINK_S, lambda rows: any(row["node"] == node and row["link"] for row in rows))
         is_mutual = gave_terminals and _wait_for(
             console, "trust.gaps", RIGHTS_S, lambda gaps: node in gaps["terminals_on"]
         )
@@ -74,13 +76,13 @@ def offer_promotion(console: Console, node: str, *, gave_terminals: bool) -> Non
             call(console.home, "mesh.promote", {"node": node, "fingerprint": plan["fingerprint"]})
             console.note(f"promoted {name}")
         else:
-            call(console.home, "mesh.promote.decline")
+            call(console.home, replies.MESH_PROMOTE_DECLINE)
             console.note(f"to allow it later: {later}")
     except MeshError as error:
         console.warn(f"warning: {name} was not promoted: {shown(error.message)}; to try again: {later}")
 
 
-def _wait_for(console: Console, operation: str, wait_s: float, holds: Callable[[Any], bool]) -> bool:
+def _wait_for(console: Console, operation: Name[Reply], wait_s: float, holds: Callable[[Reply], bool]) -> bool:
     until_s = time.monotonic() + wait_s
     while not holds(call(console.home, operation)):
         if time.monotonic() > until_s:

@@ -8,6 +8,7 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import MeshError, Refused
+from node.base import replies
 from node.base.operations.unheard import machine_label
 from node.cli.client import call
 from node.cli.commands.terminal.rename_kill_remove import confirm_terminals
@@ -56,7 +57,7 @@ def _name_work(console: Console, going: list[str]) -> None:
     if console.as_json:
         return
     with suppress(MeshError):  # The running node may be older.
-        found: Any = call(console.home, "tasks.unclaimed", {"going": going}, timeout_s=None)
+        found = call(console.home, replies.TASKS_UNCLAIMED, {"going": going}, timeout_s=None)
         if found["tasks"]:
             console.note("work that stays where it ran:")
         for line in unclaimed_lines(found, 10):

@@ -5,6 +5,7 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, shown
 
@@ -15,10 +16,9 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
     """Find the message of each paused session; a session whose message is not on this machine is named in a note."""
     if kind not in ("interrupt", *_KINDS.values()):
         return []
-    sessions: Any = call(console.home, "fleet", {})
     paused = [
         (row, word)
-        for row in sessions
+        for row in call(console.home, replies.FLEET)
         for word in _KINDS
         if word in (row.get("health") or ()) and kind in ("interrupt", _KINDS[word])
     ]
@@ -34,8 +34,8 @@ def pauses_in_force(console: Console, kind: str | None) -> list[Mapping[str, Any
             found.append(message | {"reason": "in force"})
         console.note(
             shown(
-                f"session {row['session'][:13]} on {row['name']} is {word}; to see by whom: "
-                f"hivemesh session show {row['session'][:13]}"
+                f"session {str(row['session'])[:13]} on {row['name']} is {word}; to see by whom: "
+                f"hivemesh session show {str(row['session'])[:13]}"
             )
         )
     return found

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import print_table
@@ -47,7 +48,7 @@ def _print_removed(console: Console, found: Any) -> None:
 
 def _starter(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "gate.starter", {"project": arguments.project})
-    items: Any = call(console.home, "inbox", {"id": found["id"], "whole_bytes": 1 << 20})
+    items = call(console.home, replies.INBOX, {"id": found["id"], "whole_bytes": 1 << 20})
     lines = [line for item in items for line in item["command"].split("\n")]
     if console.as_json:
         console.json(found | {"lines": lines})

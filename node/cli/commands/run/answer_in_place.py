@@ -8,9 +8,8 @@ import select
 import sys
 import termios
 import time
-from collections.abc import Mapping
-from typing import Any
 
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.commands.inbox.answer import ANSWER_BYTES_MAX
 from node.cli.commands.inbox.item_text import quoted_text
@@ -27,8 +26,8 @@ class PromptsInPlace:
 
     def __init__(self, console: Console) -> None:
         self._console = console
-        self._open: list[Mapping[str, Any]] = []
-        self._shown: Mapping[str, Any] | None = None
+        self._open: list[replies.InboxItem] = []
+        self._shown: replies.InboxItem | None = None
         self._is_reading = False
         self._has_input = True
 
@@ -37,7 +36,7 @@ class PromptsInPlace:
         """True while a prompt waits on this terminal."""
         return bool(self._open) and self._has_input and _is_in_foreground()
 
-    def add(self, item: Mapping[str, Any]) -> bool:
+    def add(self, item: replies.InboxItem) -> bool:
         """Take a prompt; returns False for one that cannot be answered here."""
         if not (item["complete"] and self._has_input and _is_in_foreground()):
             return False
@@ -84,7 +83,7 @@ class PromptsInPlace:
                 _write("\n")
                 self._console.note("the agent waits in hivemesh inbox")
 
-    def _show(self, item: Mapping[str, Any]) -> None:
+    def _show(self, item: replies.InboxItem) -> None:
         self._shown = item
         self._console.warn(f"{shown(item['what'])}:")
         for line in quoted_text(readable(item), columns_of(sys.stderr)):
@@ -92,7 +91,7 @@ class PromptsInPlace:
         time.sleep(SETTLE_S)
         _drop_typed_keys()
 
-    def _answer(self, item: Mapping[str, Any], typed: str) -> None:
+    def _answer(self, item: replies.InboxItem, typed: str) -> None:
         answer = read_answer(typed, in_words=item["in_words"])
         if answer is None:
             return
@@ -121,7 +120,7 @@ def read_answer(typed: str, *, in_words: bool) -> dict[str, object] | None:
     return None
 
 
-def readable(item: Mapping[str, Any]) -> dict[str, object]:
+def readable(item: replies.InboxItem) -> replies.InboxItem:
     """Lay out a task's prompt in lines. Workers send it as one line: a command, a question, or a JSON object."""
     text = str(item["command"])
     try:

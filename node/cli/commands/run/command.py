@@ -7,6 +7,7 @@ import os
 import shlex
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import call, stream
 from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
@@ -256,22 +257,24 @@ def _run_one(words: list[str], arguments: argparse.Namespace, console: Console) 
                 "-t does not go with --detach",
                 hint=f"for a terminal that stays: hivemesh terminal new {shown(arguments.node)}",
             )
-        return start("run_with_tty", {"argv": words, **check_terminal(console)}, arguments, console)
+        return start(replies.RUN_WITH_TTY, {"argv": words, **check_terminal(console)}, arguments, console)
     if arguments.stdin:
         if arguments.detach:
             raise Usage(
                 "-i does not go with --detach, because this command sends the input while the task runs",
                 hint="leave out one of them",
             )
-        return start("run_with_input", {"argv": words}, arguments, console)
+        return start(replies.RUN_WITH_INPUT, {"argv": words}, arguments, console)
     if not console.quiet:
         from node.cli.commands.run.unsent_input import note_unsent_input
 
         note_unsent_input(console)
-    return start("run", {"argv": words}, arguments, console)
+    return start(replies.RUN, {"argv": words}, arguments, console)
 
 
-def start(operation: str, work: dict[str, object], arguments: argparse.Namespace, console: Console) -> int:
+def start(
+    operation: replies.Contract[replies.Task], work: dict[str, object], arguments: argparse.Namespace, console: Console
+) -> int:
     """Start a task, and follow it unless ``--detach`` is given.
 
     Args:
@@ -285,17 +288,17 @@ def start(operation: str, work: dict[str, object], arguments: argparse.Namespace
     """
     args = _task_arguments(work, arguments, console)
 
-    def submit() -> Any:
+    def submit() -> replies.Task:
         return _submit(console, operation, args)
 
-    def finish(task: Any) -> int:
+    def finish(task: replies.Task) -> int:
         if getattr(arguments, "apply", False):
             return _end_and_apply(task, console, arguments.artifact)
         return _end_or_detach(task, console, args)
 
     task = with_questions(submit, args, arguments, console)
     # The input of -i is used up by now.
-    if task.get("reason") == "no_folder" and operation != "run_with_input" and console.may_ask():
+    if task.get("reason") == "no_folder" and operation != replies.RUN_WITH_INPUT and console.may_ask():
         if not agrees_to_empty_folder(task, args, console):
             return finish({**task, "hint": None})
         task = ask_until_started(submit, args, console)
@@ -344,7 +347,7 @@ def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, cons
     return args
 
 
-def _end_and_apply(task: Any, console: Console, patterns: list[str]) -> int:
+def _end_and_apply(task: replies.Task, console: Console, patterns: list[str]) -> int:
     from node.cli.commands.apply import apply_after_run
 
     if task["state"] != "done" or not task["tree"]:
@@ -383,12 +386,11 @@ def value_here(name: str, console: Console) -> str:
 
 def variables_of(task: str, console: Console) -> dict[str, object]:
     """Return the present values of the variables that a task was started with; the earlier values are not stored."""
-    found: Any = call(console.home, "task", {"task": task})
-    names = found.get("env")
+    names = call(console.home, replies.TASK, {"task": task}).get("env")
     return {"env": [f"{name}={value_here(name, console)}" for name in names]} if names else {}
 
 
-def begin(console: Console, operation: str, args: dict[str, object]) -> int:
+def begin(console: Console, operation: replies.Contract[replies.Task], args: dict[str, object]) -> int:
     """Call an operation that starts a task, and follow the task unless ``args`` has ``detach``.
 
     Returns:
@@ -397,19 +399,19 @@ def begin(console: Console, operation: str, args: dict[str, object]) -> int:
     return _end_or_detach(_submit(console, operation, args), console, args)
 
 
-def _end_or_detach(task: Any, console: Console, args: dict[str, object]) -> int:
+def _end_or_detach(task: replies.Task, console: Console, args: dict[str, object]) -> int:
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
     return console.show(task, lambda *_: console.line(shown(task["task"])))
 
 
-def _submit(console: Console, operation: str, args: dict[str, object]) -> Any:
-    if operation == "run_with_tty":
+def _submit(console: Console, operation: replies.Contract[replies.Task], args: dict[str, object]) -> replies.Task:
+    if operation == replies.RUN_WITH_TTY:
         from node.cli.commands.run.remote_tty import follow_tty
 
         return follow_tty(console, args | live_argument(console))
     with stream(console.home, operation, args | live_argument(console)) as conversation:
-        return follow(conversation, console, cancels=True, sends_input=operation == "run_with_input")
+        return follow(conversation, console, cancels=True, sends_input=operation == replies.RUN_WITH_INPUT)
 
 
 def live_argument(console: Console) -> dict[str, object]:

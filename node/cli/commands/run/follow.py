@@ -22,6 +22,7 @@ TYPE_CHECKING = False
 if TYPE_CHECKING:
     from typing import Any
 
+    from node.base import replies
     from node.cli.commands.run.agent_output import AgentOutput
     from node.cli.commands.run.answer_in_place import PromptsInPlace
     from node.cli.commands.run.send_input import InputSender
@@ -42,7 +43,7 @@ class Detached(OurFault):
     kind = "detached"
 
 
-def exit_of_task(task: Mapping[str, Any]) -> int:
+def exit_of_task(task: replies.Task) -> int:
     """Return the exit code of a command that waited for a task.
 
     Args:
@@ -110,7 +111,7 @@ def _unfinished_bytes(data: bytes) -> int:
 
 
 def follow(
-    conversation: Conversation,
+    conversation: Conversation[replies.Task],
     console: Console,
     *,
     task: str = "",
@@ -118,7 +119,7 @@ def follow(
     show_output: bool = True,
     cancels: bool = False,
     sends_input: bool = False,
-) -> Any:
+) -> replies.Task:
     """Print the output and events of a task until its result is here, even if this machine's node restarts.
 
     Args:
@@ -226,7 +227,7 @@ class TaskOutput:
         self._agent: AgentOutput | None = None
         self._held = "", 0, b""
 
-    def begin(self, task: Mapping[str, object]) -> None:
+    def begin(self, task: replies.Task) -> None:
         """Use the readable form if the task is an agent's."""
         if task.get("agent") and self.wanted and self._agent is None and not self._console.as_json:
             from node.cli.commands.run.agent_output import AgentOutput
@@ -256,9 +257,9 @@ class TaskOutput:
         self._agent.take(str(event.get("stream")), data)
         return ""
 
-    def show_installs(self, task: object) -> None:
+    def show_installs(self, task: replies.Task) -> None:
         """Print the output of installs that was held back, if the task has ended in one of them."""
-        if held := self.installs.finish(_mapping(task)):
+        if held := self.installs.finish(task or {}):
             self._console.output("stderr", held)
 
     def has_shown(self, question: Mapping[str, object]) -> bool:
@@ -327,7 +328,7 @@ def _read(
             if kind == "task":
                 known |= _known(event)
                 given.begin(known["task"])
-                task = _mapping(event.get("task"))
+                task: replies.Task = _mapping(event.get("task"))
                 output.begin(task)
                 if event.get("top"):
                     console.use_local_paths(str(task.get("project")), str(event["top"]))
@@ -357,7 +358,7 @@ def _take_prompt(prompts: PromptsInPlace, event: Mapping[str, object], line: Liv
     if event.get("kind") == "question_closed":
         prompts.remove(event.get("id"))
         return True
-    if event.get("kind") == "question" and prompts.add(event):
+    if event.get("kind") == "question" and prompts.add(_mapping(event)):
         output.has_shown(event)
         line.forget()
         return True
@@ -407,7 +408,7 @@ def _offset(event: Mapping[str, object], name: str = "offset") -> int:
 
 
 def _known(event: Mapping[str, object]) -> dict[str, str]:
-    task = _mapping(event.get("task"))
+    task: replies.Task = _mapping(event.get("task"))
     return {"task": str(task.get("task", "")), "name": str(task.get("name", ""))}
 
 
@@ -428,13 +429,12 @@ def print_event(console: Console, event: Mapping[str, object], known: Mapping[st
         )
         from node.cli.shared.tasks.task_report import answer_command
 
-        console.note(
-            f"  {shown(answer_command({**event, 'kind': 'question' if event.get('in_words') else 'permission'}))}"
-        )
+        item: replies.InboxItem = _mapping(event) | {"kind": "question" if event.get("in_words") else "permission"}
+        console.note(f"  {shown(answer_command(item))}")
     elif kind == "answered":
         from node.cli.shared.tasks.task_report import answer_text
 
-        console.note(f"  {shown(answer_text(event))}", quotes=True)
+        console.note(f"  {shown(answer_text(_mapping(event)))}", quotes=True)
     elif kind == "silence":
         where = shown(known.get("name")) or "its machine"
         console.note(
@@ -470,7 +470,7 @@ def _print_state(console: Console, event: Mapping[str, object], name: str) -> No
         console.note(f"{shown(state)}" + (f": {shown(event['reason'])}" if event.get("reason") else ""))
 
 
-def _mapping(found: object) -> Mapping[str, object]:
+def _mapping(found: object) -> Any:
     return found if isinstance(found, Mapping) else {}
 
 
@@ -552,7 +552,7 @@ def handling_interrupts(
             signal.signal(number, act)
 
 
-def _next_commands(task: Mapping[str, Any], result: Mapping[str, object]) -> list[str]:
+def _next_commands(task: replies.Task, result: replies.Result) -> list[str]:
     """Return what the user can do next with a task that has ended, one command a line."""
     named, commands = shown(str(task.get("task"))[:12]), []
     if result.get("ref") or result.get("files_changed"):
@@ -566,10 +566,10 @@ def _next_commands(task: Mapping[str, Any], result: Mapping[str, object]) -> lis
     return [f"  hivemesh {command}" for command in commands]
 
 
-def _print_result(task: Mapping[str, Any], console: Console) -> None:
+def _print_result(task: replies.Task, console: Console) -> None:
     """Print a summary of the result and how to use it; that nothing changed is only worth a note after an agent."""
-    found = _mapping(task.get("result"))
-    cost = "" if task.get("cost_usd") is None else f", {dollars(task['cost_usd'])}"
+    found = task.get("result") or {}
+    cost = "" if task.get("cost_usd") is None else f", {dollars(task['cost_usd'] or 0)}"
     commands = _next_commands(task, found)
     if any(found.values()):
         from node.cli.shared.tasks.task_report import result
@@ -601,7 +601,7 @@ def _print_result(task: Mapping[str, Any], console: Console) -> None:
             console.note(line)
 
 
-def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
+def _print_missing_program(task: replies.Task, console: Console) -> None:
     """Print a note on how to get a program that a command names and its machine does not have."""
     argv = task.get("argv") or [""]
     program, where = str(argv[0]), shown(task.get("name"))
@@ -621,7 +621,7 @@ def _print_missing_program(task: Mapping[str, Any], console: Console) -> None:
         console.note(f"{shown(program)} is not installed on {where}; {ways}")
 
 
-def end(task: Any, console: Console, *, tree: object = None) -> int:
+def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
     """Print how a task ended, and return the exit code.
 
     Args:

@@ -2,8 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-
+from node.base import replies
 from node.base.operations.protocol import INSTALL_FAILED
 from node.cli.console import Console
 from node.cli.shared.tasks.status_line import LiveLine
@@ -54,7 +53,7 @@ class InstallOutput:
             self._release()
         return passed + data[count:]
 
-    def finish(self, task: Mapping[str, object]) -> bytes:
+    def finish(self, task: replies.Task) -> bytes:
         """Return what is still held back, if the task may have ended during an install."""
         held = self._release()
         if task.get("state") in ("done", "cancelled") or task.get("reason") in ("exit", "not_found", "not_executable"):

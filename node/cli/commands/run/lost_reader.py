@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import time
 from collections.abc import Sequence
-from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.operations.protocol import FINAL
 from node.cli.client import call
 from node.cli.console import Console, OutputLost, shown
@@ -28,12 +28,12 @@ def leave_tasks(console: Console, lost: OutputLost, task_ids: Sequence[str], *, 
     is_ended_by_pipe = lost.quiet and console.is_typed()
     cancelled = set()
     for task_id in task_ids:
-        task = _ask(console, "task", task_id)
+        task = _ask(console, replies.TASK, task_id)
         if task.get("state") in FINAL:
             continue
         # An agent's work is paid for, and does not depend on who reads about it.
         should_cancel = lacks_input or (is_ended_by_pipe and not task.get("agent"))
-        if should_cancel and _ask(console, "cancel", task_id):
+        if should_cancel and _ask(console, replies.CANCEL, task_id):
             cancelled.add(task_id)
     deadline_s = time.monotonic() + END_WAIT_S
     for task_id in task_ids:
@@ -48,15 +48,15 @@ def leave_tasks(console: Console, lost: OutputLost, task_ids: Sequence[str], *, 
             console.warn(f"  to cancel it: hivemesh task cancel {shown(task_id[:12])}")
 
 
-def _wait_for_end(console: Console, task_id: str, deadline_s: float) -> dict[str, Any]:
+def _wait_for_end(console: Console, task_id: str, deadline_s: float) -> replies.Task:
     while True:
-        task = _ask(console, "task", task_id)
+        task = _ask(console, replies.TASK, task_id)
         if task.get("state") in FINAL or time.monotonic() >= deadline_s:
             return task
         time.sleep(_LOOK_S)
 
 
-def _ask(console: Console, operation: str, task_id: str) -> dict[str, Any]:
+def _ask(console: Console, operation: replies.Contract[replies.Task], task_id: str) -> replies.Task:
     """Call an operation that returns a task; empty if the node does not answer."""
     try:
         task = call(console.home, operation, {"task": task_id})

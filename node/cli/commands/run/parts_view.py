@@ -10,6 +10,7 @@ from itertools import zip_longest
 from typing import Any
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT
+from node.base import replies
 from node.base.operations.protocol import FINAL
 from node.cli.commands.run.follow import TaskOutput, end, exit_of_task, print_event
 from node.cli.commands.run.prefixed_lines import PrefixedLines
@@ -84,7 +85,7 @@ class PartsView:
         self._outputs[number] = TaskOutput(self._console, 0, wanted=True, answers=False, fields=fields)
         self._lines[number] = {stream: PrefixedLines(f"{label} | ".encode()) for stream in ("stdout", "stderr")}
 
-    def _close_output(self, number: int, task: Mapping[str, Any]) -> None:
+    def _close_output(self, number: int, task: replies.Task) -> None:
         """Print the rest of a part's output, with that of its installs if it has ended in one."""
         if held := self._outputs[number].installs.finish(task):
             self._console.output("stderr", held if self._is_plain else self._lines[number]["stderr"].take(held))
@@ -108,7 +109,7 @@ class PartsView:
         for number in self._outputs:
             self._flush(number)
 
-    def end(self, tasks: Sequence[Any], *, tree: object) -> int:
+    def end(self, tasks: Sequence[replies.Task], *, tree: object) -> int:
         """Print how the parts ended, and return the highest of their exit codes."""
         console = self._console
         for number, task in enumerate(tasks):
@@ -146,7 +147,7 @@ class PartsView:
         return code
 
     def _print_end(self, part: Mapping[str, Any], tree: object) -> None:
-        task = part["task"]
+        task: replies.Task | None = part["task"]
         if task is None:
             self._console.warn(f"hivemesh: not started on {_label(part)}: {shown(part['detail'])}")
         elif task["state"] in FINAL:
@@ -165,7 +166,7 @@ def _label(part: Mapping[str, Any]) -> str:
     return shown(f"{part['name']} {part['shard']}" if part["shard"] else part["name"])
 
 
-def exit_of_part(task: Mapping[str, Any] | None) -> int:
+def exit_of_part(task: replies.Task | None) -> int:
     """Return the exit code of a part, which may have no task or an unfinished one."""
     return exit_of_task(task) if task is not None and task["state"] in FINAL else EXIT_OF_RUN_FAULT
 
@@ -177,7 +178,7 @@ def exit_of_run(parts: Sequence[Mapping[str, Any]], *, fails_fast: bool) -> int:
     return int(max(part["exit_code"] for part in counted))
 
 
-def state_of(task: Mapping[str, Any]) -> str:
+def state_of(task: replies.Task) -> str:
     """Return the state of a part's task in words."""
     return str({"refused": "not started", "timed_out": "timed out"}.get(task["state"], task["state"]))
 

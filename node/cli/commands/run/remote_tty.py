@@ -15,6 +15,7 @@ from contextlib import ExitStack, suppress
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.errors import MeshError, Usage
+from node.base import replies
 from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
 from node.base.system.late_keys import BEAT_S, LATE_MS, KeySender, Stamp, steady_ms
 from node.base.system.tty_frames import CELLS_MAX, KEYS_BYTES_MAX, REASONS, WINDOW_BYTES, TtyFrame
@@ -49,7 +50,7 @@ def check_terminal(console: Console) -> dict[str, object]:
     return {"cols": min(cols, CELLS_MAX), "rows": min(rows, CELLS_MAX), "term": console.environ.get("TERM", "")[:48]}
 
 
-def follow_tty(console: Console, args: Mapping[str, object]) -> Any:
+def follow_tty(console: Console, args: Mapping[str, object]) -> replies.Task:
     """Start a command on a terminal and return its task when it has ended. If this process leaves earlier, the task is
     cancelled.
     """
@@ -57,7 +58,7 @@ def follow_tty(console: Console, args: Mapping[str, object]) -> Any:
     try:
         with ExitStack() as stack:
             stack.callback(viewer.close)
-            conversation = stack.enter_context(stream(console.home, "run_with_tty", args))
+            conversation = stack.enter_context(stream(console.home, replies.RUN_WITH_TTY, args))
             while True:
                 try:
                     return viewer.read(conversation)
@@ -70,7 +71,7 @@ def follow_tty(console: Console, args: Mapping[str, object]) -> Any:
     except (KeyboardInterrupt, SystemExit):
         if viewer.known:
             with suppress(MeshError):
-                call(console.home, "cancel", {"task": viewer.known["task"]})
+                call(console.home, replies.CANCEL, {"task": viewer.known["task"]})
         if viewer.escaped:
             raise Detached("left the command; it is cancelled as soon as its machine can be reached") from None
         raise
@@ -96,11 +97,11 @@ class _Viewer:
     def escaped(self) -> bool:
         return self._keys is not None and self._keys.escaped
 
-    def read(self, conversation: Conversation) -> object:
+    def read(self, conversation: Conversation[replies.Task]) -> replies.Task:
         for event, data in conversation.events():
             kind = event.get("kind")
             if kind == "task":
-                task: Any = event["task"]
+                task: replies.Task = event["task"]
                 self.known = {name: str(task[name]) for name in ("task", "name")}
             if self._keys is None:
                 self._line.clear()
@@ -114,7 +115,7 @@ class _Viewer:
                 self._line.show(status_text(event, self.known.get("name", ""), self._installs.last_line))
             elif self._keys is None:
                 print_event(self._console, event, self.known)
-        ended: Any = conversation.result
+        ended = conversation.result
         if self._keys is None:
             self._line.clear()
             self._console.output("stderr", self._installs.finish(ended))

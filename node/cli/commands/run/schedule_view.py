@@ -10,6 +10,7 @@ from datetime import datetime
 from itertools import groupby
 from typing import Any
 
+from node.base import replies
 from node.base.operations.protocol import FINAL, NOTE
 from node.cli.commands.run.parts_view import PartsView, exit_of_part, exit_of_run, is_missing, state_of
 from node.cli.console import Console, columns_of, counted, shown
@@ -201,7 +202,7 @@ def _notes(part: Mapping[str, Any], tree: object) -> Iterator[str]:
         yield "no files were sent, because this directory is not in a git repository; `--with .` sends it"
 
 
-def _took_s(task: Mapping[str, Any]) -> float:
+def _took_s(task: replies.Task) -> float:
     if not (task["started_at"] and task["ended_at"]):
         return 0.0
     took = datetime.fromisoformat(task["ended_at"]) - datetime.fromisoformat(task["started_at"])

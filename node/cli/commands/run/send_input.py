@@ -16,6 +16,7 @@ from contextlib import closing, suppress
 from queue import Empty, SimpleQueue
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.operations.protocol import DATA_BYTES_MAX, VERSION
 from node.cli.client import call, connect
 from node.cli.console import Console
@@ -67,7 +68,7 @@ class InputSender(threading.Thread):
                     self._send(connection)
             except _Unreadable as error:
                 self._console.warn(f"hivemesh: standard input cannot be read ({error}); cancelling the task")
-                call(self._console.home, "cancel", {"task": self._task})
+                call(self._console.home, replies.CANCEL, {"task": self._task})
                 return
             except (MeshError, OSError, ValueError):
                 # The other thread reports a node that is gone, and ends the process.

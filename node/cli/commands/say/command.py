@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.commands.delegate import add_allow, given_prompt
 from node.cli.commands.run.command import add_workspace_options, begin, variables_of
 from node.cli.commands.say.session import drop_message, list_messages, say_to_session
@@ -55,8 +56,9 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
     if target.kind != "task":
         return _say_to_other(arguments, console, target, text)
     wants_task = _task_options(arguments) or arguments.detach
-    if target.facts.get("step") and target.facts["state"] == "running" and not wants_task:
-        return _say_to_other(arguments, console, Target("job", target.facts["job"], step=target.facts["step"]), text)
+    if target.facts.get("step") and target.facts.get("state") == "running" and not wants_task:
+        step = Target("job", target.task["job"] or "", step=target.task["step"] or "")
+        return _say_to_other(arguments, console, step, text)
     if _reads_mail(target) and not wants_task:
         return run_instead(arguments, console, ("send",), target.id, text)
     if target.facts.get("kind") == "terminal":
@@ -68,7 +70,7 @@ def _say(arguments: argparse.Namespace, console: Console) -> int:
         args["send_anyway"] = True
     elif console.may_ask() and console.is_typed():
         args["may_ask"] = True
-    return ask_until_started(lambda: begin(console, "say", args), args, console)
+    return ask_until_started(lambda: begin(console, replies.SAY, args), args, console)
 
 
 def _task_options(arguments: argparse.Namespace) -> dict[str, object]:
@@ -80,7 +82,7 @@ def _reads_mail(task: Target) -> bool:
     """Return whether a task is a delegated agent at work, which gets a message at its next tool call."""
     if not task.facts:
         return bool(task.row["status"] != "ended")
-    return (task.facts["kind"], task.facts["state"]) == ("agent", "running") and not task.facts.get("job")
+    return (task.task["kind"], task.task["state"]) == ("agent", "running") and not task.facts.get("job")
 
 
 def _say_to_other(arguments: argparse.Namespace, console: Console, target: Target, text: str) -> int:

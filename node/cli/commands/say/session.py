@@ -52,7 +52,7 @@ def say_to_session(console: Console, target: Target, text: str) -> int:
         raise Usage(
             f"no agent runs in the {target.label}", hint=f"to type into it: hivemesh terminal type {target.id[:8]} TEXT"
         )
-    args = {key: target.row[key] for key in ("node", "agent", "session")}
+    args: dict[str, object] = {key: target.row[key] for key in ("node", "agent", "session")}
     args["typed"] = console.is_typed()
     if _agrees_to_resume(console, target):
         args["resume"] = True

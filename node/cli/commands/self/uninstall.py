@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.readonly_db import read_once
+from node.base import replies
 from node.base.agents.registry import names_with, title_of
 from node.base.config.settings import default_settings, load_settings
 from node.base.home.lock import lock_holder
@@ -180,8 +181,7 @@ def _leave(console: Console) -> dict[str, object]:
 
 
 def _has_link(home: Home) -> bool:
-    peers: Any = call(home, "peers")
-    return any(peer["link"] == "direct" for peer in peers)
+    return any(peer["link"] == "direct" for peer in call(home, replies.PEERS))
 
 
 def _stop(home: Home) -> None:

@@ -8,9 +8,10 @@ import argparse
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from shlex import quote
-from typing import Any
+from typing import Any, cast
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.client import NodeError, call
 from node.cli.commands.fleet.command import answer_hint
 from node.cli.commands.session.turns import turn_lines
@@ -109,7 +110,7 @@ def _show_session(arguments: argparse.Namespace, console: Console, named: str) -
     if arguments.turns or arguments.subagent:
         _print_turns(console, {"session": named, "subagent": arguments.subagent})
         return 0
-    found: Any = call(console.home, "session.show", {"session": named})
+    found = call(console.home, replies.SESSION_SHOW, {"session": named})
     if console.as_json:
         if "recent" not in found:
             found["recent"] = None
@@ -147,7 +148,7 @@ def _show_session(arguments: argparse.Namespace, console: Console, named: str) -
     return 0
 
 
-def _pause_fields(console: Console, state: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def _pause_fields(console: Console, state: replies.Session) -> Iterator[tuple[str, str]]:
     """Yield who or what has paused a session; nothing if its machine does not tell."""
     if {"paused", "stopped"}.isdisjoint(state.get("health") or ()):
         return
@@ -158,7 +159,7 @@ def _pause_fields(console: Console, state: Mapping[str, Any]) -> Iterator[tuple[
         for hold in held["holds"]:
             if hold["session"] == state["session"]:
                 yield "paused", f"by {hold['by']}" + (f": {hold['reason']}" if hold["reason"] else "")
-                yield "to go on", console.advice(f"hivemesh session resume {quote(state['session'][:13])}")
+                yield "to go on", console.advice(f"hivemesh session resume {quote(str(state['session'])[:13])}")
         context: Any = call(console.home, "session.context", {"session": state["session"]})
         for pause in context["pauses"]:
             if pause["source"] != "hold":
@@ -180,7 +181,7 @@ def _print_turns(console: Console, args: Mapping[str, object]) -> None:
 
 def _fields(found: Mapping[str, Any]) -> Iterator[tuple[str, str | None]]:
     """Yield the heading and the text of each line; lines without a text are left out."""
-    state = found["state"] or {}
+    state = cast("replies.Session", found["state"] or {})
     git = state.get("git")
     yield "session", found["session"]
     if state.get("terminal"):

@@ -5,6 +5,7 @@ from __future__ import annotations
 import argparse
 from typing import Any
 
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console
 from node.cli.lists import Listing, fields
@@ -37,10 +38,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 
 
 def _list(arguments: argparse.Namespace, console: Console) -> int:
-    names: dict[str, str] = {}
+    names: dict[str | None, str] = {}
 
     def fetch() -> tuple[Any, list[str]]:
-        found: Any = call(console.home, "fleet", {"all": True, "own": True, "without_git": True})
+        found = call(console.home, replies.FLEET, {"all": True, "own": True, "without_git": True})
         rows = in_order([row for row in found if row.get("terminal")])
         # Before the filters, since a name that is printed must also differ from those that are not.
         names.update(zip((row["terminal"] for row in rows), addresses(rows), strict=True))
@@ -49,7 +50,7 @@ def _list(arguments: argparse.Namespace, console: Console) -> int:
     return TERMINALS.show(console, arguments, fetch, lambda _, rows: _print_terminals(console, rows, names))
 
 
-def _print_terminals(console: Console, found: Any, names: dict[str, str]) -> None:
+def _print_terminals(console: Console, found: list[replies.Session], names: dict[str | None, str]) -> None:
     rows = [
         (
             names[row["terminal"]],

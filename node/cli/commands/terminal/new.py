@@ -9,6 +9,7 @@ import time
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.base.agents.registry import names_with
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.cli.client import NodeError, call
@@ -92,7 +93,7 @@ def _ends_at_once(console: Console, terminal: str) -> bool:
     """Watch the start of an agent, since only it knows whether its options are valid."""
     until_s = time.monotonic() + START_S
     while time.monotonic() < until_s:
-        rows: Any = call(console.home, "fleet", {"all": True, "own": True, "without_git": True})
+        rows = call(console.home, replies.FLEET, {"all": True, "own": True, "without_git": True})
         row = next((row for row in rows if row.get("terminal") == terminal), None)
         if row and row["status"] != "unknown":
             return row["status"] == "ended" and not row["session"]

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 import shutil
 from contextlib import suppress
-from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.base.agents.registry import all_agents, all_of, get_agent
 from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder
@@ -50,7 +50,7 @@ def print_endless_turns(console: Console, only: str | None) -> None:
     names = {name for name in installed_agents(console.home) if get_agent(name).pause_ends_turn != "hook"}
     if lock_holder(console.home) is not None:
         with suppress(MeshError):  # The limit is set, whether or not the sessions can be listed.
-            rows: Any = call(console.home, "fleet", {"own": True, "without_git": True})
+            rows = call(console.home, replies.FLEET, {"own": True, "without_git": True})
             names.update(row["agent"] for row in rows if row.get("turn_goes_on"))
     titles = [
         f"{agent.title} without its background server" if agent.pause_ends_turn == "server" else agent.title

@@ -9,8 +9,8 @@ from __future__ import annotations
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import datetime
-from typing import Any
 
+from node.base import replies
 from node.cli.console import age, counted, shown, size
 from node.cli.shared.sessions.git_text import git_branch, git_marks, git_words
 from node.cli.table import Column, cut, machine, painted, table_lines
@@ -67,10 +67,8 @@ _PAUSES = ("paused", "stopped")
 _INDENT = "    "
 _DIM, _BOLD, _RED = "2", "1", "31"
 
-FleetRow = Mapping[str, Any]
 
-
-def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
+def pipe_lines(rows: Sequence[replies.Session], now_s: float) -> list[str]:
     """Format the sessions with one uncut line for each."""
     ids = _ids(rows)
     cells = (
@@ -82,7 +80,7 @@ def pipe_lines(rows: Sequence[FleetRow], now_s: float) -> list[str]:
 
 
 def screen_lines(
-    rows: Sequence[FleetRow], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool
+    rows: Sequence[replies.Session], hints: Mapping[str, str], now_s: float, *, columns: int, colour: bool
 ) -> list[str]:
     """Format the sessions for a terminal.
 
@@ -102,7 +100,7 @@ def screen_lines(
     cells = [
         _cells(row, address, now_s)
         | {"STATUS": status_of(row), "TITLE": title_of(row, address)}
-        | ({"BRANCH": git_branch(row["git"])} if row.get("git") else {})
+        | ({"BRANCH": git_branch(row["git"] or {})} if row.get("git") else {})
         for row, address in zip(rows, addresses(rows), strict=True)
     ]
     head, *table = table_lines(
@@ -122,7 +120,7 @@ def screen_lines(
     return lines
 
 
-def totals_line(rows: Sequence[FleetRow]) -> str:
+def totals_line(rows: Sequence[replies.Session]) -> str:
     """Count the user's sessions by status, and those of other people together."""
     counts = Counter("shared" if "shared_by" in row else status_of(row) for row in rows)
     return ", ".join(
@@ -132,12 +130,12 @@ def totals_line(rows: Sequence[FleetRow]) -> str:
     )
 
 
-def in_order(rows: Sequence[FleetRow]) -> list[FleetRow]:
+def in_order(rows: Sequence[replies.Session]) -> list[replies.Session]:
     """Sort by person and status, then who has needed the user longest, or the newest first; activity does not move a
     row.
     """
 
-    def place(row: FleetRow) -> tuple[str, int, bool, float]:
+    def place(row: replies.Session) -> tuple[str, int, bool, float]:
         since_s = _seconds(row.get("since")) or 0
         rank = STATUSES.index(row["status"] if row["status"] in STATUSES else "unknown")
         return row.get("shared_by", ""), rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
@@ -154,15 +152,15 @@ def short_id(session: str, ids: set[str]) -> str:
     return next((start for start in starts if not any(other.startswith(start) for other in alike)), session)
 
 
-def addresses(rows: Sequence[FleetRow]) -> list[str]:
+def addresses(rows: Sequence[replies.Session]) -> list[str]:
     """Return for each row the ID that commands take: its terminal's name, with the machine if several have it, or a
     short id.
     """
     ids = _ids(rows)
-    holders = {(row["terminal"], row["terminal_name"].casefold()) for row in rows if row.get("terminal_name")}
+    holders = {(row["terminal"], str(row["terminal_name"]).casefold()) for row in rows if row.get("terminal_name")}
     counts = Counter(name for _, name in holders)
 
-    def address(row: FleetRow) -> str:
+    def address(row: replies.Session) -> str:
         name = str(row.get("terminal_name") or "")
         name = f"{row['name']}:{name}" if counts[name.casefold()] > 1 else name
         return name if 0 < width_of(name) <= NAME_COLUMNS_MAX else _short(row, ids)
@@ -170,12 +168,12 @@ def addresses(rows: Sequence[FleetRow]) -> list[str]:
     return [address(row) for row in rows]
 
 
-def on_screen(row: FleetRow) -> FleetRow:
+def on_screen(row: replies.Session) -> replies.Session:
     """Return a row as screens show it: a turn has ended even if it left a command running. Pipes keep ``working``."""
     return {**row, "status": "your_turn"} if row.get("background") else row
 
 
-def status_of(row: FleetRow) -> str:
+def status_of(row: replies.Session) -> str:
     """Return the status that people are shown."""
     if row.get("stopping"):
         return STOPPING
@@ -186,23 +184,23 @@ def status_of(row: FleetRow) -> str:
     )
 
 
-def is_paused(row: FleetRow) -> bool:
+def is_paused(row: replies.Session) -> bool:
     """Tell whether the gate denies a session's calls."""
     return not set(_PAUSES).isdisjoint(row.get("health", ()))
 
 
-def unfinished(row: FleetRow) -> list[str]:
+def unfinished(row: replies.Session) -> list[str]:
     """Return the mark of a turn that was cut short, unless the session's health tells that; a list of at most one."""
     return ["cut short"] if row.get("cut_short") in ("limit", "lost") and not is_paused(row) else []
 
 
-def states_of(row: FleetRow) -> list[str]:
+def states_of(row: replies.Session) -> list[str]:
     """Return the values of ``--state`` that select a row."""
     marks = {"stale": row["stale"], "shared": "shared_by" in row}
     return [row["status"], status_of(row), *row["health"], *(word for word, is_set in marks.items() if is_set)]
 
 
-def title_of(row: FleetRow, address: str) -> str:
+def title_of(row: replies.Session, address: str) -> str:
     """Return a session's title, or the folder of a terminal without one, after its role and the terminal's name unless
     the address has that.
     """
@@ -212,7 +210,7 @@ def title_of(row: FleetRow, address: str) -> str:
     return _with_role(row, named) or ""
 
 
-def _with_role(row: FleetRow, title: str | None) -> str | None:
+def _with_role(row: replies.Session, title: str | None) -> str | None:
     return f"({row['role']}) {title or ''}".strip() if row.get("role") else title
 
 
@@ -223,17 +221,17 @@ def _folder_end(path: str) -> str:
     return next((end for end in ends if width_of(end) <= FOLDER_COLUMNS_MAX), ends[-1])
 
 
-def git_note(row: FleetRow) -> str:
+def git_note(row: replies.Session) -> str:
     """Format the git state for a line of text, such as ``[main ↑2 ~3]``; empty if there is none."""
     git = row.get("git")
     return f"[{cut(shown(git_branch(git)), BRANCH_COLUMNS_MAX)} {git_marks(git)}]" if git else ""
 
 
-def _ids(rows: Sequence[FleetRow]) -> set[str]:
-    return {row[key] for row in rows for key in ("session", "terminal") if row.get(key)}
+def _ids(rows: Sequence[replies.Session]) -> set[str]:
+    return {str(row[key]) for row in rows for key in ("session", "terminal") if row.get(key)}
 
 
-def _short(row: FleetRow, ids: set[str]) -> str:
+def _short(row: replies.Session, ids: set[str]) -> str:
     return short_id(row["session"] or row.get("terminal") or "", ids)
 
 
@@ -248,19 +246,19 @@ def cost_text(usd: float | None) -> str:
     return "-" if usd is None else f"${usd:.2f}"
 
 
-def context_text(pct: int | None) -> str:
+def context_text(pct: float | None) -> str:
     """Format the used part of a context; unknown is a dash."""
     return "-" if pct is None else f"{pct}%"
 
 
-def subagent_line(subagent: Mapping[str, Any]) -> str:
+def subagent_line(subagent: replies.Subagent) -> str:
     """Describe a sub-agent, indented by its depth."""
     name = ": ".join(part for part in (subagent["kind"], subagent["title"]) if part) or subagent["id"]
     doing = f" ({subagent['doing']})" if subagent["doing"] else ""
     return shown(f"{'  ' * (subagent['depth'] - 1)}└ {subagent['status']}  {name}{doing}")
 
 
-def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
+def _cells(row: replies.Session, address: str, now_s: float) -> dict[str, object]:
     active_s, git = _seconds(row.get("last_active") or row.get("since")), row.get("git")
     return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "model")} | {
         "MACHINE": machine(row),
@@ -275,7 +273,7 @@ def _cells(row: FleetRow, address: str, now_s: float) -> dict[str, object]:
     }
 
 
-def _details(row: FleetRow, git: str, now_s: float, columns: int, colour: bool) -> Iterator[str]:
+def _details(row: replies.Session, git: str, now_s: float, columns: int, colour: bool) -> Iterator[str]:
     """Yield the lines below a session; a request to the user is wrapped, other texts are cut."""
     stale = f"[stale: not heard for {age(row['age_s'])}] " if row["stale"] else ""
     flags = shown(stale + _flags(row, _PAUSES if row.get("stopping") else ()))
@@ -288,23 +286,23 @@ def _details(row: FleetRow, git: str, now_s: float, columns: int, colour: bool) 
         yield painted(text[:end], _RED, colour) + painted(text[end:], _DIM, colour)
 
 
-def _notes(row: FleetRow) -> str:
+def _notes(row: replies.Session) -> str:
     notes = (
         "shared_by" in row and f"shared by {row['shared_by']}",
         row.get("terminal_name") and f"terminal {row['terminal_name']}",
-        row.get("git") and f"git: {git_words(row['git'])}",
+        row.get("git") and f"git: {git_words(row['git'] or {})}",
     )
     return "".join(f"[{note}] " for note in notes if note)
 
 
-def _flags(row: FleetRow, without: Sequence[str] = ()) -> str:
+def _flags(row: replies.Session, without: Sequence[str] = ()) -> str:
     words = [word for word in row["health"] if word not in without] + unfinished(row)
     if row.get("guarded_again"):
         words = ["was unguarded" if word == "unguarded" else word for word in words]
     return f"[{', '.join(words)}] " if words else ""
 
 
-def _news(row: FleetRow, now_s: float) -> str:
+def _news(row: replies.Session, now_s: float) -> str:
     """Return the one text that says most about a session now."""
     resets_s = _seconds((row["limit"] or {}).get("resets_at"))
     if row["status"] == "limited" and resets_s and resets_s > now_s:
@@ -315,9 +313,9 @@ def _news(row: FleetRow, now_s: float) -> str:
     return str(row["waiting_for"] or row.get("doing") or words)
 
 
-def _running_subagents(row: FleetRow) -> list[str]:
+def _running_subagents(row: replies.Session) -> list[str]:
     """Describe the sub-agents that have not ended, and their parents."""
-    wanted: list[Mapping[str, Any]] = []
+    wanted: list[replies.Subagent] = []
     for subagent in reversed(row.get("subagents") or ()):
         if subagent["status"] != "ended" or any(child["parent"] == subagent["id"] for child in wanted):
             wanted.insert(0, subagent)

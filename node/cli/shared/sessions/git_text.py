@@ -2,10 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
-from typing import Any
+from typing import Literal
 
-COUNTS = (
+from node.base import replies
+
+COUNTS: tuple[tuple[Literal["ahead", "behind", "changed", "untracked", "conflicts"], str, str], ...] = (
     ("ahead", "↑", "ahead"),
     ("behind", "↓", "behind"),
     ("changed", "~", "changed"),
@@ -15,16 +16,16 @@ COUNTS = (
 """Field, mark and words of each number."""
 
 
-def git_branch(git: Mapping[str, Any]) -> str:
+def git_branch(git: replies.GitState) -> str:
     """Return the branch, or a text that no branch can be named."""
     return str(git["branch"] or "(detached HEAD)")
 
 
-def git_marks(git: Mapping[str, Any]) -> str:
+def git_marks(git: replies.GitState) -> str:
     """Format the numbers briefly, such as ``↑2 ~3 ?1``."""
     return " ".join(f"{mark}{git[field]}" for field, mark, _ in COUNTS if git[field]) or "clean"
 
 
-def git_words(git: Mapping[str, Any]) -> str:
+def git_words(git: replies.GitState) -> str:
     """Format the numbers in words, such as ``2 ahead, 3 changed``."""
     return ", ".join(f"{git[field]} {words}" for field, _, words in COUNTS if git[field]) or "clean"

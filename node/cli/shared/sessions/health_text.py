@@ -2,13 +2,13 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping
-from typing import Any
+from collections.abc import Iterator
 
+from node.base import replies
 from node.cli.shared.sessions.fleet_table import unfinished
 
 
-def health_fields(row: Mapping[str, Any]) -> Iterator[tuple[str, str]]:
+def health_fields(row: replies.Session) -> Iterator[tuple[str, str]]:
     """Yield the heading and the text of each line: the words and the score, then each of its parts with its
     evidence.
     """

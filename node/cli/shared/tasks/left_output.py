@@ -3,11 +3,10 @@
 from __future__ import annotations
 
 import time
-from collections.abc import Mapping
 from datetime import datetime
 from shlex import quote
-from typing import Any
 
+from node.base import replies
 from node.base.storage.disk_budget import REASON_WORDS
 from node.cli.console import counted, shown, size
 
@@ -27,7 +26,7 @@ _CAUSES = {
 }
 
 
-def output_lines(task: Mapping[str, Any]) -> list[str]:
+def output_lines(task: replies.Task) -> list[str]:
     """Return a line for each kind of such files, with the command that gets or keeps them."""
     machine, lines = shown(task.get("name")), []
     for copy in task.get("output_set_aside") or ():
@@ -66,7 +65,7 @@ def until(stamp: str | None) -> str:
     return f", until {end:%Y-%m-%d}" if end and end.timestamp() > time.time() else ""
 
 
-def _space_lines(task: Mapping[str, Any], machine: str) -> list[str]:
+def _space_lines(task: replies.Task, machine: str) -> list[str]:
     if deleted := task.get("output_deleted"):
         why = REASON_WORDS.get(deleted["reason"], "early")
         return [f"since deleted on {machine}, {why}, at {_local_time(deleted['at'])}: {_some(deleted)}"]
@@ -78,7 +77,7 @@ def _space_lines(task: Mapping[str, Any], machine: str) -> list[str]:
     return lines
 
 
-def _is_all_deleted(task: Mapping[str, Any], left: Mapping[str, Any], deleted: Mapping[str, Any] | None) -> bool:
+def _is_all_deleted(task: replies.Task, left: replies.OutputPaths, deleted: replies.OutputDeleted | None) -> bool:
     if deleted is None or left["more"]:
         return False
     if deleted["more"] and not task.get("workspace"):  # Only its own files are counted.
@@ -94,14 +93,14 @@ def _local_time(stamp: str) -> str:
     return f"{datetime.fromisoformat(stamp).astimezone():%Y-%m-%d %H:%M}"
 
 
-def _apply_command(task: str, found: Mapping[str, Any]) -> str:
+def _apply_command(task: str, found: replies.OutputPaths) -> str:
     patterns = [one["pattern"] for one in found.get("paths", [])]
     if not patterns or len(patterns) > SHOWN_MAX:  # The first few alone would bring half of a build.
         return shown(f"hivemesh apply {quote(task[:12])} --artifact PATH (. for all)")
     return shown(f"hivemesh apply {quote(task[:12])} " + " ".join(f"--artifact {quote(one)}" for one in patterns))
 
 
-def _some(found: Mapping[str, Any], prefix: str = "") -> str:
+def _some(found: replies.OutputPaths, prefix: str = "") -> str:
     paths = found.get("paths", [])
     named = ", ".join(f"{prefix}{shown(one['path'])} ({size(one['bytes'])}B)" for one in paths[:SHOWN_MAX])
     more = len(paths[SHOWN_MAX:]) + found.get("more", 0)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from mesh.base.errors import Usage
+from node.base import replies
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.resolve import NAME_HELP
@@ -10,7 +11,6 @@ from node.cli.names.resolve import NAME_HELP
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from typing import Any
 
 
 def add_task_id(parser: argparse.ArgumentParser, about: str = NAME_HELP) -> None:
@@ -30,8 +30,7 @@ def task_id(arguments: argparse.Namespace, console: Console, *, applied: bool = 
         return str(arguments.id)
     if not console.may_ask():
         raise Usage("the id of a task is missing", hint="list the tasks: hivemesh task list")
-    tasks: Any = call(console.home, "tasks", {"all": True})
-    requested = [task for task in tasks if task.get("side") != "worked"]
+    requested = [task for task in call(console.home, replies.TASKS, {"all": True}) if task.get("side") != "worked"]
     newest = min(requested, key=lambda task: applied and not task.get("applied_in"), default=None)
     if newest is None:
         raise Usage("there is no task yet", hint="start one: hivemesh run MACHINE -- CMD")

@@ -3,10 +3,10 @@
 from __future__ import annotations
 
 import shlex
-from collections.abc import Mapping, Sequence
+from collections.abc import Sequence
 from datetime import UTC, datetime
-from typing import Any
 
+from node.base import replies
 from node.base.operations.protocol import NOTE
 from node.base.operations.task_command import split_shard
 from node.cli.console import age, counted, dollars, size
@@ -35,7 +35,7 @@ STATES = (
 """The states of a task, and the further words of :func:`state`."""
 
 
-def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, ...]:
+def row(task: replies.Task, now: datetime, machine: str) -> tuple[object, ...]:
     """Format a task as a row of the table.
 
     Args:
@@ -63,7 +63,7 @@ def row(task: Mapping[str, Any], now: datetime, machine: str) -> tuple[object, .
     )
 
 
-def state(task: Mapping[str, Any]) -> str:
+def state(task: replies.Task) -> str:
     """Return the state of a task, with what it waits for."""
     word = str(task["state"])
     if word == "asking":
@@ -77,7 +77,7 @@ def state(task: Mapping[str, Any]) -> str:
     return f"{word}, cancelling" if task.get("cancel_requested") and word in ("starting", "running") else word
 
 
-def took(task: Mapping[str, Any], now: datetime) -> str | None:
+def took(task: replies.Task, now: datetime) -> str | None:
     """Return the running time of a task; None if it never started."""
     began = _read(task.get("started_at"))
     if began is None:
@@ -86,7 +86,7 @@ def took(task: Mapping[str, Any], now: datetime) -> str | None:
     return elapsed(max(0, int((ended - began).total_seconds())))
 
 
-def what(task: Mapping[str, Any]) -> str:
+def what(task: replies.Task) -> str:
     """Return the command, quoted for a shell, or the prompt of an agent; of a job's task, first its job and step."""
     if task.get("job"):
         name = f"{str(task['job'])[:12]}/{task.get('step') or ''}".removesuffix("/")
@@ -97,7 +97,7 @@ def what(task: Mapping[str, Any]) -> str:
     return label + shlex.join(words) if words else str(task["prompt"] or "")
 
 
-def _parts_text(parts: Mapping[str, Any]) -> str:
+def _parts_text(parts: replies.Parts) -> str:
     failed = f", {parts['failed']} failed" if parts["failed"] else ""
     return f"{parts['done']} of {parts['count']} parts done{failed}"
 
@@ -109,7 +109,7 @@ def first_line(text: str) -> str:
     return line if line == text else f"{line}…"
 
 
-def result(found: Mapping[str, Any] | None) -> str | None:
+def result(found: replies.Result | None) -> str | None:
     """Return a summary of the result; None without one."""
     if not found:
         return None
@@ -126,7 +126,7 @@ def result(found: Mapping[str, Any] | None) -> str | None:
 
 
 def details(
-    task: Mapping[str, Any], now: datetime, machine: str, asked: Mapping[str, Any] | None = None, approval: str = ""
+    task: replies.Task, now: datetime, machine: str, asked: replies.InboxItem | None = None, approval: str = ""
 ) -> list[tuple[str, str]]:
     """Format all details of a task.
 
@@ -171,13 +171,13 @@ def details(
         ("agent", str(task.get("agent") or "")),
         ("continues", str(task.get("continues") or "")[:12]),
         ("message", str(task.get("message") or "")[:300]),
-        ("cost", "" if task.get("cost_usd") is None else dollars(task["cost_usd"])),
+        ("cost", "" if task.get("cost_usd") is None else dollars(task["cost_usd"] or 0)),
         ("result", result(task.get("result")) or ""),
         ("ref", str((task.get("result") or {}).get("ref") or "")),
         ("applied in", str(task.get("applied_in") or "")),
         ("artifacts", str(task.get("artifacts_in") or "")),
         *(("" if at else "files", line) for at, line in enumerate(output_lines(task))),
-        ("timeout", elapsed(task.get("limit_s") or task["timeout_s"]) if task.get("timeout_s") else ""),
+        ("timeout", elapsed(task.get("limit_s") or task["timeout_s"] or 0) if task.get("timeout_s") else ""),
         ("with", ", ".join(task.get("with") or ())),
         ("access", _access(task)),
     ]
@@ -190,19 +190,19 @@ def details(
     return [*split, *_transitions(task["transitions"])]
 
 
-def _access(task: Mapping[str, Any]) -> str:
+def _access(task: replies.Task) -> str:
     flags = [flag for name, flag in (("as_me", "--as-me"), ("gpu", "--gpu")) if task.get(name)]
     return " ".join([*flags, *(f"--reach {port}" for port in task.get("reach") or ())])
 
 
-def answer_text(answer: Mapping[str, object]) -> str:
+def answer_text(answer: replies.Answer) -> str:
     """Return how a request was answered: ``allowed on ana``, ``denied on cyd: use the vendored copy``."""
     text = answer.get("text")
     word = "denied" if not answer.get("allowed") else "answered" if text else "allowed"
     return word + (f" on {answer['on']}" if answer.get("on") else "") + (f": {text}" if text else "")
 
 
-def answer_command(item: Mapping[str, object]) -> str:
+def answer_command(item: replies.InboxItem) -> str:
     """Return the commands that answer an inbox item."""
     named = str(item["id"])[:12]
     if item.get("complete") is False:
@@ -214,7 +214,7 @@ def answer_command(item: Mapping[str, object]) -> str:
     )
 
 
-def _transitions(found: Sequence[Mapping[str, Any]]) -> list[tuple[str, str]]:
+def _transitions(found: Sequence[replies.Transition]) -> list[tuple[str, str]]:
     """Format each transition with its local time and the time since the one before."""
     lines: list[tuple[str, str]] = []
     before: datetime | None = None
@@ -240,7 +240,7 @@ def _span(seconds: float) -> str:
     return f"+{seconds:.3f}s" if seconds < 60 else f"+{elapsed(int(seconds))}"
 
 
-def _last_at(task: Mapping[str, Any]) -> datetime | None:
+def _last_at(task: replies.Task) -> datetime | None:
     hops = task["transitions"]
     return _read(hops[-1]["at"]) if hops else _read(task["created_at"])
 

@@ -1,11 +1,12 @@
 """Describes the work whose requester is gone, for ``task list``, ``machine remove`` and ``machine leave``."""
 
-from typing import Any
+from __future__ import annotations
 
+from node.base import replies
 from node.cli.console import shown
 
 
-def unclaimed_lines(found: Any, count_max: int | None = None) -> list[str]:
+def unclaimed_lines(found: replies.Unclaimed, count_max: int | None = None) -> list[str]:
     """Name each piece of work with the command that fetches it."""
     lines = []
     for row in (rows := found["tasks"][:count_max]):

@@ -8,10 +8,11 @@ from collections import Counter, deque
 from collections.abc import Container, Iterator, Mapping, Sequence
 from functools import partial
 from itertools import takewhile
-from typing import Any
+from typing import Any, Final, cast
 
 from mesh.base.errors import OurFault
 from mesh.base.ids import short_session
+from node.base import replies
 from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
@@ -35,7 +36,7 @@ PARTS_MAX = 20_000
 """Those that are kept; for earlier ones the pane names the command that exports all."""
 _PASTED = re.compile(r'</?pasted_content(?: id="\w*")?>\n?')
 """Claude Code's marks around a paste, which the person has not typed."""
-CHANGING = (
+CHANGING: Final = (
     "session",
     "status",
     "since",
@@ -121,7 +122,7 @@ class ConversationPane(Pane):
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         self.view = LineView(cursor=True, tail=True)
         super().__init__(client, self.view)
-        self.subject = subject
+        self.subject = cast("replies.Session", subject)
         named = subject.get("subagent")
         self._subagent: str | None = named["id"] if isinstance(named, dict) else named
         self._callers: list[tuple[str | None, dict[Key, Part] | None, Key]] = []
@@ -141,7 +142,7 @@ class ConversationPane(Pane):
         async def watch() -> None:
             nonlocal state
             async with self.client.open(
-                "fleet", {"watch": True, "all": True, "node": self.subject["node"]}
+                replies.FLEET, {"watch": True, "all": True, "node": self.subject["node"]}
             ) as exchange:
                 async for event, _ in exchange.events():
                     row = next(filter(self._is_subject, event.get("fleet", ())), None)
@@ -163,8 +164,8 @@ class ConversationPane(Pane):
             watching.cancel()
             await asyncio.gather(watching, return_exceptions=True)
 
-    def _is_subject(self, row: Mapping[str, Any]) -> bool:
-        name = "terminal" if self.subject.get("terminal") else "session"
+    def _is_subject(self, row: replies.Session) -> bool:
+        name: Final = "terminal" if self.subject.get("terminal") else "session"
         return bool(row.get(name) == self.subject[name])
 
     def _named(self) -> dict[str, Any]:
@@ -202,7 +203,7 @@ class ConversationPane(Pane):
         if not self._parts or next(iter(self._parts)) != first:
             self._has_start = False
         elif exchange.result["cut"] or len(self._parts) >= PARTS_MAX:
-            self.tell(f"for the earlier turns: hivemesh session export {short_session(self.subject['session'])}")
+            self.tell(f"for the earlier turns: hivemesh session export {short_session(str(self.subject['session']))}")
         else:
             read = keyed_parts([{"role": part["role"], "parts": [part]} for part in found])
             earlier = dict(takewhile(lambda one: one[0] != first, read.items()))

@@ -7,9 +7,10 @@ import os
 from collections.abc import Iterator, Mapping
 from contextlib import suppress
 from functools import partial
-from typing import Any
+from typing import Any, Final
 
 from mesh.base.errors import OurFault
+from node.base import replies
 from node.base.system.packages import install_advice
 from node.cli.client import NodeError
 from node.cli.commands.diff import DIFF_S
@@ -103,7 +104,7 @@ class DiffPane(Pane):
     def __init__(self, client: NodeClient, subject: dict[str, Any]) -> None:
         self.view = LineView(classes="text")
         super().__init__(client, self.view)
-        self.subject = subject
+        self.subject: replies.Row = subject
         has_tree = any(one["do"] == "diff" for one in subject.get("actions", ())) or not subject.get("session")
         self._task_id: str = subject.get("task") or (has_tree and subject.get("terminal")) or ""
         self._lines = [Line("reading…", DIM)]
@@ -112,14 +113,15 @@ class DiffPane(Pane):
     async def follow(self) -> None:
         """Read the changes, and those of a session or terminal again when it has worked on."""
         await self._read()
-        kind = "terminal" if self.subject.get("terminal") else "session"
+        kind: Final = "terminal" if self.subject.get("terminal") else "session"
         if self.subject.get("task") or "status" not in self.subject:
             return
         # A terminal's changes are fetched as a result is, which costs too much for every step of its agent.
-        names = ("status", "git") if self._task_id else ("status", "git", "last_active")
-        async with self.client.open("fleet", {"watch": True, "all": True, "node": self.subject["node"]}) as exchange:
+        names: Final = ("status", "git") if self._task_id else ("status", "git", "last_active")
+        args = {"watch": True, "all": True, "node": self.subject["node"]}
+        async with self.client.open(replies.FLEET, args) as exchange:
             async for event, _ in exchange.events():
-                row = next((one for one in event.get("fleet", ()) if one.get(kind) == self.subject[kind]), None)
+                row = next((one for one in event.get("fleet", ()) if one.get(kind) == self.subject.get(kind)), None)
                 if row and any(row.get(name) != self.subject.get(name) for name in names):
                     self.subject = row
                     await self._read()
@@ -138,7 +140,7 @@ class DiffPane(Pane):
         self._files = len(found["files"])
 
     async def _read_work_tree(self) -> None:
-        session = self.subject["session"]
+        session = str(self.subject.get("session"))
         found = await self.client.call("session.changes", {"session": session, "exact": True}, timeout_s=DIFF_S)
         notes = [*found["notes"], *["the diff is cut off"] * found["cut"]]
         self._lines = []
@@ -156,7 +158,7 @@ class DiffPane(Pane):
 
     def draw(self) -> None:
         """Show the changes."""
-        row = self.subject
+        row: Any = self.subject
         name = task_name(row) if "argv" in row else name_of(row) if "status" in row else row["title"]
         count = "" if self._files is None else f"{counted(self._files, 'file')} "
         self.set_title("Changes", f"{count}on {self.machine_name(row)}: {name}")
@@ -165,7 +167,7 @@ class DiffPane(Pane):
     @property
     def about(self) -> Mapping[str, Any]:
         """The task or session."""
-        return self.subject
+        return dict(self.subject)
 
     def commands(self) -> Iterator[Command]:
         """Search, go from file to file while nothing is sought, or read again."""

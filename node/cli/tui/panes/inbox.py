@@ -12,6 +12,7 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault
 from mesh.base.ids import short_session
+from node.base import replies
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import item_notes, ready_words
 from node.cli.console import age, counted, shown
@@ -38,11 +39,11 @@ _RUNS = "runs"
 Item = dict[str, Any]
 
 
-def _kind(row: Item) -> str:
+def _kind(row: replies.InboxItem | Item) -> str:
     return "to approve" if row["kind"] == "gate" else str(row["kind"])
 
 
-def item_lines(item: Item, machine: str, now: datetime) -> Iterator[Line]:
+def item_lines(item: replies.InboxItem, machine: str, now: datetime) -> Iterator[Line]:
     """Format all of an item."""
     yield Line(item_title(item), BOLD)
     if item.get("dangerous"):
@@ -78,8 +79,8 @@ class InboxPane(ListPane):
     def __init__(self, client: NodeClient, subject: dict[str, Any] | None = None) -> None:
         super().__init__(client)
         self.subject = subject
-        self._items: dict[tuple[str, str], Item] | None = None
-        self._whole: tuple[object, Item] | None = None
+        self._items: dict[tuple[str, str], replies.InboxItem] | None = None
+        self._whole: tuple[object, replies.InboxItem] | None = None
         """Identity and actions of the chosen item as it is listed, and its whole form."""
         self._fetching: object = None
         self._answers = Answers(client, self)
@@ -104,21 +105,21 @@ class InboxPane(ListPane):
 
     async def follow(self) -> None:
         """Follow the inbox. Only the chosen item is fetched whole, since the node takes that for having been shown."""
-        async with self.client.open("inbox", {"watch": True, "whole_bytes": 0}) as exchange:
+        async with self.client.open(replies.INBOX, {"watch": True, "whole_bytes": 0}) as exchange:
             async for event, _ in exchange.events():
                 if event.get("kind") == "inbox":
                     self._unheard = (
                         ""
                         if event["inbox"]
                         else self.unheard_note(
-                            away_names(await self.client.call("peers", {"members": True})), "prompts"
+                            away_names(await self.client.call(replies.PEERS, {"members": True})), "prompts"
                         )
                     )
                     self.set_trouble("")
                     self._take(event["inbox"])
         raise OurFault("the node stopped")
 
-    def _take(self, items: Sequence[Item]) -> None:
+    def _take(self, items: Sequence[replies.InboxItem]) -> None:
         first = self._items is None
         items = sorted(map(offered, items), key=lambda item: (not item["actionable"], item["kind"] not in _PROMPTS))
         self._items = {(item["node"], item["id"]): item for item in items}
@@ -128,7 +129,7 @@ class InboxPane(ListPane):
             self.entries.go_to(wanted)
         self.draw()
 
-    def _is_subject(self, item: Item) -> bool:
+    def _is_subject(self, item: replies.InboxItem) -> bool:
         subject = self.subject or {}
         if "digest" in subject:
             return bool(subject["id"] == item["id"])
@@ -154,13 +155,13 @@ class InboxPane(ListPane):
     def _draw_list(self) -> None:
         now = datetime.now(UTC)
 
-        def since(row: Item) -> str:
+        def since(row: replies.InboxItem | Item) -> str:
             return age((now - datetime.fromisoformat(row["since"])).total_seconds()) if row["since"] else ""
 
         cells: dict[Any, tuple[str, ...]] = {}
         if self._items is not None:
             cells = {
-                key: (_kind(one), self.machine_name(one), since(one), one["summary"])
+                key: (_kind(one), self.machine_name(one), since(one), one["summary"] or "")
                 for key, one in self._items.items()
             }
             cells |= {
@@ -211,21 +212,21 @@ class InboxPane(ListPane):
         self._answers.begin_again()
         self.draw()  # Only now is it known how much room the text has.
 
-    def _chosen(self) -> Item | None:
+    def _chosen(self) -> replies.InboxItem | None:
         key = self.entries.item
         item = (self._items or {}).get(key) if isinstance(key, tuple) else None
         if item is None or item["complete"]:
             return item
         if self._whole is not None and self._whole[0] == (identity(item), item["actions"]):
-            return self._whole[1] | {"advice": item.get("advice")}
+            return {**self._whole[1], "advice": item.get("advice")}
         if self._fetching != identity(item):
             self._fetching = identity(item)
             self.start_reading(partial(self._fetch, item))
         return item
 
-    async def _fetch(self, item: Item) -> None:
+    async def _fetch(self, item: replies.InboxItem) -> None:
         try:
-            found = await self.client.call("inbox", {"id": item["id"], "whole_bytes": WHOLE_BYTES_MAX})
+            found = await self.client.call(replies.INBOX, {"id": item["id"], "whole_bytes": WHOLE_BYTES_MAX})
         finally:
             if wanted := self._fetching == identity(item):
                 self._fetching = None

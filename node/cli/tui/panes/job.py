@@ -16,6 +16,7 @@ from typing import Any
 from textual.app import SuspendNotSupported
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.client import NodeError
 from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.console import Console
@@ -27,7 +28,6 @@ from node.cli.tui.panes.inbox import WHOLE_BYTES_MAX
 from node.cli.tui.panes.job_lines import (
     APPROVED_KINDS,
     WHOLE,
-    Row,
     brief_lines,
     check_job,
     inspector_lines,
@@ -72,8 +72,8 @@ class JobPane(ListPane):
         super().__init__(client)
         self._id: str = subject["job"]
         self._wanted = subject.get("step")
-        self._job: Row | None = None
-        self._items: list[Row] = []
+        self._job: replies.Job | None = None
+        self._items: list[replies.InboxItem] = []
         self._read_steps: set[str | None] = set()
         self._page: tuple[str, Sequence[Line]] | None = None
         """Title and lines of a text that fills the pane."""
@@ -81,7 +81,7 @@ class JobPane(ListPane):
     async def follow(self) -> None:
         """Read the job and its inbox items again and again."""
         while True:
-            job = await self.client.call("job.show", {"job": self._id})
+            job = await self.client.call(replies.JOB_SHOW, {"job": self._id})
             with known_shape():
                 check_job(job)
             known = {item["id"]: item for item in self._items if item["complete"]}
@@ -97,14 +97,14 @@ class JobPane(ListPane):
                 self.draw()
             await asyncio.sleep(READ_S)
 
-    async def _read_item(self, id_: str) -> Row | None:
+    async def _read_item(self, id_: str) -> replies.InboxItem | None:
         try:
-            return next(iter(await self.client.call("inbox", {"id": id_, "whole_bytes": WHOLE_BYTES_MAX})), None)
+            return next(iter(await self.client.call(replies.INBOX, {"id": id_, "whole_bytes": WHOLE_BYTES_MAX})), None)
         except NodeError:  # It has not reached this machine yet.
             return None
 
     @property
-    def _step(self) -> Row | None:
+    def _step(self) -> replies.Step | None:
         return (
             next((step for step in self._job["steps"] if step["step"] == self.entries.item), None)
             if self._job
@@ -128,7 +128,7 @@ class JobPane(ListPane):
         if step is not None:
             self.show_detail(step["step"], inspector_lines(step))
         else:
-            lines = job_lines(self.with_usual_project(dict(job)), self._items)
+            lines = job_lines(self.with_usual_project(job), self._items)
             self.show_detail(tuple(item["digest"] for item in self._items), lines)
 
     def commands(self) -> Iterator[Command]:
@@ -148,7 +148,7 @@ class JobPane(ListPane):
             yield from self._looks(job, step)
         yield Command("back", "", partial(self.post_message, ShowPane("jobs", {"job": self._id})))
 
-    def _actions(self, job: Row, step: Row | None) -> Iterator[Command]:
+    def _actions(self, job: replies.Job, step: replies.Step | None) -> Iterator[Command]:
         of_step = {action["do"] for action in step["actions"]} if step else set()
         for owner, actions in ((step, step["actions"] if step else ()), (None, job["actions"])):
             for action in actions:
@@ -162,7 +162,7 @@ class JobPane(ListPane):
                     name = hint = ""
                 yield Command(name, label, partial(self._begin, job, owner, action), hint, action["refused"])
 
-    def _looks(self, job: Row, step: Row | None) -> Iterator[Command]:
+    def _looks(self, job: replies.Job, step: replies.Step | None) -> Iterator[Command]:
         if step is not None:
             has_task = bool(step["task"])
             if has_task:
@@ -179,7 +179,7 @@ class JobPane(ListPane):
         """Move in the text that fills the pane, if there is one."""
         return self.detail.navigate(name) if self._page else super().navigate(name)
 
-    def _show_brief(self, step: Row) -> None:
+    def _show_brief(self, step: replies.Step) -> None:
         self._page = f"Brief of {step['step']}", brief_lines(step)
         self.draw()
 
@@ -205,12 +205,12 @@ class JobPane(ListPane):
         )
         self.draw()
 
-    async def _watch(self, job: Row, step: Row) -> None:
+    async def _watch(self, job: replies.Job, step: replies.Step) -> None:
         try:
-            await self.client.call("task", {"task": step["task"]})
+            await self.client.call(replies.TASK, {"task": step["task"]})
         except NodeError:
             self.tell(
-                f"this machine does not have its output; on {job['name']}: hivemesh logs {step['task'][:12]}",
+                f"this machine does not have its output; on {job['name']}: hivemesh logs {str(step['task'])[:12]}",
                 error=True,
             )
         else:
@@ -242,7 +242,7 @@ class JobPane(ListPane):
             self.tell(failure, error=True)
         self.reload()
 
-    def _begin(self, job: Row, step: Row | None, action: Row) -> None:
+    def _begin(self, job: replies.Job, step: replies.Step | None, action: replies.Action) -> None:
         """Ask for what an action of a step or of the job needs. It stays bound to what was shown."""
         do = action["do"]
         name = step["step"] if step else None
@@ -288,7 +288,7 @@ class JobPane(ListPane):
 
         self.start(send)
 
-    def _ask_accept(self, job: Row) -> None:
+    def _ask_accept(self, job: replies.Job) -> None:
         """Ask before a merge; the change with which an agent has updated the job is shown first."""
         update = job.get("update")
         if isinstance(update, dict) and update.get("files") and update.get("step") not in self._read_steps:
@@ -297,7 +297,7 @@ class JobPane(ListPane):
             return
         self.confirm(f"Accept into {job['base']['branch'] or 'HEAD'}?", partial(self._accept, job, {}))
 
-    def _accept(self, job: Row, options: Mapping[str, bool]) -> None:
+    def _accept(self, job: replies.Job, options: Mapping[str, bool]) -> None:
         async def send() -> None:
             try:
                 found = await self.client.call("job.accept", {"job": self._id, **options}, timeout_s=None)
@@ -318,7 +318,7 @@ class JobPane(ListPane):
         self.draw()
         self.start(send)
 
-    def _offer_ways(self, job: Row, options: Mapping[str, bool], refusal: NodeError) -> None:
+    def _offer_ways(self, job: replies.Job, options: Mapping[str, bool], refusal: NodeError) -> None:
         """Ask how to go on after a refused merge; raises the refusal if nothing here helps."""
         may_have_moved = job["base"].get("moved") or not job.get("repository")
         if refusal.reason == "check_failed":

@@ -2,11 +2,11 @@
 
 from __future__ import annotations
 
-from collections.abc import Iterator, Mapping, Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
-from typing import Any
 
 from mesh.base.errors import OurFault
+from node.base import replies
 from node.cli.commands.job.text import cost_and_budget
 from node.cli.console import age, counted, dollars
 from node.cli.table import cut
@@ -15,7 +15,6 @@ from node.cli.tui.panes.line_view import BOLD, DIM, GREEN, RED, Line
 from node.cli.tui.panes.pane import field_lines
 from node.cli.tui.tree import in_words
 
-Row = Mapping[str, Any]
 WHOLE = ""
 """Item of the list that stands for the job itself; that of a step is its name."""
 APPROVED_KINDS = ("gate", "proposal")
@@ -43,24 +42,24 @@ def known_shape() -> Iterator[None]:
         ) from None
 
 
-def progress(job: Row) -> str:
+def progress(job: replies.Job) -> str:
     """Format how many steps are done."""
     return f"{sum(step['state'] == 'done' for step in job['steps'])}/{len(job['steps'])}"
 
 
-def state_word(job: Row) -> str:
+def state_word(job: replies.Job) -> str:
     """Return a job's state, or that it waits for a person."""
     if job.get("paused") and job["state"] == "running" and not job.get("inbox"):
         return "paused"
     return "needs you" if job.get("inbox") else in_words(str(job["state"]))
 
 
-def _notes(step: Row) -> str:
+def _notes(step: replies.Step) -> str:
     notes = f"try {step['attempt']}" * (step["attempt"] > 1), "flaky" * step["flaky"], step["name"]
     return "  ".join(filter(None, notes))
 
 
-def step_lines(job: Row, columns: int) -> Iterator[Line]:
+def step_lines(job: replies.Job, columns: int) -> Iterator[Line]:
     """Format the list: the job, then its steps by stage."""
     yield Line("the whole job", BOLD, "◆ " if job["inbox"] else "  ", head_style=RED, item=WHOLE, one_row=True)
     stages = sorted({step["plan_stage"] for step in job["steps"]})
@@ -88,7 +87,7 @@ def _section(title: str, lines: Sequence[Line]) -> list[Line]:
     return [Line(), Line(title, BOLD), *lines] if lines else []
 
 
-def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
+def job_lines(job: replies.Job, items: Sequence[replies.InboxItem]) -> list[Line]:
     """Format a job, below the inbox items that it waits for; at a gate, only these."""
     asked = [line for item in items for line in (Line(item["what"], BOLD), *quoted(item["command"]), Line())]
     if any(item["kind"] in APPROVED_KINDS for item in items):
@@ -117,7 +116,7 @@ def job_lines(job: Row, items: Sequence[Row]) -> list[Line]:
     ]
 
 
-def inspector_lines(step: Row) -> list[Line]:
+def inspector_lines(step: replies.Step) -> list[Line]:
     """Format a step."""
     agent = " ".join(filter(None, (step["agent"], step["model"], step["effort"])))
     fields = (
@@ -148,26 +147,26 @@ def inspector_lines(step: Row) -> list[Line]:
     ]
 
 
-def _place(finding: Row) -> str:
+def _place(finding: replies.ReviewFinding) -> str:
     return (
         f"{finding['weight']}, "
         f"{':'.join(str(part) for part in (finding['file'] or finding['about'], finding['line']) if part)}"
     )
 
 
-def brief_lines(step: Row) -> list[Line]:
+def brief_lines(step: replies.Step) -> list[Line]:
     """Format what a step was told."""
     return [*quoted(step["brief"] or ""), *_section("done when", [Line(text, head="- ") for text in step["done_when"]])]
 
 
-def _action_lines(owner: Row) -> list[Line]:
+def _action_lines(owner: replies.Job | replies.Step) -> list[Line]:
     return [
         Line(action["label"] + action["do"] + (action["needs"] or "") + (action["refused"] or ""))
         for action in owner["actions"]
     ]
 
 
-def check_job(job: Row) -> None:
+def check_job(job: replies.Job) -> None:
     """Format all of a job once, so that no later key meets a missing field."""
     lines = [Line(job["title"]), *step_lines(job, 0), *job_lines(job, ()), *_action_lines(job)]
     for step in job["steps"]:

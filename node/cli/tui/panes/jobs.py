@@ -7,6 +7,7 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
+from node.base import replies
 from node.cli.console import counted
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
@@ -37,11 +38,12 @@ class JobsPane(Pane):
     async def follow(self) -> None:
         """Read the list again and again."""
         while True:
-            found = await self.client.call("job.list")
+            found = await self.client.call(replies.JOB_LIST)
             with known_shape():
+                jobs: list[replies.Job] = [self.with_usual_project(job) for job in found["jobs"]]
                 self._jobs = {
                     job["job"]: (state_word(job), progress(job), job["project"], self.machine_name(job), job["title"])
-                    for job in map(self.with_usual_project, found["jobs"])
+                    for job in jobs
                 }
             self._is_whole = not found["unreachable"]
             self.set_trouble(self.unheard_note(found["unreachable"], "jobs"))

@@ -8,6 +8,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base import replies
 from node.cli.commands.machine.command import PEERS_HEADS, peer_cells
 from node.cli.console import age
 from node.cli.table import local_time, table_lines
@@ -49,13 +50,13 @@ class MachinesPane(ListPane):
     def __init__(self, client: NodeClient) -> None:
         super().__init__(client)
         self._status: dict[str, Any] = {}
-        self._rows: list[dict[str, Any]] = []
+        self._rows: list[replies.Peer] = []
         self._quota: dict[str, Any] = {"logins": [], "notes": []}
 
     async def follow(self) -> None:
         """Read the machines again and again."""
         while True:
-            status, peers = await self.client.call("status"), await self.client.call("peers")
+            status, peers = await self.client.call("status"), await self.client.call(replies.PEERS)
             with suppress(MeshError):  # A node that still runs an older version lacks it.
                 self._quota = await self.client.call("quota")
             own = {
@@ -92,11 +93,11 @@ class MachinesPane(ListPane):
         chosen = next(row for row in self._rows if row["node"] == self.entries.item)
         self.show_detail(chosen["node"], self._details(chosen))
 
-    def _cells(self, row: dict[str, Any]) -> tuple[object, ...]:
+    def _cells(self, row: replies.Peer) -> tuple[object, ...]:
         state, _, *others = peer_cells(row)
         return state, self.machine_name(row), *others
 
-    def _details(self, row: dict[str, Any]) -> list[Line]:
+    def _details(self, row: replies.Peer) -> list[Line]:
         status, here = self._status, row is self._rows[0]
         fields: list[tuple[str, object]] = [
             (head.head.lower(), cell) for head, cell in zip(PEERS_HEADS, peer_cells(row), strict=True)
@@ -104,7 +105,8 @@ class MachinesPane(ListPane):
         fields = [(head, f"{cell} ago" if head == "seen" else cell) for head, cell in fields if cell != "-"]
         fields += [("via", link["via"]) for link in status["links"] if link["node"] == row["node"]]
         if here:
-            fields += [("up for", age(row["uptime_s"])), ("runs", status["runs"]), ("sandbox", status.get("sandbox"))]
+            uptime = age(status["node"]["uptime_s"])
+            fields += [("up for", uptime), ("runs", status["runs"]), ("sandbox", status.get("sandbox"))]
         warnings = dict.fromkeys(status["warnings"] if here else ())
         notes = ["No other machine is paired yet. Press A on both to pair one."] if len(self._rows) == 1 else []
         title = Line(f"{self.machine_name(row)}, {'this machine' if here else row['state']}", BOLD)

@@ -10,6 +10,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from mesh.base.ids import short_session
 from mesh.base.printable import escaped_exactly
+from node.base import replies
 from node.base.operations.unheard import away_names
 from node.cli.commands.mail.role import address_of
 from node.cli.names.targets import split_machine, targets_of
@@ -138,7 +139,7 @@ class MailPane(ListPane):
         if self._tab == "roles":
             return {
                 f"{row['node']} {address_of(row)} {row['session']} {row['by']}": row for row in await call("role.list")
-            }, away_names(await call("peers", {"members": True}))
+            }, away_names(await call(replies.PEERS, {"members": True}))
         if self._tab == "claims":
             found = await call("claim.list")
             return {
@@ -221,7 +222,7 @@ class MailPane(ListPane):
     async def _address(self, typed: str) -> str:
         """Return the session of the terminal that a text names, as NAME or MACHINE:NAME; a role of that name wins."""
         machine, name = split_machine(typed)
-        rows = await self.client.call("fleet", {"own": True, "without_git": True})
+        rows = await self.client.call(replies.FLEET, {"own": True, "without_git": True})
         running = targets_of(row for row in rows if row["status"] != "ended")
         found = [one for one in running if one.has_name(name) and (not machine or one.is_on(machine))]
         if not found or any(row["role"] == typed for row in await self.client.call("role.list")):

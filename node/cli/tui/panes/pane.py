@@ -94,7 +94,7 @@ class Pane(Widget, can_focus=True):
         self._retry_s = RETRY_S
         self.unheard_note = unheard_note
         self.machine_name: Callable[[Mapping[str, Any]], str] = lambda row: str(row["name"])
-        self.with_usual_project: Callable[[dict[str, Any]], dict[str, Any]] = lambda row: row
+        self.with_usual_project: Callable[[Any], Any] = lambda row: row
 
     def compose(self) -> ComposeResult:
         """Yield the parts from top to bottom."""

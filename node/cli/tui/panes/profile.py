@@ -168,7 +168,8 @@ class ProfilePane(ListPane):
         self.draw()
         try:
             args = {"cwd": current_folder(), "key": key, "value": text, "anyway": anyway, "proposal": of_proposal}
-            found = self._found = await self.client.call("profile.edit", args, timeout_s=None)
+            found = await self.client.call("profile.edit", args, timeout_s=None)
+            self._found = found
         finally:
             self._edits.pop(key, None)
         if found["stored"]:

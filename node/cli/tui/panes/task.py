@@ -7,10 +7,11 @@ from collections import deque
 from collections.abc import Iterator, Mapping, Sequence
 from datetime import UTC, datetime
 from functools import partial
-from typing import Any
+from typing import Any, cast
 
 from rich.ansi import AnsiDecoder
 
+from node.base import replies
 from node.base.agents.event_stream import EventParser
 from node.base.agents.task_events import AgentFinished, AgentText, AgentWarning, ToolUsed
 from node.cli.console import shown
@@ -105,7 +106,7 @@ def _last_written(line: str) -> str:
     return line.rstrip("\r").rpartition("\r")[2][:LINE_CHARS_MAX]
 
 
-def _has_conversation(task: Mapping[str, Any]) -> bool:
+def _has_conversation(task: replies.Task) -> bool:
     return bool(task.get("agent") and task.get("started_at") and not task.get("job"))
 
 
@@ -118,7 +119,7 @@ class TaskPane(Pane):
         self.view = LineView(tail=True, classes="text")
         super().__init__(client, self.view)
         self.subject = subject
-        self._known: dict[str, Any] | None = None
+        self._known: replies.Task | None = None
         self._output = OutputTail(None)
         self._offset = 0
         self._details = self._due = False
@@ -126,7 +127,7 @@ class TaskPane(Pane):
     async def follow(self) -> None:
         """Follow the output to the task's end; after an error, from where it was."""
         args = {"task": self.subject["task"]}
-        task = await self.client.call("task", args)
+        task = await self.client.call(replies.TASK, args)
         if self._known is None or self._known["attempt"] != task["attempt"]:
             self._offset = max(0, (task["output_bytes"] or 0) - TAIL_BYTES)
             self._output = OutputTail(task.get("agent"), None if self._offset or task.get("job") else task["prompt"])
@@ -134,14 +135,14 @@ class TaskPane(Pane):
         self._known = task
         self.set_trouble("")
         self.draw()
-        async with self.client.open("logs", args | {"since": self._offset, "follow": True}) as exchange:
+        async with self.client.open(replies.LOGS, args | {"since": self._offset, "follow": True}) as exchange:
             async for event, data in exchange.events():
                 if event["kind"] == "output":
                     self._offset = event["offset"] + len(data)
                     self._output.take(event["stream"], data)
                 else:
                     self._note(event)
-                    self._known = await self.client.call("task", args)
+                    self._known = await self.client.call(replies.TASK, args)
                 if not self._due:
                     self._due = True
                     self.set_timer(DRAW_S, self.draw)
@@ -150,7 +151,7 @@ class TaskPane(Pane):
         # It may still be applied, undone or retried somewhere else.
         while True:
             await asyncio.sleep(READ_S)
-            now = await self.client.call("task", args)
+            now = await self.client.call(replies.TASK, args)
             if now["attempt"] != task["attempt"]:
                 self.reload()
                 return
@@ -164,7 +165,7 @@ class TaskPane(Pane):
         elif event["kind"] == "question":
             self._output.note(f"in the inbox: {event['what']}")
         elif event["kind"] == "answered":
-            self._output.note(answer_text(event))
+            self._output.note(answer_text(cast("replies.Answer", event)))
 
     def draw(self) -> None:
         """Show the output or the details."""
@@ -196,7 +197,7 @@ class TaskPane(Pane):
     def commands(self) -> Iterator[Command]:
         """Change between output and details, or go to the agent's conversation."""
         if (task := self._known) and _has_conversation(task):
-            session = {name: task[name] for name in ("node", "name", "agent")}
+            session: dict[str, object] = {name: task[name] for name in ("node", "name", "agent")}
             session |= {"session": task["task"], "title": task_name(task), "from_task": task}
             show = partial(self.post_message, ShowPane("conversation", session))
             yield Command("show", "Show the conversation", show, "conversation")

@@ -10,7 +10,7 @@ import { markdown } from "./markdown.js";
 const drawn = new WeakMap();
 const BODIES = { text: markdown, call: (text) => h("code.dim", `▸ ${text}`), notice: (text) => h("p.hint.words", text) };
 
-export function agentOutput(task) {
+export function agentOutput(/** @type {Task} */ task) {
   const url = path("tasks", task.task, "conversation");
   const { value, error } = resource(url, () => get(url), { version: `${task.attempt} ${task.state}`, maxAgeMs: isOver(task) ? Infinity : 1000 });
   if (value && !drawn.has(value)) drawn.set(value, value.parts.map((part) => h("li.turn", BODIES[part.kind](part.text))));

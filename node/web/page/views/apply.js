@@ -12,7 +12,7 @@ function outcome({ branch, undone, files, top }) {
   return files && `${undone ? "Undone" : "Applied"}: ${counted(files.length, "file")} in ${top}${undone ? "" : ", not committed"}.`;
 }
 
-export function branchButton(row) {
+export function branchButton(/** @type {Session} */ row) {
   const { run, result, error, blocked } = action(`branch ${row.terminal}`);
   const send = () => run(() => post(path("terminals", row.terminal, "branch")).finally(readReady));
   const made = result && `It is on the branch ${result.branch} on ${row.apply_on}. ${result.notes.join(" ")}`;

@@ -30,7 +30,7 @@ function relativeDiff(diff, cwd) {
   return diff.replace(/(^--- |\n\*\*\* \w+ File: )(.*)/g, shortened);
 }
 
-export function callText({ command, form, tool, cwd }) {
+export function callText(/** @type {InboxItem} */ { command, form, tool, cwd }) {
   const all = argumentList(command);
   if (all) return h("div.command", all);
   const lastLine = /\n# with (.*)$/.exec(command);

@@ -42,7 +42,7 @@ export function ownMessage(text) {
   return text.split(ATTACHED).map((piece, at) => (at % 2 ? file(piece) : piece && h("p.words", piece)));
 }
 
-function call(part, row, isWaiting) {
+function call(part, /** @type {Session} */ row, isWaiting) {
   const word = isWaiting ? "waiting" : part.outcome !== "ok" && part.outcome;
   const isFile = isFileTool(part.tool);
   const subject = isFile ? inProject(part.text, row) : part.text;
@@ -56,14 +56,14 @@ function call(part, row, isWaiting) {
   ];
 }
 
-function body(part, row, isWaiting) {
+function body(part, /** @type {Session} */ row, isWaiting) {
   if (part.tool) return call(part, row, isWaiting);
   if (part.plain || part.kind === "notice") return h("p.hint.event.sentence", part.plain ?? part.text);
   return part.role === "user" ? ownMessage(part.text) : markdown(part.text);
 }
 
 /** The calls that wait for the person. One that the gate has put off names its request; one in a dialog has no result yet. */
-function waitingCalls(parts, row) {
+function waitingCalls(parts, /** @type {Session} */ row) {
   const requests = state.inbox.filter((item) => belongsTo(item, row));
   const unfinished = parts.slice(parts.findLastIndex((part) => part.role === "user") + 1).filter((part) => part.tool && !part.outcome);
   if (!requests.length) return row.status === "needs_you" ? unfinished.slice(0, 1) : [];
@@ -75,7 +75,7 @@ function waitingCalls(parts, row) {
   });
 }
 
-function item(part, before, row, isHit, isWaiting) {
+function item(part, before, /** @type {Session} */ row, isHit, isWaiting) {
   const role = part.role === "user" && part.plain ? "notice" : part.role;
   const begins = role === "user" || (role !== "notice" && before?.role !== role);
   const look = [begins, isHit, isWaiting, row.stale].join();
@@ -88,7 +88,7 @@ function item(part, before, row, isHit, isWaiting) {
 }
 
 /** `hitMs` is the time of a message to scroll to, or NaN. */
-export function conversation(row, hitMs) {
+export function conversation(/** @type {Session} */ row, hitMs) {
   if (open.session !== row.session) open = { session: row.session, parts: [], more: true };
   const activity = [row.last_active, row.status, row.doing, row.stale].join();
   if (open.activity !== activity) Object.assign(open, { activity, changedAt: performance.now() });

@@ -14,7 +14,7 @@ const SETTLED_MS = 4000;
 const PASS_SETTLED_MS = 10_000;
 const LONG_LINES = 12;
 /** Requests in the order in which they came into sight. One that is over keeps its place for a moment, so that the others do not jump. */
-const places = new Map();
+const /** @type {Map<string, {item: InboxItem, seenAt: number, overAt?: number}>} */ places = new Map();
 
 /** The numbers of the chosen answers, by request and question. */
 const picks = new Map();
@@ -23,12 +23,12 @@ const read = new WeakSet();
 const drawnTexts = new WeakMap();
 const callText = lazy("call_text", "callText", () => null);
 
-const isPlan = (item) => item.tool === "ExitPlanMode";
-const answerAction = (item) => action(`answer ${item.id} ${item.digest}`);
-const isOff = (item) => answerAction(item).blocked || Boolean(answerAction(item).result) || places.get(item.id)?.overAt !== undefined;
+const isPlan = (/** @type {InboxItem} */ item) => item.tool === "ExitPlanMode";
+const answerAction = (/** @type {InboxItem} */ item) => action(`answer ${item.id} ${item.digest}`);
+const isOff = (/** @type {InboxItem} */ item) => answerAction(item).blocked || Boolean(answerAction(item).result) || places.get(item.id)?.overAt !== undefined;
 
 /** Post an answer. The field `box` is emptied once its words have arrived. */
-function send(item, body, done, box) {
+function send(/** @type {InboxItem} */ item, body, done, box) {
   return answerAction(item).run(async () => {
     const result = await post(path("inbox", item.id), { digest: item.digest, ...body });
     if (draft(box).trim() === body.reason) drafts.delete(box);
@@ -37,13 +37,13 @@ function send(item, body, done, box) {
 }
 
 /** A button that says yes, and so is inert while `unready`, and for a moment after it has moved. */
-function guardedButton(item, key, label, act, { unready, ...props } = {}) {
+function guardedButton(/** @type {InboxItem} */ item, key, label, act, { unready, ...props } = {}) {
   const name = `${item.id} ${item.digest} ${key}`;
   const inert = () => isOff(item) || Boolean(unready) || !isArmed(name);
   return button(label, () => inert() || act(), { key, "data-guard": name, "aria-disabled": String(inert()), ...props });
 }
 
-const possible = (item, name) => item.actions.find((one) => one.do === name && !one.refused);
+const possible = (/** @type {InboxItem} */ item, name) => item.actions.find((one) => one.do === name && !one.refused);
 
 /** The requests to draw; those that cannot be answered from here come last. */
 export function listed() {
@@ -66,23 +66,23 @@ const pressing = (key) => (event) => {
   if (event.key === "Enter" && !event.repeat && !event.isComposing) event.target.closest(".request").querySelector(`[data-answer="${key}"]`)?.click();
 };
 
-const pickedOf = (item) => picks.get(item.digest) ?? item.asked.map(() => []);
-const wordsName = (item, at) => `answer ${item.id} ${at}`;
+const pickedOf = (/** @type {InboxItem} */ item) => picks.get(item.digest) ?? item.asked.map(() => []);
+const wordsName = (/** @type {InboxItem} */ item, at) => `answer ${item.id} ${at}`;
 
-function setPicked(item, at, numbers) {
+function setPicked(/** @type {InboxItem} */ item, at, numbers) {
   picks.set(item.digest, pickedOf(item).with(at, numbers));
   redraw();
 }
 
 /** Whether a choice is the whole answer. A terminal's dialog, a proposal, an agent's start and a job's decision need reading first. */
-function takesOneTap(item) {
+function takesOneTap(/** @type {InboxItem} */ item) {
   const [first, ...more] = item.asked;
   if (!first?.choices.length || more.length || first.words === "also" || first.several || item.rest) return false;
   const isBegun = pickedOf(item)[0].length > 0 || draft(wordsName(item, 0));
   return item.kind !== "proposal" && item.mode !== "screen" && !item.starts && !item.dangerous && !isBegun && !unreadText(item);
 }
 
-function question(item, { text: asked, several, words, choices }, at) {
+function question(/** @type {InboxItem} */ item, /** @type {ItemQuestion} */ { text: asked, several, words, choices }, at) {
   const title = asked && h("pre.command.prose", asked);
   const about = (choice) => choice.about && h("span.hint", choice.about);
   if (!possible(item, "answer")) return [title, choices.length > 0 && h("ol.offered", choices.map((choice) => h("li", choice.label, about(choice))))];
@@ -114,14 +114,14 @@ function question(item, { text: asked, several, words, choices }, at) {
   ];
 }
 
-function text(item) {
+function text(/** @type {InboxItem} */ item) {
   if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
   if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", item.command);
   if (!drawnTexts.get(item)) drawnTexts.set(item, callText(item));
   return drawnTexts.get(item) ?? h("pre.command", item.command);
 }
 
-function advice({ form, advice: { advice: word, because } }) {
+function advice(/** @type {InboxItem} */ { form, advice: { advice: word, because } }) {
   // A lesson knows an edit only by its file, so an earlier yes says nothing about this change.
   const isAboutFile = form === "diff" && because.every((reason) => reason.lesson);
   if (word === "none" || (isAboutFile && word === "allow")) return null;
@@ -129,7 +129,7 @@ function advice({ form, advice: { advice: word, because } }) {
   return h("div", h("span.dim", isAboutFile ? "For edits of this file, lessons advise " : "Lessons advise "), badge(word), reasons);
 }
 
-function whyNot(item, { lacks, refused } = item.actions[0] ?? {}) {
+function whyNot(/** @type {InboxItem} */ item, { lacks, refused } = item.actions[0] ?? {}) {
   if (!lacks) return refused ?? item.how;
   const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this phone", edits: "To accept edits from this phone" }[lacks] ?? "To answer from this phone";
   const alsoEdits = item.wakes && lacks === "say" && !may("edits") ? " --edits yes" : "";
@@ -137,14 +137,14 @@ function whyNot(item, { lacks, refused } = item.actions[0] ?? {}) {
 }
 
 /** The text of a docked request, if its end has not been in sight. No yes is offered until then. */
-function unreadText(item) {
+function unreadText(/** @type {InboxItem} */ item) {
   const box = document.querySelector(`.docked [data-digest="${item.digest}"]`);
   if (box?.clientHeight && box.scrollHeight - box.clientHeight - box.scrollTop < 4) read.add(box);
   return read.has(box) ? null : box;
 }
 
 /** The buttons for a no. Its words come from the conversation's message box, or else from one that opens in the request. */
-function denial(item, deny, sharedBox) {
+function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
   const takesWords = deny.needs === "text" && !possible(item, "answer");
   const box = sharedBox || `reason ${item.id}`;
   const reason = takesWords && draft(box).trim();
@@ -168,7 +168,7 @@ function denial(item, deny, sharedBox) {
   ];
 }
 
-function controls(item, answering, box) {
+function controls(/** @type {InboxItem} */ item, answering, box) {
   if (!may("answer")) return h("p.hint", "This login may look, but not answer. For one that may, run: hivemesh dashboard");
   const [allow, answer, deny] = ["allow", "answer", "deny"].map((name) => possible(item, name));
   const choices = pickedOf(item).map((numbers) => numbers.join(","));
@@ -176,7 +176,7 @@ function controls(item, answering, box) {
   const given = choices.map((numbers, at) => Boolean(numbers || words[at]));
   // Until something else is chosen or typed, the bright button is the usual yes.
   const yes = allow?.usual && !given.some(Boolean) ? allow : (answer ?? allow);
-  const perform = (one, more) => (!one.warning || confirm(one.warning)) && send(item, { ...one.send, ...more }, one.done);
+  const perform = (/** @type {ItemAction} */ one, more) => (!one.warning || confirm(one.warning)) && send(item, { ...one.send, ...more }, one.done);
   // Who has answered each question need not read the other choices.
   const isAnswered = given.length > 0 && given.every(Boolean) && !item.rest;
   const unread = !isAnswered && unreadText(item);
@@ -207,7 +207,7 @@ function outcome({ result, busy, error, sent }) {
 }
 
 // A title may be an agent's word, so it is quoted behind a label.
-function source(item) {
+function source(/** @type {InboxItem} */ item) {
   const task = item.task && state.tasks.find((one) => one.task === item.task);
   if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`);
   // A dialog at an agent's start has no session yet; its item has the terminal's id as its task.
@@ -218,13 +218,13 @@ function source(item) {
 }
 
 /** The item of a task names its agent, its project and its requester only in its sentence. */
-function asker(item) {
+function asker(/** @type {InboxItem} */ item) {
   const [, agent = item.agent, work = ""] = /^(\w+)(, working on [^,]+,)/.exec(item.what) ?? [];
   return agent && agentName({ agent }) + work;
 }
 
 /** One request. All of its text stands above its buttons, and none is folded. It scrolls by itself only if it is docked below its conversation. */
-export function request({ item, overAt }, level = "h3", isDocked = false, box = null) {
+export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item, overAt }, level = "h3", isDocked = false, box = null) {
   const answering = answerAction(item);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
@@ -248,7 +248,7 @@ export function request({ item, overAt }, level = "h3", isDocked = false, box = 
 
 const notificationsView = lazy("notifications", "notificationsView");
 
-const hasId = (item, id) => [item, ...(item.covers ?? [])].some((one) => one.id === id);
+const hasId = (/** @type {InboxItem} */ item, id) => [item, ...(item.covers ?? [])].some((one) => one.id === id);
 export const isUnknownRequest = (id) => Boolean(id) && id !== "notifications" && !state.inbox?.some((item) => hasId(item, id));
 
 /** The inbox. The request that the address names, as after a notification, comes first. */

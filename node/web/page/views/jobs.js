@@ -19,11 +19,11 @@ const diffView = lazy("diff", "diffView", (text) => text);
 let ordered = 0;
 
 const current = (name, url) => resource(name, () => get(url), { version: `${state.jobChanges} ${ordered}`, maxAgeMs: document.hidden ? Infinity : AGAIN_MS });
-const stateOf = (job) => (job.inbox.length ? "needs_you" : job.state === "held" || (job.paused && job.state === "running") ? "paused" : job.state);
-const colour = (job) => ({ ready: "blue" })[stateOf(job)] ?? tone(stateOf(job));
-const progress = (job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
+const stateOf = (/** @type {Job} */ job) => (job.inbox.length ? "needs_you" : job.state === "held" || (job.paused && job.state === "running") ? "paused" : job.state);
+const colour = (/** @type {Job} */ job) => ({ ready: "blue" })[stateOf(job)] ?? tone(stateOf(job));
+const progress = (/** @type {Job} */ job) => job.steps.length > 0 && `${job.steps.filter((step) => step.state === "done").length} of ${counted(job.steps.length, "step")}`;
 
-function jobRow(job, chosen) {
+function jobRow(/** @type {Job} */ job, chosen) {
   return h("li", { key: job.job },
     h("a.row.task", { href: link("jobs", job.job), "data-row": true, "aria-current": chosen && "true" },
       h("span.dot", { class: colour(job), "aria-hidden": true }),
@@ -39,7 +39,7 @@ const CHECK_WAIT_S = 45;
 const patiently = (url, body) => post(url, body).catch((error) => (error.reason === "checking" ? patiently(url, body) : Promise.reject(Object.assign(error, { body }))));
 
 /** The outcome of Accept: its warnings, or its refusal with the ways on. */
-function accepted(job, { error, result }, send) {
+function accepted(/** @type {Job} */ job, { error, result }, send) {
   const again = (more) => () => send("accept", { ...error.body, ...more });
   const offer = (...ways) => confirmation(`accept ${job.job} ${error.reason}`, error.message, ...ways);
   const mayHaveMoved = job.base.moved || !job.repository;
@@ -59,18 +59,18 @@ function accepted(job, { error, result }, send) {
 }
 
 /** The change with which an agent fitted the job to a branch that had moved. */
-function updateChange(job) {
+function updateChange(/** @type {Job} */ job) {
   if (!["ready", "failed"].includes(job.state) || !job.update?.files.length) return null;
   return diffView({ name: `jobs ${job.job} ${job.update.step}`, refused: null }, `${path("jobs", job.job, "diff")}?step=${encodeURIComponent(job.update.step)}`);
 }
 
-function controls(job, step) {
+function controls(/** @type {Job} */ job, /** @type {Step} */ step) {
   const name = `job ${job.job} ${step?.step ?? ""}`;
   const acting = action(name);
   const offered = (step ?? job).actions.filter((one) => !one.refused && !OF_GATE.includes(one.do) && may(one.do === "cancel" ? "work" : "always"));
   const text = draft(name).trim();
   const send = (verb, body) => acting.run(() => patiently(path("jobs", job.job, verb), body).then((found) => ((ordered += 1), readReady(), drafts.delete(name), found)), verb);
-  const press = (one) => {
+  const press = (/** @type {Action} */ one) => {
     const target = one.do === "accept" ? `merge this job${job.base.branch ? ` into ${job.base.branch}` : ""}` : step ? `step ${step.step}` : "this job";
     if (one.needs !== "text" && !confirm(`${one.label}: ${target}?`)) return;
     send(one.do, one.do === "accept" ? { wait_s: CHECK_WAIT_S } : { step: step?.step, text: text || undefined, ...(["back", "rethink"].includes(one.do) && { digest: job.gate?.digest }) });
@@ -87,11 +87,11 @@ function controls(job, step) {
   ];
 }
 
-function stepDetail(job, step) {
-  const check = (one) => h("li",
+function stepDetail(/** @type {Job} */ job, /** @type {Step} */ step) {
+  const check = (/** @type {Check} */ one) => h("li",
     h("span.toned", { class: one.verdict === "pass" ? "green" : "red" }, one.flaky ? "flaky" : one.verdict), ` try ${one.attempt}, ${words(one.kind)} `, h("code", cut(one.text, 200)),
     one.reasons.map((reason) => h("pre.command", reason)));
-  const finding = (one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
+  const finding = (/** @type {ReviewFinding} */ one) => h("li", h("b", one.weight), " ", h("code", [one.file || one.about, one.line].filter(Boolean).join(":")), h("p.words", one.text));
   return h("div.inside",
     step.reason && h("p.banner", { class: tone(step.state) }, step.reason),
     facts({
@@ -110,9 +110,9 @@ function stepDetail(job, step) {
     controls(job, step));
 }
 
-function steps(job, chosen) {
+function steps(/** @type {Job} */ job, chosen) {
   const stages = [...new Set(job.steps.map((step) => step.plan_stage))].sort((a, b) => a - b);
-  const row = (step) => h("li", { key: step.step },
+  const row = (/** @type {Step} */ step) => h("li", { key: step.step },
     h("a.row.step", { href: step.step === chosen ? link("jobs", job.job) : link("jobs", job.job, "step", step.step), "data-row": true, "aria-current": step.step === chosen && "true" },
       dot(step.state),
       h("span.what", h("span.line.title", step.title), meta(step.step, machineName(step), step.attempt > 1 && `try ${step.attempt}`, step.flaky && "flaky")),
@@ -129,21 +129,21 @@ function steps(job, chosen) {
   ];
 }
 
-function plan(job) {
+function plan(/** @type {Job} */ job) {
   const url = path("jobs", job.job, "documents", job.gate?.kind === "spec" ? "spec" : "plan");
   const { value, error } = resource(url, () => get(url), { version: `${job.gate?.digest} ${job.steps.length} ${job.round}`, maxAgeMs: 30_000 });
   return problem(error) ?? (value ? h("pre.command", value.text) : loading());
 }
 
 // An address is written out, since the page has no links that lead elsewhere.
-function pullRequests(job) {
+function pullRequests(/** @type {Job} */ job) {
   const { value, error } = current(`prs ${job.job}`, path("jobs", job.job, "prs"));
   const opened = value?.prs.filter((one) => one.url).map((one) => h("p", h("code", one.url), ` ${one.state}`));
   return problem(error) ?? (opened?.length === 0 ? "none yet" : opened);
 }
 
 function jobDetail(id, part, chosen) {
-  const { value: job, error } = current(`job ${id}`, path("jobs", id));
+  const /** @type {Fetched<Job>} */ { value: job, error } = current(`job ${id}`, path("jobs", id));
   if (!job) return detail({ key: id, title: "Job", close: "#/jobs" }, problem(error) ?? loading());
   const requests = listed().filter(({ item }) => job.inbox.includes(item.id));
   const top = h("div.tools", badge(stateOf(job), colour(job)), meta(machineName(job), projectName(job), job.job.slice(0, 12)));
@@ -172,7 +172,7 @@ function jobDetail(id, part, chosen) {
 
 export function jobsView(id, part, step) {
   const { value, error } = current("jobs", path("jobs"));
-  const rows = matching("jobs", value ?? [], (job) => [job.text, job.title, machineName(job), job.project, projectName(job), job.state, job.job]);
+  const rows = matching("jobs", /** @type {Job[]} */ (value ?? []), (job) => [job.text, job.title, machineName(job), job.project, projectName(job), job.state, job.job]);
   const none = draft("jobs") ? empty("No job matches", "Try fewer words.") : !away().length && empty("No jobs yet", "A job is a goal that agents plan, carry out and review on your machines.");
   return [
     h("div.pane.master",

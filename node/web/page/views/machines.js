@@ -9,7 +9,7 @@ import { phonesPanel } from "./phones.js";
 
 const COLUMNS = ["Machine", "State", "Person", "Link", ">Round trip", ">Sessions", ">Tasks", ">Last seen", "Version"];
 
-function cells(machine) {
+function cells(/** @type {Peer & {self?: boolean}} */ machine) {
   const link = state.topology?.links.find((one) => [machine.node, state.status.node.id].every((id) => id === one.from || id === one.to));
   const kind = machine.ssh ? "ssh" : machine.link;
   const way = machine.self ? "this machine" : link?.kind === "circuit" ? `via ${link.via.join(", ") || "a relay"}` : (kind ?? (machine.state === "live" ? "by others" : ""));
@@ -28,7 +28,7 @@ function cells(machine) {
 
 export function machinesView() {
   const { node } = state.status;
-  const all = [{ ...node, node: node.id, version: [node.version, node.build?.slice(0, 8)].filter(Boolean).join("+"), self: true, state: "live" }, ...state.peers];
+  const /** @type {Peer[]} */ all = [{ ...node, node: node.id, version: [node.version, node.build?.slice(0, 8)].filter(Boolean).join("+"), self: true, state: "live" }, ...state.peers];
   const key = (kind, text) => h("span", h("svg.map", { viewBox: "0 0 28 4", "aria-hidden": true }, h("path.edge.own", { class: kind, d: "M1 2h26" })), text);
   return h("div.pane",
     heading("Machines", meta(`${all.filter((one) => one.state === "live").length} of ${counted(all.length, "machine")} live`)),

@@ -66,7 +66,7 @@ class OutputWindow {
   }
 }
 
-function open(task, from, follows) {
+function open(/** @type {Task} */ task, from, follows) {
   shown?.stop.abort();
   shown = new OutputWindow(task, Math.max(0, from), follows);
   redraw();
@@ -76,7 +76,7 @@ addEventListener("hashchange", () => {
   if (shown && location.hash !== `#/tasks/${shown.id}`) (shown.stop.abort(), (shown = null));
 });
 
-export function outputView(task) {
+export function outputView(/** @type {Task} */ task) {
   const latest = () => open(task, (task.output_bytes ?? 0) - WINDOW_BYTES, true);
   if (shown?.id !== task.task || shown.attempt !== task.attempt) latest();
   shown.task = task;

@@ -9,11 +9,11 @@ import { action, button, meta, problem } from "../widgets.js";
 
 const AGAIN_MS = 3000;
 
-const waitingFor = async ({ node, session }) => (await get(`${path("messages")}?${new URLSearchParams({ node, session })}`)).messages;
+const waitingFor = async (/** @type {Session} */ { node, session }) => (await get(`${path("messages")}?${new URLSearchParams({ node, session })}`)).messages;
 const withdraw = ({ message, node }) => post(path("messages", message, "withdraw"), { node });
 
 /** The end of a conversation. `draw` draws the text of a message. */
-export function pendingMessages(row, draw) {
+export function pendingMessages(/** @type {Session} */ row, draw) {
   if (row.task || row.shared_by || !row.node || row.status === "ended") return null;
   const sent = action(`say sessions ${row.session}`).result;
   const withdrawing = action(`withdraw ${row.session} ${sent?.message}`);

@@ -20,7 +20,7 @@ const terminalView = lazy("terminal", "terminalView", (text) => text);
 
 wide.addEventListener("change", redraw);
 
-function roleButton(row) {
+function roleButton(/** @type {Session} */ row) {
   const setting = action(`role ${row.session}`);
   function ask() {
     const role = prompt("Mail to this name reaches the session. An empty name frees the role.", row.role ?? "")?.trim();
@@ -31,9 +31,9 @@ function roleButton(row) {
   return [button(row.role ?? "Set", ask, { class: "quiet", "aria-label": `Role ${row.role ?? "not set"}: change it`, disabled: setting.blocked }), problem(setting.error)];
 }
 
-const howToApply = (row) => row.apply_on && [`On ${row.apply_on}: `, h("code", `hivemesh apply ${row.terminal.slice(0, 12)}`)];
+const howToApply = (/** @type {Session} */ row) => row.apply_on && [`On ${row.apply_on}: `, h("code", `hivemesh apply ${row.terminal.slice(0, 12)}`)];
 
-function figures(row) {
+function figures(/** @type {Session} */ row) {
   const { git, tokens, limit } = row;
   const marks = git && [["↑", git.ahead], ["↓", git.behind], ["~", git.changed], ["?", git.untracked], ["!", git.conflicts]].filter(([, count]) => count);
   const total = Object.values(tokens ?? {}).reduce((sum, count) => sum + count, 0);
@@ -63,7 +63,7 @@ function unlisted(id) {
   return value ? (value.state ?? { ...value, status: "ended", health: [], findings: [], subagents: [], tokens: null }) : error && null;
 }
 
-function endButton(row) {
+function endButton(/** @type {Session} */ row) {
   const ending = action(`end ${row.terminal}`);
   const end = () => confirm("End this terminal and all its processes?") && ending.run(() => post(path("terminals", row.terminal, "kill")));
   return may("terminal") && refusal(row, "kill") === "" && [button("End", end, { class: "quiet", disabled: ending.blocked }), problem(ending.error)];
@@ -79,7 +79,7 @@ function docked(requests, to) {
 
 /** `part` is "diff", "terminal", or the time of the message to show. */
 export function sessionDetail(listedRow, id, part, searching) {
-  const row = listedRow ?? (searching ? undefined : unlisted(id));
+  const /** @type {Session} */ row = listedRow ?? (searching ? undefined : unlisted(id));
   if (!row) return detail({ key: id, title: "Session", close: "#/sessions" }, row === undefined ? loading() : empty("This session is not listed", "It has ended long ago, or its machine has left. Search for words of its conversation."));
   const to = recipient("sessions", row.session ?? id, row);
   const hasDiff = refusal(row, "diff") !== null || (Boolean(row.git || (row.sandboxed && row.session)) && !row.task);

@@ -23,10 +23,10 @@ let withEnded = false;
 
 wide.addEventListener("change", redraw);
 
-const rank = (row) => (ORDER.includes(statusOf(row)) ? ORDER.indexOf(statusOf(row)) : ORDER.indexOf("unknown"));
+const rank = (/** @type {Session} */ row) => (ORDER.includes(statusOf(row)) ? ORDER.indexOf(statusOf(row)) : ORDER.indexOf("unknown"));
 // A row moves only when its status changes. Of those that need you the oldest is first, else the newest.
 const inOrder = (a, b) => rank(a) - rank(b) || (rank(a) ? -1 : 1) * ((Date.parse(a.since) || 0) - (Date.parse(b.since) || 0));
-const texts = (row) => [sessionTitle(row), machineName(row), row.project, projectName(row), row.branch, agentName(row), words(statusOf(row)), row.cwd, sessionId(row), row.waiting_for, row.doing];
+const texts = (/** @type {Session} */ row) => [sessionTitle(row), machineName(row), row.project, projectName(row), row.branch, agentName(row), words(statusOf(row)), row.cwd, sessionId(row), row.waiting_for, row.doing];
 
 function contextMeter(percent) {
   const label = `${Math.round(percent)}% of its context is used`;
@@ -34,14 +34,14 @@ function contextMeter(percent) {
 }
 
 /** What a session asks, does or has last said. */
-function says(row) {
+function says(/** @type {Session & {item?: InboxItem}} */ row) {
   if (row.item) return row.item.kind === "question" ? row.item.summary : row.item.title;
   const call = row.waiting_for?.replace(/^(permission|question): (AskUserQuestion )?/, "") ?? row.doing;
   if (call) return row.waiting_for?.startsWith("question") ? call : briefCall(call);
   return row.last_words?.replace(BOLD, "$1").replace(/^#{2,6} /, "");
 }
 
-function sessionRow(row, chosen) {
+function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
   const alarms = healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2);
   const href = row.item && !row.session ? link("inbox", row.item.id) : sessionLink(row);
   return h("li", { key: `${row.node} ${sessionId(row)}` },
@@ -70,7 +70,7 @@ function groups(shown, all, chosen) {
 }
 
 // A Codex that waits behind the gate has ended its turn, and still needs the person.
-function withRequests(row) {
+function withRequests(/** @type {Session} */ row) {
   const item = !row.stale && state.inbox.find((waiting) => belongsTo(waiting, row));
   return item ? { ...row, item, status: "needs_you" } : row;
 }
@@ -85,7 +85,7 @@ function waiting() {
   return h("ul.panel.list", waitingRow("inbox", link("inbox"), first.title, facts, "in the inbox", first.since));
 }
 
-function tally(rows) {
+function tally(/** @type {Session[]} */ rows) {
   const count = (status) => rows.filter((row) => statusOf(row) === status && !row.stale).length;
   const counts = [["needs_you", waitingCount(), "waiting"], ["your_turn", count("your_turn"), "your turn"], ["working", count("working"), "working"]];
   return h("p.tally", counts.map(([status, number, label]) => h("span", dot(number ? status : ""), h("b", number), label)));
@@ -98,10 +98,10 @@ function onRelay() {
 }
 
 export function sessionsView(node, id, part) {
-  const isChosen = (row) => row.node === node && [row.session, row.terminal].includes(id);
+  const isChosen = (/** @type {Session} */ row) => row.node === node && [row.session, row.terminal].includes(id);
   const present = state.sessions.map(withRequests);
   const everything = () => resource("ended", () => get(`${path("sessions")}?all=1`), { version: state.sessions.length, maxAgeMs: 30_000 });
-  const older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
+  const /** @type {Fetched<Session[]>} */ older = withEnded || (id && !state.sessions.some(isChosen)) ? everything() : {};
   const live = new Set(state.sessions.map((row) => `${row.node} ${sessionId(row)}`));
   const ended = (older.value ?? []).filter((row) => row.status === "ended" && !live.has(`${row.node} ${sessionId(row)}`));
   const known = [...present, ...ended];

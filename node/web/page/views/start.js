@@ -18,7 +18,7 @@ const given = (fields) => Object.fromEntries(Object.entries(fields).filter(([, v
 const typed = (name) => draft(name).trim();
 const budget = (name) => Number(typed(name));
 const budgetField = (name) => labelled("Budget in dollars", field("input", name, { type: "number", min: 0.01, step: "any", placeholder: "such as 5" }));
-const workers = () => resource("workers", () => get(path("workers")), { maxAgeMs: 5000 });
+const /** @type {() => Fetched<WorkerMachine[]>} */ workers = () => resource("workers", () => get(path("workers")), { maxAgeMs: 5000 });
 const projects = () => resource("projects", () => get(path("projects")), { maxAgeMs: 5000 });
 
 // A chosen option that is gone stays chosen: work must not go to another machine or tree than the person picked.
@@ -77,7 +77,7 @@ export function newTask() {
   const text = typed("new task");
   const what = kind === "command" ? { argv: ["sh", "-c", text] } : { prompt: text, agent: kind };
   const body = { node: draft("machine") || "any", ...what, ...place(), ...given({ install: mayInstall() && (draft("install") || "ask"), timeout: typed("task timeout"), budget_usd: takesBudget(kind) && budget("task budget") }) };
-  const machine = (one) => {
+  const machine = (/** @type {WorkerMachine} */ one) => {
     const refused = refusal(one, "run");
     return [machineName(one), [machineName(one), one.self && "this machine", !one.mine && `of ${one.owner}`, refused].filter(Boolean).join(", "), Boolean(refused)];
   };
@@ -156,7 +156,7 @@ export function newSession() {
 }
 
 /** The message box of an ended session: its prompt starts the agent again. */
-export function continueBox(row) {
+export function continueBox(/** @type {Session} */ row) {
   if (may("ordinary_only") && !row.sandboxed) return h("p.hint", "Through a relay, a phone continues only sessions in an isolated copy.");
   const name = `continue ${row.session}`;
   const continuing = action(name);

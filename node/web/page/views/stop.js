@@ -13,7 +13,7 @@ let wasHeld = false;
 
 addEventListener("hashchange", () => action(shown).busy || (shown = null));
 
-function control(label, url, question, props, body, row) {
+function control(label, url, question, props, body, /** @type {Session} */ row) {
   const acting = action(url);
   if (url.endsWith("/resume") && !may("manage")) return may("answer") && button("How to resume", () => alert(noResume()), { class: "quiet" });
   function press() {
@@ -30,7 +30,7 @@ function control(label, url, question, props, body, row) {
 // Said before a pause, because its owner may be far from any machine that could end it.
 const noResume = () => `This phone cannot resume agents until you run on ${state.status?.node.name}: hivemesh dashboard phone set ${state.me?.id} --manage yes`;
 
-function questionBefore(one, row) {
+function questionBefore(one, /** @type {Session & Pick<Task, "job">} */ row) {
   if (!may("manage")) return one.do === "stop" && !row.task && `Pause this session? A running command goes on. ${noResume()}`;
   if (one.needs !== "confirm") return null;
   return row.job ? "Pause this step of the job after its turn?" : "Cancel this task? Its work so far is kept.";
@@ -49,7 +49,7 @@ async function endBackground(url) {
 }
 
 /** Offers to end what a turn has left running. */
-export function backgroundLine(row) {
+export function backgroundLine(/** @type {Session} */ row) {
   const url = path("sessions", row.session, "background");
   // Only a stop finds a command that has left the agent's process.
   const wasNamed = action(shown).result?.stopped?.some(({ id, background }) => background?.length && [row.session, row.terminal].includes(id));
@@ -62,7 +62,7 @@ export function backgroundLine(row) {
 }
 
 /** The buttons of a session or task. */
-export function stopButtons(row) {
+export function stopButtons(/** @type {Session} */ row) {
   const subject = row.task ? ["tasks", row.task] : ["sessions", row.session];
   // A machine that is away cannot report the pause, but its hold is known here.
   const isHeld = !row.task && row.stale && row.session && state.hold?.holds.some((hold) => hold.session === row.session);

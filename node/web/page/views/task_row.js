@@ -5,21 +5,21 @@ import { age, counted, cut, dollars, isOver, link, taskTitle, words } from "../f
 import { agentName, machineName, projectName } from "../state.js";
 import { dot, meta, tone } from "../widgets.js";
 
-export const stateWord = (task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
+export const stateWord = (/** @type {Task} */ task) => (task.cancel_requested && !isOver(task) ? "cancelling" : words(task.state));
 
 /** A job has dozens of tasks; the finished ones would bury those that the person started. */
-export const isListed = (task) => !(task.job && isOver(task));
+export const isListed = (/** @type {Task} */ task) => !(task.job && isOver(task));
 
 /** The last attempt of each task: an id opens no other. */
-export function lastAttempts(tasks) {
+export function lastAttempts(/** @type {Task[]} */ tasks) {
   const last = new Map();
   for (const { task, attempt } of tasks) last.set(task, Math.max(attempt, last.get(task) ?? 0));
   return tasks.filter(({ task, attempt }) => attempt === last.get(task));
 }
 
-export const attemptWord = (task) => task.attempt > 1 && `attempt ${task.attempt}`;
+export const attemptWord = (/** @type {Task} */ task) => task.attempt > 1 && `attempt ${task.attempt}`;
 
-export function taskRow(task, chosen) {
+export function taskRow(/** @type {Task} */ task, chosen) {
   const changed = task.result?.files_changed;
   return h("li", { key: `${task.task} ${task.attempt}` },
     h("a.row.task", { href: link("tasks", task.task), "data-row": true, "aria-current": chosen && "true" },

@@ -19,7 +19,7 @@ const TITLE_CHARS = 120;
 const diffView = lazy("diff", "diffView", (text) => text);
 let withOlder = false;
 
-function about(task) {
+function about(/** @type {Task} */ task) {
   const { result } = task;
   const endMs = task.ended_at ? Date.parse(task.ended_at) : now();
   return facts({
@@ -36,7 +36,7 @@ function about(task) {
 
 function taskDetail(id, shown) {
   const listedTask = state.tasks.find((one) => one.task === id);
-  const { value: task, error } = listedTask ? { value: listedTask } : resource(`task ${id}`, () => get(path("tasks", id)), { maxAgeMs: 10_000 });
+  const /** @type {Fetched<Task>} */ { value: task, error } = listedTask ? { value: listedTask } : resource(`task ${id}`, () => get(path("tasks", id)), { maxAgeMs: 10_000 });
   if (!task) return detail({ key: id, title: "Task", close: "#/tasks" }, problem(error) ?? loading());
   const to = recipient("tasks", id, task);
   const title = taskTitle(task);
@@ -75,7 +75,7 @@ function taskDetail(id, shown) {
 }
 
 export function tasksView(id, part) {
-  const older = withOlder ? resource("older tasks", () => get(`${path("tasks")}?all=1`), { maxAgeMs: 60_000 }) : {};
+  const /** @type {Fetched<Task[]>} */ older = withOlder ? resource("older tasks", () => get(`${path("tasks")}?all=1`), { maxAgeMs: 60_000 }) : {};
   const recent = new Set(state.tasks.map((task) => task.task));
   const all = lastAttempts([...state.tasks, ...(older.value ?? []).filter((task) => !recent.has(task.task))]);
   const rows = matching("tasks", withOlder || draft("tasks") ? all : all.filter((task) => isListed(task) || task.task === id), (task) => [taskTitle(task), machineName(task), task.project, projectName(task), task.state, task.task]);

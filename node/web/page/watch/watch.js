@@ -50,7 +50,7 @@ function drawTurns(turns, agent) {
   if (follows) scrollTo(0, document.documentElement.scrollHeight);
 }
 
-function draw({ state, turns, note, expires_at }) {
+function draw(/** @type {{state: Session, [other: string]: any}} */ { state, turns, note, expires_at }) {
   byId("title").textContent = state.title ?? "A shared session";
   byId("status").textContent = (state.status ?? "").replace("unknown", "").replaceAll("_", " ");
   byId("status").className = state.status ?? "";
@@ -63,7 +63,7 @@ function draw({ state, turns, note, expires_at }) {
 
 function end(note) {
   sessionStorage.removeItem(KEY);
-  draw({ state: {}, turns: [], note });
+  draw(/** @type {{state: Session, [other: string]: any}} */ { state: {}, turns: [], note });
   byId("terms").textContent = "";
 }
 

@@ -2,12 +2,12 @@
 
 from __future__ import annotations
 
-from typing import Annotated, NotRequired, TypedDict
+from typing import Annotated, Any, NotRequired, TypedDict
 
-from node.web.replies.action import Action
+from node.base.replies.action import Action
 
 
-class Approval(TypedDict):
+class Approval(TypedDict, total=False):
     """A document or question of a job that waits for your answer."""
 
     kind: Annotated[str, "`brainstorm`, `spec`, `plan`, `part`, `proposal`, `question` or `problem`."]
@@ -43,7 +43,7 @@ class RunningTask(TypedDict):
     since: Annotated[str | None, "When the task began."]
 
 
-class Update(TypedDict):
+class Update(TypedDict, total=False):
     """A step that merges new commits of your branch into a job."""
 
     step: Annotated[str, "The step's name."]
@@ -75,7 +75,7 @@ class ReviewFinding(TypedDict):
     text: Annotated[str, "The objection."]
 
 
-class Step(TypedDict):
+class Step(TypedDict, total=False):
     """One step of a job."""
 
     step: Annotated[str, "The step's name."]
@@ -119,7 +119,7 @@ class Step(TypedDict):
     actions: Annotated[list[Action], "The possible actions."]
 
 
-class Job(TypedDict):
+class Job(TypedDict, total=False):
     """A job is a larger piece of work that is split into steps."""
 
     job: Annotated[str, "The job's id."]
@@ -175,3 +175,8 @@ class Job(TypedDict):
     log: Annotated[list[dict[str, str | None]], "The last 400 log entries, each with `at`, `step` and `text`."]
     actions: Annotated[list[Action], "The possible actions."]
     steps: Annotated[list[Step], "The job's steps."]
+    notes: NotRequired[list[str]]
+    set_aside: NotRequired[Any]
+
+
+JobList = TypedDict("JobList", {"jobs": list[Job], "unreachable": list[str]}, total=False)

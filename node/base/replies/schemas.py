@@ -1,4 +1,4 @@
-"""JSON Schemas of the declared replies."""
+"""JSON Schemas of the replies, for OpenAPI and docs/reference/json.md. A field without a description is left out."""
 
 from __future__ import annotations
 
@@ -7,12 +7,13 @@ from typing import Any, NotRequired, get_args, get_origin, get_type_hints, is_ty
 
 import msgspec
 
-from node.web.replies.inbox_item import InboxItem
-from node.web.replies.job import Job
-from node.web.replies.session import Session
-from node.web.replies.task import Task
+from node.base.replies.inbox_item import InboxItem
+from node.base.replies.job import Job
+from node.base.replies.machine import Peer, Worker
+from node.base.replies.session import Session
+from node.base.replies.task import Task
 
-REPLIES = (Session, Task, InboxItem, Job)
+REPLIES = (Session, Task, InboxItem, Job, Peer)
 
 
 def objects_in(kind: Any) -> Iterator[type]:
@@ -28,17 +29,21 @@ def objects_in(kind: Any) -> Iterator[type]:
 
 def reply_schemas() -> dict[str, Any]:
     """Return the schema of each declared object by its name, with the fields in their declared order."""
-    _, schemas = msgspec.json.schema_components(REPLIES, ref_template="#/components/schemas/{name}")
+    _, schemas = msgspec.json.schema_components((*REPLIES, Worker), ref_template="#/components/schemas/{name}")
     for kind in {kind for reply in REPLIES for kind in objects_in(reply)}:
         schema = schemas[kind.__name__]
+        hints = get_type_hints(kind, include_extras=True)
+        schema["required"] = sorted(name for name, hint in hints.items() if get_origin(hint) is not NotRequired)
         schema["properties"] = {
             name: schema["properties"][name] | {"description": _description(hint)}
-            for name, hint in get_type_hints(kind, include_extras=True).items()
+            for name, hint in hints.items()
+            if _description(hint)
         }
+    schemas["Worker"]["required"] = list(get_type_hints(Worker))
     return schemas
 
 
 def _description(hint: Any) -> str:
     if get_origin(hint) is NotRequired:
         (hint,) = get_args(hint)
-    return str(hint.__metadata__[0])
+    return "".join(getattr(hint, "__metadata__", ()))

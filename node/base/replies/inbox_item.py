@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, NotRequired, TypedDict
 
-from node.web.replies.action import Action
+from node.base.replies.action import Action
 
 
 class ItemChoice(TypedDict):
@@ -26,7 +26,7 @@ class ItemQuestion(TypedDict):
     choices: Annotated[list[ItemChoice], "The answers that the question offers."]
 
 
-class ItemAction(Action):
+class ItemAction(Action, total=False):
     """An action of an inbox item is `allow`, `always`, `also`, `mode`, `answer` or `deny`."""
 
     send: Annotated[dict[str, Any], "The fields to post with the item's `digest`."]
@@ -40,7 +40,7 @@ class ItemAction(Action):
     ]
 
 
-class InboxItem(TypedDict):
+class InboxItem(TypedDict, total=False):
     """An inbox item is a request that waits for a person's answer."""
 
     id: Annotated[str, "The item's id."]
@@ -112,3 +112,5 @@ class InboxItem(TypedDict):
     rest: Annotated[str | None, "The part of `command` that follows the questions."]
     actions: Annotated[list[ItemAction], "The possible answers."]
     actionable: Annotated[bool, "You can allow or deny the item from this machine. The screens list such items first."]
+    in_words: NotRequired[bool]
+    of_older_node: NotRequired[bool]

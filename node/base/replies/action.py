@@ -1,11 +1,11 @@
-"""An action, which all four replies can list."""
+"""An action, which several replies can list."""
 
 from __future__ import annotations
 
 from typing import Annotated, TypedDict
 
 
-class Action(TypedDict):
+class Action(TypedDict, total=False):
     """An action is something that you can do with a session, task, inbox item, job or step."""
 
     do: Annotated[str, "The name of the action, such as `open`, `say` or `cancel`."]

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from typing import Annotated, Any, NotRequired, TypedDict
 
-from node.web.replies.action import Action
+from node.base.replies.action import Action
 
 
 class Transition(TypedDict):
@@ -25,7 +25,7 @@ class Answer(TypedDict):
     at: Annotated[str | None, "When the answer was given."]
 
 
-class Result(TypedDict):
+class Result(TypedDict, total=False):
     """The changes that a task returned."""
 
     commits: Annotated[int, "The number of commits."]
@@ -39,7 +39,7 @@ class Result(TypedDict):
     artifacts: Annotated[list[str], "The names of the files returned by `--artifact`."]
 
 
-class OutputPath(TypedDict):
+class OutputPath(TypedDict, total=False):
     """A file or folder that a task wrote on the worker."""
 
     path: Annotated[str, "The path. A folder ends in `/`."]
@@ -48,7 +48,7 @@ class OutputPath(TypedDict):
     pattern: NotRequired[Annotated[str, "The pattern with which `apply --artifact` fetches the path."]]
 
 
-class OutputPaths(TypedDict):
+class OutputPaths(TypedDict, total=False):
     """A summary of files that a task wrote on the worker."""
 
     paths: Annotated[list[OutputPath], "The eight largest paths."]
@@ -77,7 +77,7 @@ class PackageDifference(TypedDict):
     direct: Annotated[bool, "True if the project itself names it."]
 
 
-class Differences(TypedDict):
+class Differences(TypedDict, total=False):
     """The ignored files that differed between the two machines when a command started."""
 
     paths: Annotated[list[Difference], "The differences, those nearest to the project root first."]
@@ -105,7 +105,7 @@ class SavedOutput(TypedDict):
     more: NotRequired[Annotated[int, "The number of other paths."]]
 
 
-class OutputDeleted(TypedDict):
+class OutputDeleted(TypedDict, total=False):
     """Saved files of a task that its worker has deleted."""
 
     at: Annotated[str, "When the last of them was deleted."]
@@ -123,7 +123,9 @@ class Install(TypedDict):
 
 
 # A class body cannot declare a field that is named like a keyword.
-_With = TypedDict("_With", {"with": Annotated[list[str], "The paths sent by `--with`, relative to the project root."]})
+_With = TypedDict(
+    "_With", {"with": Annotated[list[str], "The paths sent by `--with`, relative to the project root."]}, total=False
+)
 
 
 class Parts(TypedDict):
@@ -135,7 +137,7 @@ class Parts(TypedDict):
     machines: Annotated[list[str], "The names of the machines that got parts."]
 
 
-class Task(_With):
+class Task(_With, total=False):
     """A task is a command or prompt that one machine, the requester, sends to another, the worker."""
 
     task: Annotated[str, "The task's id."]
@@ -234,3 +236,6 @@ class Task(_With):
         ]
     ]
     actions: NotRequired[Annotated[list[Action], "The possible actions. Only the HTTP interface adds this field."]]
+    notes: NotRequired[list[str]]
+    offers_as_me: NotRequired[bool]
+    run_cancelled: NotRequired[bool]

@@ -4,10 +4,11 @@ from __future__ import annotations
 
 from typing import Annotated, NotRequired, TypedDict
 
-from node.web.replies.action import Action
+from node.base.replies.action import Action
+from node.base.replies.inbox_item import InboxItem
 
 
-class GitState(TypedDict):
+class GitState(TypedDict, total=False):
     """A summary of `git status` in the session's folder."""
 
     branch: Annotated[str | None, "The current branch. Null with a detached HEAD."]
@@ -34,10 +35,10 @@ class Subagent(TypedDict):
     doing: Annotated[str | None, "The tool call that is running."]
 
 
-class Quota(TypedDict):
+class Quota(TypedDict, total=False):
     """The use of a subscription's quota."""
 
-    window: Annotated[str, "The period that the quota covers."]
+    window: Annotated[str | None, "The period that the quota covers."]
     used_pct: Annotated[float | None, "The percentage used."]
     resets_at: Annotated[str | None, "When the quota resets."]
 
@@ -51,7 +52,7 @@ class HealthFinding(TypedDict):
     text: Annotated[str, "A description of the problem."]
 
 
-class Session(TypedDict):
+class Session(TypedDict, total=False):
     """A session is one conversation with an agent, or a terminal without an agent."""
 
     node: Annotated[str, "The id of the session's machine."]
@@ -140,3 +141,24 @@ class Session(TypedDict):
     ]
     shared_by: NotRequired[Annotated[str, "The person who shares this session with you."]]
     see: NotRequired[Annotated[str, "How much of the session that person lets you see."]]
+
+
+class Noticed(Session, total=False):
+    """The subject of a notification: a session, some inbox items, or an announcement."""
+
+    items: list[InboxItem]
+    announced: str
+    text: str
+
+
+class SessionDetails(TypedDict, total=False):
+    """The reply of ``session show``, without the fields that only that command prints."""
+
+    session: str | None
+    agent: str
+    state: Session | None
+    node: str
+    name: str
+    recent: object
+    health: list[HealthFinding]
+    health_score: int | None

@@ -1,0 +1,65 @@
+"""The contracts of operations: each one's name, with the type of its reply.
+
+Write ``call(home, replies.FLEET)``, and ``row: replies.Session``. Only the type checker loads the types, so they can
+stand only in annotations. At run time a contract is its name, and nothing checks or copies a reply.
+
+A type with ``total=False`` is built in several steps. Its schema still requires each field that is not ``NotRequired``.
+"""
+
+from __future__ import annotations
+
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from typing import Any, Generic
+
+    from typing_extensions import TypeVar
+
+    from node.base.replies.action import *
+    from node.base.replies.inbox_item import *
+    from node.base.replies.job import *
+    from node.base.replies.machine import *
+    from node.base.replies.session import *
+    from node.base.replies.task import *
+
+    Reply = TypeVar("Reply", default=Any, covariant=True)
+
+    class Contract(Generic[Reply]):
+        """The name of an operation that returns ``Reply``."""
+
+        def __init__(self, name: str) -> None: ...
+
+    Name = Contract[Reply] | str
+    Row = Session | Task | InboxItem | Job | Any
+    """A row of a mixed list. ``row["x"]`` needs a field that all four have, and ``row.get("x")`` one that any has."""
+else:
+    Contract = Name = Reply = str
+
+FLEET: Contract[list[Session]] = Contract("fleet")
+SESSION_SHOW: Contract[SessionDetails] = Contract("session.show")
+SESSION_WAIT: Contract[Session] = Contract("session.wait")
+INBOX: Contract[list[InboxItem]] = Contract("inbox")
+TASKS: Contract[list[Task]] = Contract("tasks")
+TASK: Contract[Task] = Contract("task")
+RUN: Contract[Task] = Contract("run")
+RUN_WITH_INPUT: Contract[Task] = Contract("run_with_input")
+RUN_WITH_TTY: Contract[Task] = Contract("run_with_tty")
+DELEGATE: Contract[Task] = Contract("delegate")
+SAY: Contract[Task] = Contract("say")
+RETRY: Contract[Task] = Contract("retry")
+CANCEL: Contract[Task] = Contract("cancel")
+LOGS: Contract[Task] = Contract("logs")
+WAIT: Contract[Task] = Contract("wait")
+JOB_LIST: Contract[JobList] = Contract("job.list")
+JOB_START: Contract[Job] = Contract("job.start")
+JOB_SHOW: Contract[Job] = Contract("job.show")
+JOB_FOLLOW: Contract[Job] = Contract("job.follow")
+JOB_ORDER: Contract[Job] = Contract("job.order")
+JOB_CANCEL: Contract[Job] = Contract("job.cancel")
+JOB_DISCARD: Contract[Job] = Contract("job.discard")
+PEERS: Contract[list[Peer]] = Contract("peers")
+WORKERS: Contract[list[Worker]] = Contract("workers")
+TASKS_UNCLAIMED: Contract[Unclaimed] = Contract("tasks.unclaimed")
+APPLY_INTO: Contract[CopiedWork] = Contract("apply.into")
+HIVE_DEPARTED: Contract[list[SavedLesson]] = Contract("hive.departed")
+HIVE_KEEP: Contract[KeptLessons] = Contract("hive.keep")
+MESH_PROMOTE_DECLINE: Contract[dict[str, None]] = Contract("mesh.promote.decline")

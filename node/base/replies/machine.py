@@ -1,0 +1,65 @@
+"""A machine, as ``machine list --json`` prints it, and what a removed one leaves behind."""
+
+from __future__ import annotations
+
+from typing import Annotated, NotRequired, TypedDict
+
+from node.base.replies.action import Action
+
+
+class _Machine(TypedDict):
+    node: Annotated[str, "The machine's id."]
+    name: Annotated[str, "The machine's name."]
+    owner: Annotated[str, "The owner's name."]
+    mine: Annotated[bool, "The machine is yours."]
+    state: Annotated[
+        str, "`live`, `stale` (recently unreachable), `gone` (long so, or left), `expelled` or `expired` (certificate)."
+    ]
+
+
+class Peer(_Machine):
+    """Another machine of the fleet."""
+
+    fingerprint: Annotated[str, "The fingerprint of its key."]
+    roles: Annotated[list[str], "Its roles."]
+    link: Annotated[str | None, "`direct` or `circuit`."]
+    ssh: Annotated[bool, "The direct link runs through an ssh login."]
+    rtt_ms: Annotated[float | None, "The link's round-trip time."]
+    last_seen_s: Annotated[int | None, "Seconds since it was last seen. Null if never."]
+    addresses: Annotated[list[str], "Its addresses."]
+    version: Annotated[str | None, "Its version of HiveMesh."]
+    may: Annotated[
+        list[str],
+        "What it may do here without confirmation: `read`, `brake` (pause), `speak` (control sessions), `run` (tasks), "
+        "`install` (updates).",
+    ]
+    rights: NotRequired[
+        Annotated[list[dict[str, str]], "With `--rights`: each `right`, `answer` (`yes`, `ask`, `no`) and `because`."]
+    ]
+    label: NotRequired[str]
+
+
+class Worker(_Machine, total=False):
+    """A machine with its sessions and tasks counted."""
+
+    worker_id: str
+    self: bool
+    version: str | None
+    sessions: int | None
+    running: int | None
+    slots: int | None
+    actions: list[Action]
+
+
+UnclaimedTask = TypedDict("UnclaimedTask", {"task": str, "node": str, "name": str, "what": str, "here": bool})
+Unclaimed = TypedDict("Unclaimed", {"tasks": list[UnclaimedTask], "total": int, "unheard": list[str]})
+CopiedWork = TypedDict("CopiedWork", {"task": str, "folder": str, "has_changes": bool})
+KeptLessons = TypedDict("KeptLessons", {"imported": int})
+
+
+class SavedLesson(TypedDict):
+    """A saved lesson for a command. It ``is_known`` if agents here got it already, and it allows no call."""
+
+    content: str
+    line: str
+    is_known: bool
