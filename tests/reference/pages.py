@@ -168,7 +168,7 @@ def limits() -> Iterator[str]:
 
 
 def routes() -> Iterator[str]:
-    rows = []
+    by_scope: dict[str, list[str]] = {}
     for path, methods in openapi_document(Service(mock.MagicMock()).routes)["paths"].items():
         for method, one in methods.items():
             fields = {field["name"]: field["required"] for field in one["parameters"] if field["in"] == "query"}
@@ -177,13 +177,18 @@ def routes() -> Iterator[str]:
                 fields = {name: name in body["required"] for name in body["properties"]}
             right = (code(one["security"][0]["bearer"]) or "any token") if one["security"] else "no token"
             named = code(name if required else f"{name}?" for name, required in fields.items())
-            rows.append((f"`{method.upper()} {path}`", right, named, one["summary"]))
-    yield table(("route", "scope", "fields", "what it gives or does"), rows)
+            line = f"- `{method.upper()} {path}`"
+            if named:
+                line += f": {named}"
+            by_scope.setdefault(right, []).append(line)
+    for scope, lines in by_scope.items():
+        yield f"With {scope}:"
+        yield "\n".join(lines)
 
 
 def series() -> Iterator[str]:
-    rows = [(f"`{name}`", one.kind, code(one.labels), one.help) for name, one in SERIES.items()]
-    yield table(("series", "type", "labels", "value"), rows)
+    rows = [(f"`{name}`", one.kind, code(one.labels)) for name, one in SERIES.items()]
+    yield table(("series", "type", "labels"), rows)
 
 
 def _key_table(rows: Iterable[tuple[str, str]]) -> str:
@@ -196,12 +201,6 @@ def list_keys() -> Iterator[str]:
 
 def prefix_keys() -> Iterator[str]:
     yield _key_table((key.shown, key.meaning) for key in keys.AFTER_PREFIX)
-
-
-def dashboard_keys() -> Iterator[str]:
-    rows = re.findall(r'(?m)^  \["(.+?)", "(.+?)"[],]', (ROOT / "node/web/page/keys.js").read_text("utf-8"))
-    assert rows
-    yield _key_table(rows)
 
 
 def dangers() -> Iterator[str]:
@@ -255,7 +254,7 @@ BLOCKS: dict[str, tuple[Callable[[], Iterator[str]], ...]] = {
     "dangers.md": (dangers, danger_paths, danger_patterns),
     "http.md": (routes,),
     "json.md": (replies,),
-    "keys.md": (list_keys, prefix_keys, dashboard_keys),
+    "keys.md": (list_keys, prefix_keys),
     "limits.md": (limits,),
     "metrics.md": (series,),
     "old-spellings.md": (old_options,),

@@ -70,14 +70,10 @@ def spoil(path: Path) -> None:
         file.write(b"\xff" * (path.stat().st_size - 4096))
 
 
-def table_row(key: str) -> str:
-    return f"| `{key}` | {TROUBLES[key]} |"
-
-
-def test_the_table_of_failures_is_that_of_the_code():
-    lines = (ROOT / "docs/guides/troubleshooting.md").read_text().splitlines()
-    first = lines.index("| trouble | cause |") + 2
-    assert [*lines, ""][first : first + len(TROUBLES) + 1] == [*map(table_row, TROUBLES), ""]
+def test_the_manual_names_every_trouble():
+    page = (ROOT / "docs/guides/troubleshooting.md").read_text()
+    paragraph = page.partition("one of these names:\n\n")[2].partition("\n\n")[0]
+    assert re.findall("`([^`]+)`", paragraph) == list(TROUBLES)
 
 
 def test_every_trouble_is_made_to_happen_and_no_other_is_named():

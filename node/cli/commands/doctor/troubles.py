@@ -1,4 +1,4 @@
-"""The troubles that ``doctor`` knows, with their causes; docs/guides/troubleshooting.md has the same rows."""
+"""The troubles that ``doctor`` knows, with their causes; docs/guides/troubleshooting.md lists their names."""
 
 from __future__ import annotations
 
