@@ -317,8 +317,11 @@ class TaskHandlers:
             return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
         if task.state != "failed" or call.agent is not None:
             return shown
-        from node.tasks.requester.unsent_hints import sandbox_tip, take_as_me_offer, unsent_hint
+        from node.tasks.requester.unsent_hints import missing_build, sandbox_tip, take_as_me_offer, unsent_hint
 
+        if build := missing_build(self.tasks.context, task):
+            way = way_to_make_folder(task, self._run_like(call, task), build)
+            return shown | {"hint": f"your {build}/ works only here; {way}"}
         hint = await unsent_hint(self.tasks.context, task)
         # A run with input cannot be repeated, and one of another commit would not get the option.
         may_offer = call.operation == "run" and call.flag("may_ask_as_me") and not call.args.get("ref")

@@ -159,7 +159,8 @@ class Task(_With, total=False):
     detail: Annotated[str | None, "A sentence that explains the state."]
     reason: Annotated[
         str | None,
-        "A fixed word that explains the state, such as `exit`, `signal`, `not_found`, `not_executable`, `setup`, "
+        "A fixed word that explains the state, such as `exit`, `signal`, `not_found`, `not_executable`, "
+        "`no_folder`, `setup`, "
         "`timeout`, `cancelled`, `partition`, `denied`, `unanswered`, `unreachable`, `policy`, `other_person`, "
         "`interrupted`, `superseded`, `lease`, `unheard`, `env_lost`, `cpu`, `memory`, `processes`, `disk`, "
         "`file_size`, `agent`, `question`, `budget`, `effort`, `stalled`, `login_over`, `no_agent`, `no_login` or"

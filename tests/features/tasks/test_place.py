@@ -101,7 +101,7 @@ def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_sta
     person.agrees_to = ("empty folder",)
     assert fleet.sh(top / "build", "ctest -Q; cat ../model").out == "kept\n"
     person.agrees_to = ()
-    fleet.sh(top, "ctest --test-dir build", code=1)
+    assert "cmake -B build" in fleet.sh(top, "ctest --test-dir build", code=1).err
     refusal = fleet.sh(top / "build", "ctest", code=125).err
     up, command = re.search(r"\(cd (\S+) && hivemesh .*?(run .*)\)", refusal).groups()
     fleet.laptop.run(*shlex.split(command), cwd=top / "build" / up)
@@ -180,6 +180,7 @@ def test_the_zone_of_the_system_travels_without_a_variable(
 
 def test_a_typed_run_has_the_type_of_the_terminal(fleet: Fleet, person: Person):
     top = fleet.project("term", {})
+    assert there(fleet, top, "echo $TERM", TERM="vt100") == (0, "vt100\n")
     assert there(fleet, top, "echo $TERM", "--isolated", TERM="vt100") == (0, "dumb\n")
 
 

@@ -29,7 +29,7 @@ UNCHECKED_CHARS_MAX = 10_000
 """Characters of a command, and of its variables, up to which only the node checks them; more may not fit into a request
 to it.
 """
-_OF_PLACE = ("PATH", "PWD", "TZ", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
+_OF_PLACE = ("PATH", "PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:
