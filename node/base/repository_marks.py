@@ -1,4 +1,4 @@
-"""Compares the identities of repositories, which :mod:`node.hooks.gate.projects.identity` describes and reads."""
+"""Compares the identities of repositories, which :mod:`node.base.projects.identity` describes and reads."""
 
 from __future__ import annotations
 

@@ -13,7 +13,7 @@ from node.base.features import Feature, Node
 from node.base.supervisor import Supervisor
 from node.hooks.rules_file import RulesFile
 from node.hooks.server import Hooks, open_hooks
-from node.hooks.undo.snapshots.background import BackgroundSnapshots
+from node.hooks.undo.background import BackgroundSnapshots
 
 
 def _open_rules_file(node: Node, nursery: Supervisor) -> RulesFile:

@@ -227,7 +227,7 @@ class Hook:
             if refusal:
                 self._refuse(refusal)
         if self._event in _TURN_ENDS and self._has_open_calls():
-            from node.hooks.undo.snapshots.markers import drop_markers
+            from node.hooks.undo.markers import drop_markers
 
             drop_markers(self._home.undo_dir, self._report, with_subagents=self._event == SESSION_END)
         handlers = {
@@ -503,12 +503,12 @@ class Hook:
 
     def _record_changes(self) -> str:
         """Take the snapshot after a call that had one before it; returns a text for the model."""
-        from node.hooks.undo.snapshots.markers import find_marker
+        from node.hooks.undo.markers import find_marker
 
         if not (marker := find_marker(self._home.undo_dir, self._report)):
             return ""
         self._watchdog.stop()
-        from node.hooks.gate.work_tree import use_node_git
+        from node.base.projects.work_tree import use_node_git
         from node.hooks.save_before_call import after_call
 
         use_node_git(self._home.gate_dir)

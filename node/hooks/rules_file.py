@@ -10,8 +10,8 @@ from typing import Any, Protocol
 
 from mesh.base.errors import OurFault
 from node.base.home.paths import Home
+from node.base.projects.git_programs import note_node_git
 from node.hooks.gate.compiled import compile_rules, write_compiled
-from node.hooks.gate.git_programs import note_node_git
 from node.hooks.protocol import DIALOG_WAIT
 
 _PACKAGES = os.path.abspath(__file__).rsplit("/", 3)[0]

@@ -10,25 +10,14 @@ import _thread
 import os
 import sys
 
+from node.base.projects.work_tree import is_within
 from node.base.storage.checksummed import read_object, write_object
-from node.hooks.gate.work_tree import is_within
-from node.hooks.undo.budget_check import check_budget, is_check_due
-from node.hooks.undo.loss import (
-    IGNORED,
-    NO_SPACE,
-    OUTPUT,
-    REASONS,
-    TOO_MANY,
-    TOO_SLOW,
-    Deadline,
-    Limits,
-    NotSaved,
-    new_id,
-)
-from node.hooks.undo.snapshots.changes import PLACE, SAVED
-from node.hooks.undo.snapshots.markers import call_name, drop_marker, find_marker, new_marker
-from node.hooks.undo.snapshots.recorder import Recorder, note_protection
+from node.hooks.undo.markers import call_name, drop_marker, find_marker, new_marker
 from node.hooks.unsaved import ASKED, UNSAVED, write_note
+from node.undo.budget_check import check_budget, is_check_due
+from node.undo.loss import IGNORED, NO_SPACE, OUTPUT, REASONS, TOO_MANY, TOO_SLOW, Deadline, Limits, NotSaved, new_id
+from node.undo.snapshots.changes import PLACE, SAVED
+from node.undo.snapshots.recorder import Recorder, note_protection
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -149,7 +138,7 @@ class BeforeCall:
             raise NotSaved(f"the copy cannot be made: {error.strerror}") from error
 
     def _take_snapshots(self) -> None:
-        from node.hooks.undo.snapshots.projects import described, moved_by, projects_of  # Only needed before a call.
+        from node.hooks.undo.projects import described, moved_by, projects_of  # Only needed before a call.
 
         scopes, store, deadline = (
             projects_of(self._call, self._report["agent"]),
@@ -196,7 +185,7 @@ class BeforeCall:
         self._fields["certain"] = discards.certain_paths()
         # These are slow to import.
         from node.hooks.undo.revisions import completed
-        from node.hooks.undo.save import save_only_copies
+        from node.undo.save import save_only_copies
 
         limits = Limits(SAVE_BYTES_MAX, SAVE_S, self._settings.get("copies_bytes_max"))
         saved = save_only_copies(
@@ -233,7 +222,7 @@ def after_call(home: Home, report: Mapping[str, Any], marker: str, duration_ms: 
     def record() -> None:
         copied: Iterable[str] = ()
         if fields["copy"]:
-            from node.hooks.undo.outcome import note_outcome
+            from node.undo.outcome import note_outcome
 
             copied = note_outcome(fields["copy"], fields.get("certain", []))
         for top in fields["tops"]:

@@ -10,7 +10,7 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
-from node.hooks.undo.snapshots.background import BackgroundSnapshots
+from node.hooks.undo.background import BackgroundSnapshots
 from node.inbox.service import InboxService, open_inbox
 from node.inbox.sources.plans import Plans
 from node.inbox.sources.repeat_call import RepeatRequests

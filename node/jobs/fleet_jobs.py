@@ -26,8 +26,8 @@ from node.base.operations.call import Call, error_line
 from node.base.operations.server import OperationHandler
 from node.base.peers.asking import ask_all
 from node.base.peers.rights import SPEAK, may, naming_command
+from node.base.projects.identity import valid_marks
 from node.base.supervisor import explain
-from node.hooks.gate.projects.identity import valid_marks
 from node.inbox.sources.who_may_answer import decision_refusal
 from node.jobs import engine
 from node.jobs.branch.base import Base, as_text, updated_base

@@ -12,9 +12,9 @@ from node import VERSION
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
+from node.base.projects.clones import read_clones
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
-from node.hooks.gate.projects.clones import read_clones
 from node.inbox.feature import INBOX
 from node.machines.absences import Absences
 from node.machines.events import EventHandlers

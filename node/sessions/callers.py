@@ -12,10 +12,10 @@ from dataclasses import dataclass, field, replace
 from node.base.operations.call import Call
 from node.base.operations.caller import CallerGuard, CallingAgent, ProcessKey, read_chain
 from node.base.operations.operation import Operation
+from node.base.projects.clones import read_clones
+from node.base.projects.identity import differs, is_same, joined, quick_identity
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.hooks.event import ID_CHARS_MAX
-from node.hooks.gate.projects.clones import read_clones
-from node.hooks.gate.projects.identity import differs, is_same, joined, quick_identity
-from node.hooks.gate.work_tree import TreeFinder, resolved
 from node.hooks.protocol import CALLER_SESSION
 from node.sessions.status.summary import NO_PROJECT, SessionBody
 from node.sessions.transcripts.store import Key

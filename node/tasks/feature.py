@@ -19,9 +19,9 @@ from node.base.features import Feature, Node
 from node.base.home.service_proxy import load_proxy
 from node.base.journal.journal import Journal
 from node.base.operations.operation import Operation
+from node.base.projects.of_task import identity_of_task
 from node.base.supervisor import Supervisor
 from node.base.system.account import user_name
-from node.hooks.gate.projects.of_task import identity_of_task
 from node.inbox.feature import INBOX
 from node.sessions.feature import CALLERS, WATCHER
 from node.tasks.agent.task_gate import collect_hook_modules

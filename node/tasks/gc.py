@@ -22,8 +22,6 @@ from mesh.base.errors import MeshError
 from mesh.base.names import base32
 from node.base.messages.output import NOTHING_LEFT
 from node.base.system.remove import remove_folder, remove_parts
-from node.hooks.undo.output_copies import adopt
-from node.hooks.undo.store import KEPT_MS
 from node.tasks.apply.applied_files import APPLIED_FILES, read_applied
 from node.tasks.apply.apply import Results
 from node.tasks.launcher.executor_handle import OWN_FOLDERS, has_executor
@@ -39,6 +37,8 @@ from node.tasks.worker.workspace.discard import delete_old_notes, discard_taken,
 from node.tasks.worker.workspace.output import list_files
 from node.tasks.worker.workspace.stable_folder import WORKSPACE_NAME
 from node.tasks.worker.workspace_parts import IGNORED_FILES, WORKSPACE
+from node.undo.output_copies import adopt
+from node.undo.store import KEPT_MS
 
 SWEEP_S = 3_600.0
 """Interval at which old tasks are deleted."""

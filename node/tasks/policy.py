@@ -20,8 +20,8 @@ from node.base.config.task_environment import denied_variable
 from node.base.messages.tasks import INPUT_KINDS, KIND_AGENT, KIND_INPUT, KIND_RUN, TaskSpec, choice_in, has_setup
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.peers.rights import RUN, SPEAK, Answer, RightSettings, may, naming_command
-from node.hooks.gate.projects.clones import read_clones
-from node.hooks.gate.projects.of_task import identity_of_task
+from node.base.projects.clones import read_clones
+from node.base.projects.of_task import identity_of_task
 
 
 @dataclass(frozen=True, slots=True)

@@ -46,10 +46,10 @@ from node.base.peers.purposes import (
     PURPOSE_PACKAGES,
 )
 from node.base.peers.serving import listen, serve
+from node.base.projects.of_task import identity_of_task
 from node.base.supervisor import run_supervised
 from node.base.system.free_space import FreeBytes, free_bytes
 from node.base.system.inhibit_sleep import SleepInhibitor, holder_of
-from node.hooks.gate.projects.of_task import identity_of_task
 from node.inbox.inbox import Inbox
 from node.sessions.status.summary import SessionState
 from node.tasks.agent.monitor import AgentMonitor

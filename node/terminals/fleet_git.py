@@ -22,10 +22,10 @@ from node.base.messages.git import git_json
 from node.base.messages.terminals import TERMINALS_REVISION
 from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable, whom_to_ask
+from node.base.projects.work_tree import WorkTree, is_within
 from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
 from node.hooks.event import HookEvent
-from node.hooks.gate.work_tree import WorkTree, is_within
 from node.sessions.feature import WATCHER
 from node.terminals.checkouts.feature import WORKTREES, checkouts_folder
 from node.terminals.checkouts.monitor import GitMonitor

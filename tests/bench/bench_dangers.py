@@ -30,7 +30,7 @@ from node.hooks.gate import decide
 from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
-from node.hooks.undo.history import list_entries
+from node.undo.history import list_entries
 from tests.fakes.watched import Watched
 
 HOMES = re.compile(r"(?<![\w./~-])(?:/Users/[\w.-]+|/home/[\w.-]+|/root\b)")

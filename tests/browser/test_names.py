@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 from node.base.home.paths import find_home
-from node.hooks.gate.projects.clones import note_clones
+from node.base.projects.clones import note_clones
 from tests.browser.fleet import Agent
 from tests.browser.page import Page
 from tests.fakes.browser import needs_browser

@@ -7,7 +7,7 @@ import subprocess
 from dataclasses import astuple, dataclass
 from pathlib import Path
 
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.status import read_state
 

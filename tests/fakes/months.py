@@ -26,15 +26,15 @@ import trio
 
 from node.base.home.paths import find_home
 from node.cli.console import Console
-from node.hooks.undo.loss import Limits, Loss, new_id
-from node.hooks.undo.save import set_aside
-from node.hooks.undo.snapshots.tree_store import TreeStore
-from node.hooks.undo.store import list_copies
 from node.machines.upkeep.databases import delete_old_copies
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.state import WorkspaceState
+from node.undo.loss import Limits, Loss, new_id
+from node.undo.save import set_aside
+from node.undo.snapshots.tree_store import TreeStore
+from node.undo.store import list_copies
 from tests.features.fleet import open_network
 from tests.process.nodes import ROOT, Node, git, repository, until
 

@@ -4,8 +4,8 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.hooks.undo.restore import restore
-from node.hooks.undo.store import Copy, list_copies
+from node.undo.restore import restore
+from node.undo.store import Copy, list_copies
 
 
 def undo(store: Path | str) -> Copy:

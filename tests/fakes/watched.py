@@ -12,7 +12,7 @@ from unittest.mock import patch
 from node.base.home.paths import find_home
 from node.hooks import save_before_call
 from node.hooks.gate.call import Call
-from node.hooks.undo.snapshots.markers import call_name, find_marker
+from node.hooks.undo.markers import call_name, find_marker
 from tests.fakes.commands import call_here
 from tests.fakes.destroyed import shell
 

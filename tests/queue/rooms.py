@@ -31,7 +31,6 @@ COMMAND_ROOMS = {
     "lesson": "learning",
     "open": "terminals",
     "share": "query",
-    "undo": "hooks",
 }
 """The commands that are not named like their room."""
 
@@ -45,6 +44,8 @@ def rooms_of(path: str) -> set[str]:
         return {"docs"}
     if top == "pyproject.toml":
         return set(ROOMS)
+    if path.startswith(("node/undo/", "node/base/projects/")):
+        return {rest[0], "hooks"}
     if path.startswith("node/base/git/"):
         return {"base", "tasks"}
     if path.startswith(("node/cli/commands/", "node/cli/shared/")):

@@ -8,7 +8,7 @@ import subprocess
 import sys
 from pathlib import Path
 
-from node.hooks.undo.deleted import list_deleted
+from node.undo.deleted import list_deleted
 from tests.fakes.destroyed import shell
 from tests.process.nodes import PROGRAM, PYTHONPATH, Network, Node, git, open_network, repository, until
 from tests.process.troubles import set_clock

@@ -82,7 +82,7 @@ class StoredRow:
 
 @dataclass(frozen=True, slots=True)
 class DeletedRow:
-    """An entry of :mod:`node.hooks.undo.deleted`."""
+    """An entry of :mod:`node.undo.deleted`."""
 
     id: _Word
     at_ms: Annotated[int, Range(0, 1 << 47)]

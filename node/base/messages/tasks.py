@@ -171,7 +171,7 @@ class TaskSpec:
         git_state: Hexadecimal id of the state commit for ``--keep-dirty``, or empty.
         extra_files: The files of ``--with``, or None.
         agent_config: Announces instructions and settings for its agent; None if there are none.
-        identity: Marks of the repository, for a worker of the same owner; see :mod:`node.hooks.gate.projects.identity`.
+        identity: Marks of the repository, for a worker of the same owner; see :mod:`node.base.projects.identity`.
         empty_folders: Paths of the tree's empty folders, each followed by a NUL byte.
         private_paths: Its private files and folders, each as a byte with the mask, the path and a NUL byte.
         place: Where its command was given.

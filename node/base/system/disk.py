@@ -8,6 +8,7 @@ from __future__ import annotations
 import os
 import stat
 import sys
+import time
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -114,3 +115,21 @@ def _sync(handle: int) -> None:
         sync_to_disk(handle)
     else:
         os.fsync(handle)
+
+
+def lock_folder(folder: str, timeout_s: float) -> int:
+    """Lock a folder against other writers until the returned descriptor is closed; raises OSError."""
+    import fcntl
+
+    lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        for _ in range(int(timeout_s / 0.002)):
+            try:
+                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
+                return lock
+            except BlockingIOError:
+                time.sleep(0.002)
+        raise TimeoutError("another process has its lock")
+    except OSError:
+        os.close(lock)
+        raise

@@ -15,23 +15,23 @@ from mesh.base.errors import NOT_FOUND, MeshError, OurFault, Usage
 from mesh.base.ids import find_by_id
 from node.base.operations.caller import CallerGuard, read_makers, refuse_agents_here
 from node.base.operations.operation import Operation
+from node.base.projects.work_tree import is_within, resolved, working_folder
 from node.base.system.file_writers import DeletedFile, find_deleted
 from node.cli.client import call
 from node.cli.console import Console, age, counted, shown
 from node.cli.table import Column, print_table, table_lines
-from node.hooks.gate.work_tree import is_within, resolved, working_folder
-from node.hooks.undo.databases import INDEX_SUFFIX, main_file_of
-from node.hooks.undo.history import Entry, list_entries
-from node.hooks.undo.in_use import IN_USE, PARTLY_SAVED
-from node.hooks.undo.loss import CHANGES_OFTEN, OUTPUT, REASONS
-from node.hooks.undo.own_writes import look_at, own_writes
-from node.hooks.undo.repository import tree_around
-from node.hooks.undo.restore import preview, restore
-from node.hooks.undo.revert import DAMAGED, WHY_LEFT, Reversal
-from node.hooks.undo.snapshots.prune import expire
-from node.hooks.undo.snapshots.recorder import WHILE_WAITING
-from node.hooks.undo.store import NAMES_MAX, make_room
 from node.hooks.undo.undone_calls import note_undone
+from node.undo.databases import INDEX_SUFFIX, main_file_of
+from node.undo.history import Entry, list_entries
+from node.undo.in_use import IN_USE, PARTLY_SAVED
+from node.undo.loss import CHANGES_OFTEN, OUTPUT, REASONS
+from node.undo.own_writes import look_at, own_writes
+from node.undo.repository import tree_around
+from node.undo.restore import preview, restore
+from node.undo.revert import DAMAGED, WHY_LEFT, Reversal
+from node.undo.snapshots.prune import expire
+from node.undo.snapshots.recorder import WHILE_WAITING
+from node.undo.store import NAMES_MAX, make_room
 
 HEADS = (
     Column("ID"),

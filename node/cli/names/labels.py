@@ -55,6 +55,6 @@ def clone_names(console: Console, project: str) -> tuple[str, ...]:
     """List the project names that are shown as one with this name; the first is the one that is shown."""
     if not console.on_terminal:
         return (project,)
-    from node.hooks.gate.projects.clones import read_clones
+    from node.base.projects.clones import read_clones
 
     return read_clones(console.home.gate_dir).listed_together(project)

@@ -16,6 +16,7 @@ from mesh.base.printable import escaped
 from node.base.messages.claims import CLAIM_MESSAGES, ClaimsRequest
 from node.base.operations.call import Call
 from node.base.operations.caller import RUN_IT_YOURSELF
+from node.base.projects.work_tree import is_within
 from node.base.supervisor import Supervisor
 from node.coordination.claims.claim import (
     LIFE_S,
@@ -35,7 +36,6 @@ from node.coordination.claims.remote import send_claims
 from node.coordination.claims.service import Claims, Wish
 from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.service import Roles
-from node.hooks.gate.work_tree import is_within
 
 if TYPE_CHECKING:
     from node.coordination.mail.service import Mail

@@ -11,6 +11,7 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.agents.registry import hook_of
+from node.base.projects.work_tree import WorkTree
 from node.base.supervisor import Supervisor
 from node.coordination.claims import sentences
 from node.coordination.claims.changed_held_files import Change, find_changes
@@ -24,7 +25,6 @@ from node.coordination.claims.soft_claim_table import TOUCH_MS
 from node.coordination.roles.proven_caller import Party
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.decide import outcome
-from node.hooks.gate.work_tree import WorkTree
 from node.hooks.protocol import AFTER_CALL, PERMISSION_REQUEST, PRE_TOOL_USE, SESSION_START, STOP, USER_PROMPT
 
 GIT_S = 1.0

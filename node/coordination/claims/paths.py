@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.printable import escaped
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, is_within, resolved
+from node.base.projects.work_tree import TreeFinder, WorkTree, is_within, resolved
 
 PATH_BYTES_MAX = 1_024
 """Bytes of a path below the top; a longer one cannot be claimed, and an edit of it takes no claim."""

@@ -6,11 +6,11 @@ import os
 from dataclasses import dataclass
 from typing import Any
 
+from node.base.projects.identity import differs
 from node.base.storage.checksummed import digest, read_object, write_object
 from node.coordination.handoffs.attachment import attachment_untrusted
 from node.coordination.mail.message import TTL_MS, Message
 from node.coordination.roles.proven_caller import Party
-from node.hooks.gate.projects.identity import differs
 
 TEXT_CHARS_MAX = 1_500
 """Characters of its text in a start context; the rest is cut."""

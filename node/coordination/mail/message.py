@@ -5,8 +5,8 @@ from __future__ import annotations
 from dataclasses import dataclass
 from typing import Literal
 
+from node.base.projects.identity import differs
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
-from node.hooks.gate.projects.identity import differs
 
 State = Literal["waiting", "arrived", "shown", "taken", "done", "expired", "refused"]
 When = Literal["now", "turn", "idle", "person"]

@@ -20,6 +20,7 @@ from mesh.base.names import base32
 from mesh.base.ports import Channels
 from node.base.agents.transcript import fit
 from node.base.messages import mail as wire
+from node.base.projects.identity import differs
 from node.base.ranked_callbacks import Ranked
 from node.base.supervisor import contained
 from node.base.wakeup import Wakeup
@@ -33,7 +34,6 @@ from node.coordination.mail.message import ENDS, Address, Draft, Message, addres
 from node.coordination.mail.remote import Transport
 from node.coordination.mail.transaction import Transaction
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR, Party
-from node.hooks.gate.projects.identity import differs
 
 SUBSCRIPTIONS_MAX = 500
 """Subscriptions on one machine; for a further one the oldest is dropped."""

@@ -11,8 +11,8 @@ from mesh.base.errors import BAD_NAME, NOT_FOUND, Refused, Usage
 from mesh.base.ids import find_by_id
 from mesh.base.names import project_from
 from mesh.base.printable import one_line
+from node.base.projects.identity import differs
 from node.coordination.roles.proven_caller import PERSON, SUPERVISOR
-from node.hooks.gate.projects.identity import differs
 
 ROLE_CHARS_MAX = 32
 """Characters of a role's name; a longer one is refused."""

@@ -7,8 +7,8 @@ from dataclasses import dataclass, replace
 from pathlib import PurePath
 
 from node.base.config.project_names import names_of
+from node.base.projects.identity import differs
 from node.coordination.roles.address import Address, Holder
-from node.hooks.gate.projects.identity import differs
 
 BINDINGS_MAX = 200
 """Bindings of one machine; for a further one the oldest of an ended session is dropped, and without such a one it is

@@ -25,6 +25,7 @@ from node.base.operations.terminal_names import terminal_row
 from node.base.operations.unheard import unheard_note
 from node.base.peers.asking import ask_all
 from node.base.peers.on_demand import is_reachable
+from node.base.projects.identity import differs
 from node.base.supervisor import Supervisor
 from node.coordination.roles.address import (
     ADDRESS_CHARS_MAX,
@@ -41,7 +42,6 @@ from node.coordination.roles.proven_caller import Party
 from node.coordination.roles.remote import ask_machine
 from node.coordination.roles.service import Roles
 from node.coordination.roles.suggestions import suggest
-from node.hooks.gate.projects.identity import differs
 from node.sessions.feature import FLEET
 from node.sessions.transcripts.workspace import read_place
 from node.terminals.feature import TERMINALS

@@ -16,13 +16,13 @@ from node.base.features import Node
 from node.base.messages.roles import AskBindings, BindOrder, FreeOrder, RoleRequest
 from node.base.operations.caller import RUN_IT_YOURSELF
 from node.base.peers.rights import SPEAK, may
+from node.base.projects.work_tree import TreeFinder
 from node.coordination.roles.address import Address, check_not_reserved, parse_role_untrusted
 from node.coordination.roles.bindings import Binding, LocalSession
 from node.coordination.roles.remote import answer_request
 from node.coordination.roles.service import Roles
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.repository import RulesInForce
-from node.hooks.gate.work_tree import TreeFinder
 from node.sessions.transcripts.workspace import Workspace, read_identified_place
 from node.terminals.service import Terminals
 

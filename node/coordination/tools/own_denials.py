@@ -11,10 +11,10 @@ from mesh.base.errors import Refused
 from node.base.agents.catalog import TASK_AGENTS, task_part
 from node.base.agents.config import Collector, Origin
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
+from node.base.projects.work_tree import TreeFinder
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.decide import quoted
-from node.hooks.gate.work_tree import TreeFinder
 from node.tasks.agent.config_files import ProjectFiles
 from node.tasks.agent.logins import login_folder, logins_of
 from node.tasks.state.context import TaskContext

@@ -22,6 +22,7 @@ from node.base.operations.call import Call
 from node.base.operations.caller import CallingAgent, ProcessKey, read_chain
 from node.base.operations.protocol import TASK_SOCKET
 from node.base.operations.server import CONNECTIONS_MAX, run_control
+from node.base.projects.of_task import identity_of_task
 from node.base.storage.checksummed import read_object
 from node.base.supervisor import Supervisor
 from node.base.system.open_at import open_inner
@@ -30,7 +31,6 @@ from node.base.system.unix_listener import listen_in
 from node.coordination.roles.feature import party_of
 from node.coordination.roles.proven_caller import Party
 from node.coordination.tools.feature import AGENT_TOOLS, TASK_MAIL, TaskSocket, load_task_mail
-from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.mcp.tools import OPERATIONS, TOOLS
 from node.hooks.task_socket import FETCH_MAIL, MAIL_MARK
 from node.sessions.feature import CALLERS

@@ -8,12 +8,12 @@ from hive.shell.invocation import joined
 from hive.shell.placeholders import is_unknown
 from mesh.base.errors import OurFault, Refused
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
+from node.base.projects.identity import identify
+from node.base.projects.owners import FILE_NAME, assign, folder_of, named_tree, subject_of
 from node.hooks.gate.call import Call
 from node.hooks.gate.danger import ROWS, find_dangers
 from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.projects.owners import FILE_NAME, assign, folder_of, named_tree, subject_of
 
 _IMPLIED = {
     "make": ("GNUmakefile", "makefile", "Makefile"),

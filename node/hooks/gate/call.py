@@ -18,8 +18,8 @@ from hive.shell.file_arguments import (
 from hive.shell.invocation import FETCHERS, RESERVED_WORDS, SHELLS, Invocation, joined, normalised
 from hive.shell.placeholders import NAME, TEXT, fits, is_glob, is_unknown, widened
 from hive.shell.wrappers import started_by
+from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.system.disk import read_start
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

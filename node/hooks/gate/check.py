@@ -6,11 +6,11 @@ import os
 import time
 
 from node.base.agents.registry import find_hook
+from node.base.projects.work_tree import TreeFinder, is_within, resolved, use_node_git
 from node.hooks.gate.call import Call
 from node.hooks.gate.compiled import read_role, read_session_facts
 from node.hooks.gate.decide import Decider, names_command_or_path, outcome, too_large, without_own_rules_mark
 from node.hooks.gate.repository import RulesInForce
-from node.hooks.gate.work_tree import TreeFinder, is_within, resolved, use_node_git
 from node.hooks.protocol import BY_OWN_RULES
 
 TYPE_CHECKING = False

@@ -11,11 +11,11 @@ from hive.shell.wrappers import code_of
 from node.base.agents.registry import NAMES as AGENTS
 from node.base.agents.registry import all_agents, get_agent
 from node.base.home.paths import TOKEN_FILE
+from node.base.projects.work_tree import RULE_FILES, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import Access, Call
 from node.hooks.gate.path_patterns import Places
 from node.hooks.gate.patterns import MAYBE, NO, YES, match_command, match_url
-from node.hooks.gate.work_tree import RULE_FILES, is_within, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

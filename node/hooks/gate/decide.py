@@ -10,12 +10,12 @@ from hive.shell.file_arguments import NAMES, WRITES
 from hive.shell.invocation import Invocation
 from hive.shell.placeholders import DOWNLOAD, UNKNOWN_CODE, fits, is_unknown
 from node.base.config.project_names import names_of
+from node.base.projects.work_tree import resolved
 from node.hooks.gate.call import Access, Call, tool_name
 from node.hooks.gate.compiled import ANY_ROLE, FACTS
 from node.hooks.gate.danger import ROWS, deletes_copies, find_dangers, may_waive, restores_a_copy, statements
 from node.hooks.gate.path_patterns import Places
 from node.hooks.gate.patterns import MAYBE, NO, YES, allows_command, match_command, match_url
-from node.hooks.gate.work_tree import resolved
 from node.hooks.protocol import BY_OWN_RULES
 
 TYPE_CHECKING = False
@@ -23,9 +23,9 @@ if TYPE_CHECKING:
     from collections.abc import Callable
     from typing import Any
 
+    from node.base.projects.work_tree import WorkTree
     from node.hooks.gate.danger import Finding
     from node.hooks.gate.repository import RulesInForce
-    from node.hooks.gate.work_tree import WorkTree
 
     Rule = dict[str, Any]
     Scope = dict[str, tuple[str, ...]]
@@ -348,7 +348,7 @@ class Decider:
             return False
         if self._compiled["project"]:
             return any(fits(rule[name], one) for one in self._compiled.get("names", ()))
-        from node.hooks.gate.projects.clones import is_restricted_as  # slow to import
+        from node.base.projects.clones import is_restricted_as  # slow to import
 
         return is_restricted_as(self._gate_dir, rule[name], tree)
 
@@ -358,7 +358,7 @@ class Decider:
             return True
         if "*" in rule["project"] or self._compiled["project"]:  # A task gets only the lines for its repository.
             return fits(rule["project"], scope["project"][0])
-        from node.hooks.gate.projects.owners import holds_in, subject_of  # slow to import
+        from node.base.projects.owners import holds_in, subject_of  # slow to import
 
         if (key := (rule["id"], tree.top)) not in self._given:
             self._given[key] = holds_in(self._gate_dir, rule["project"], subject_of(rule), tree)

@@ -8,10 +8,10 @@ from __future__ import annotations
 import os
 import time
 
+from node.base.projects.work_tree import is_within
 from node.base.storage.checksummed import read_object
 from node.base.system.processes import start_time
 from node.hooks.gate.decide import outcome, quoted
-from node.hooks.gate.work_tree import is_within
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -17,12 +17,12 @@ from hive.shell.placeholders import RESERVED
 from hive.unit import APPROVE, GLOBAL, PERMISSION, OwnDecision, Topic
 from mesh.base.crypto import digest
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted, pattern_commands
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.hooks.gate.call import Call, input_for
 from node.hooks.gate.danger import find_dangers
 from node.hooks.gate.guessed import with_guessed
 from node.hooks.gate.path_patterns import Places
 from node.hooks.gate.patterns import YES, match_command
-from node.hooks.gate.work_tree import TreeFinder, resolved
 
 PROPOSALS_MAX = 1000
 """Proposals that become lines at once; those with fewer cases are left out."""

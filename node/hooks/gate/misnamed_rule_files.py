@@ -6,10 +6,10 @@ import os
 import re
 from contextlib import suppress
 
+from node.base.projects.work_tree import RULES_FILE, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.repository import FILE_BYTES_MAX
 from node.hooks.gate.rules.repository_file import parse_file_untrusted
-from node.hooks.gate.work_tree import RULES_FILE, is_within, resolved
 
 FILES_MAX = 8
 """Files with a similar name that are read in one folder; further ones are not reported."""

@@ -5,9 +5,9 @@ from __future__ import annotations
 import os
 
 from hive.shell.file_arguments import MOVES, WRITES_TREE
+from node.base.projects.work_tree import is_within, resolved
 from node.hooks.gate.call import Access, folded
 from node.hooks.gate.patterns import match_path
-from node.hooks.gate.work_tree import is_within, resolved
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
     from collections.abc import Callable, Mapping, Sequence
     from typing import Any
 
-    from node.hooks.gate.work_tree import WorkTree
+    from node.base.projects.work_tree import WorkTree
 
     Json = dict[str, Any]
     Count = Callable[[list[Json], str | None], list[Json]]
@@ -76,7 +76,7 @@ def clone_names(gate_dir: str, compiled: Mapping[str, Any], limits: Sequence[Jso
         return tuple(compiled.get("names", ()))
     if not (named := {line["project"] for line in limits if "project" in line} - {tree.project()}):
         return ()
-    from node.hooks.gate.projects.clones import is_restricted_as  # slow to import
+    from node.base.projects.clones import is_restricted_as  # slow to import
 
     return [name for name in named if is_restricted_as(gate_dir, name, tree)]
 
@@ -187,9 +187,9 @@ def halt_notice(gate_dir: str, agent: str, session: str, cwd: str) -> str:
 
 def _halt_reason(gate_dir: str, agent: str, session: str, cwd: str, effect: str) -> str:
     """Return the reason of a session's pause or reached limit that has an effect, without the words for the model."""
+    from node.base.projects.work_tree import TreeFinder, resolved
     from node.hooks.gate.compiled import read_compiled
     from node.hooks.gate.seen_repository_rules import Entry
-    from node.hooks.gate.work_tree import TreeFinder, resolved
 
     found = [pause_outcome(gate_dir, agent, session)]
     if (stored := read_brakes(gate_dir, LIMITS)) and stored["reached"] and (compiled := read_compiled(gate_dir)):

@@ -14,8 +14,8 @@ from hive.shell.parts import part_of, unwrapped
 from hive.shell.placeholders import fits, is_glob, widened
 from hive.shell.plain_arguments import below, is_plain_elsewhere, is_plain_path
 from mesh.base.known_secrets import is_secret_name
+from node.base.projects.work_tree import is_within, resolved
 from node.hooks.gate.call import Access, Call
-from node.hooks.gate.work_tree import is_within, resolved
 
 ENTRIES_MAX = 10_000
 """Entries of the folders that one command searches, formats or globs; with more, no plain line covers it."""

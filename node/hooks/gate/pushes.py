@@ -6,8 +6,8 @@ import os
 
 from hive.shell.invocation import Invocation, joined
 from hive.shell.placeholders import NAME, is_glob, is_unknown
+from node.base.projects.work_tree import WorkTree, resolved
 from node.hooks.gate.call import Call
-from node.hooks.gate.work_tree import WorkTree, resolved
 
 SHARED = ("main", "master", "trunk", "develop", "production")
 """Branches that are no side branches, besides the default one."""
@@ -50,7 +50,7 @@ class Push:
         """Check that the default branch has all that the deleted ones changed, as far as they were fetched."""
         if not self.is_to_side_branches() or len(self.branches) > DELETED_MAX or not self._tree.git_dir:
             return False
-        from node.hooks.gate.committed_files import are_merged  # slow to import
+        from node.base.projects.committed_files import are_merged  # slow to import
 
         start, default = f"refs/remotes/{self._remote}", self._tree.default_branch()
         try:

@@ -9,11 +9,11 @@ from __future__ import annotations
 import os
 import time
 
+from node.base.projects.work_tree import RULE_FILES, TreeFinder, WorkTree, is_within, resolved
+from node.base.projects.work_tree import RULES_FILE as RULES_FILE
 from node.base.storage.checksummed import digest, read_object
 from node.base.system.disk import read_start
 from node.hooks.gate.seen_repository_rules import Entry
-from node.hooks.gate.work_tree import RULE_FILES, TreeFinder, WorkTree, is_within, resolved
-from node.hooks.gate.work_tree import RULES_FILE as RULES_FILE
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -249,7 +249,7 @@ def _work_tree_files(tree: WorkTree) -> dict[str, bytes | None]:
 
 
 def _read_head(tree: WorkTree, git_s: float) -> tuple[Parsed, bool]:
-    from node.hooks.gate.committed_files import read_committed
+    from node.base.projects.committed_files import read_committed
 
     try:
         return _parse(read_committed(tree, RULE_FILES, FILE_BYTES_MAX, git_s)), True

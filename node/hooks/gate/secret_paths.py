@@ -8,10 +8,10 @@ from hive.shell.file_arguments import MOVES
 from mesh.base.known_secrets import KEYS, LOGINS, REGISTRY_SETTINGS, TOOL_SETTINGS, holds_login
 from node.base.agents.record import Agent
 from node.base.agents.registry import find_agent
+from node.base.projects.work_tree import resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import Access, Call
 from node.hooks.gate.path_patterns import Places
-from node.hooks.gate.work_tree import resolved
 
 _SETTINGS = (*REGISTRY_SETTINGS, *TOOL_SETTINGS)
 

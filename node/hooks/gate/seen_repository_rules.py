@@ -9,6 +9,7 @@ import os
 import time
 
 from node.base.storage.checksummed import digest, read_object, write_object
+from node.base.system.disk import lock_folder
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -67,24 +68,6 @@ class Entry:
         except OSError:
             return False
         return True
-
-
-def lock_folder(folder: str, timeout_s: float) -> int:
-    """Lock a folder against other writers until the returned descriptor is closed; raises OSError."""
-    import fcntl
-
-    lock = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        for _ in range(int(timeout_s / 0.002)):
-            try:
-                fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
-                return lock
-            except BlockingIOError:
-                time.sleep(0.002)
-        raise TimeoutError("another process has its lock")
-    except OSError:
-        os.close(lock)
-        raise
 
 
 def _prune(folder: str) -> None:

@@ -1,4 +1,1 @@
-"""Copies of work that was about to be destroyed and existed nowhere else, which ``hivemesh undo`` puts back.
-
-The hook saves while the node is down, so this package uses only the standard library and no database.
-"""
+"""What the hook does around a call: it reads what the call discards, and tells :mod:`node.undo` what to save."""

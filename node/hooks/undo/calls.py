@@ -14,12 +14,12 @@ from hive.shell.file_arguments import WRITES, file_uses
 from hive.shell.invocation import Invocation, joined
 from hive.shell.placeholders import RESERVED, is_glob, is_unknown
 from hive.shell.wrappers import found_paths
+from node.base.projects.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
 from node.base.system.disk import read_start
 from node.hooks.gate.call import DISCARDERS, EDITORS, Call
-from node.hooks.gate.work_tree import FILE_BYTES_MAX, WorkTree, is_within, resolved
 from node.hooks.undo.git_calls import STASH, TOP, GitEffect, git_effect, is_known
 from node.hooks.undo.globs import SOME_OF, Globs
-from node.hooks.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
+from node.undo.loss import DELETED, EDITED, IGNORED, UNTRACKED, Loss
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:

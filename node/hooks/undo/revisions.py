@@ -6,10 +6,10 @@ import os
 from contextlib import suppress
 
 from hive.shell.placeholders import fits
-from node.hooks.gate.work_tree import WorkTree, is_within
+from node.base.projects.work_tree import WorkTree, is_within
 from node.hooks.undo.calls import Discards
-from node.hooks.undo.loss import IGNORED, UNTRACKED, Deadline, GitError, Loss
-from node.hooks.undo.repository import Repository
+from node.undo.loss import IGNORED, UNTRACKED, Deadline, GitError, Loss
+from node.undo.repository import Repository
 
 
 def completed(discards: Discards, seconds: float) -> list[Loss]:

@@ -11,8 +11,8 @@ from mesh.records.kinds import SESSION, WAITING
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.member_changes import MEMBER_CHANGED
+from node.base.projects.clones import restricted_by_name
 from node.base.supervisor import Supervisor
-from node.hooks.gate.projects.clones import restricted_by_name
 from node.inbox.notices.notices import Notices
 from node.inbox.notices.rule_handlers import RuleHandlers
 from node.sessions.feature import FLEET, SAY, WATCHER

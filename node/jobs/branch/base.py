@@ -17,8 +17,8 @@ from mesh.base.printable import escaped_exactly
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.hooks.gate.projects.identity import identity_of_roots, joined, quick_identity, valid_marks
-from node.hooks.gate.work_tree import TreeFinder, resolved
+from node.base.projects.identity import identity_of_roots, joined, quick_identity, valid_marks
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.jobs.branch.objects import open_scratch
 from node.jobs.branch.refs import JobRefs
 from node.jobs.state.job import Job

@@ -13,8 +13,6 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError, Refused
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.store import Copy, list_copies
 from node.jobs.branch.base import HEADS, Base, as_text
 from node.jobs.branch.control_run import Control, make_control
 from node.jobs.branch.inspection import inspect_result, listed
@@ -26,6 +24,8 @@ from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
+from node.undo.loss import Loss
+from node.undo.store import Copy, list_copies
 
 DIFF_BYTES_MAX = 4 << 20
 """Size of the text of a diff; the rest is cut off, and a last line says so."""

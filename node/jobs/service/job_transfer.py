@@ -38,7 +38,6 @@ from node.base.messages.jobs import GIVE, JOB_MESSAGES, JobEnd
 from node.base.messages.prompt import PROMPT_BYTES_MAX
 from node.base.messages.tasks import KIND_AGENT, KIND_RUN, TaskSpec
 from node.base.system.remove import remove_folder
-from node.hooks.undo.store import list_copies
 from node.jobs.branch.base import Base, updated_base
 from node.jobs.branch.branch import JobBranch
 from node.jobs.branch.inspection import PATHS_MAX
@@ -59,6 +58,7 @@ from node.tasks.requester.received_objects import check_origin, copy_missing
 from node.tasks.requester.send_pack import write_pack
 from node.tasks.state.context import TaskContext
 from node.tasks.state.result import REFS
+from node.undo.store import list_copies
 
 FETCH, UPDATE = "job.fetch", "job.update"
 KNOWN_MAX = 16

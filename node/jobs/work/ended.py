@@ -16,7 +16,6 @@ from mesh.base.printable import escaped_exactly
 from node.base.messages.steps import StepReport
 from node.base.messages.tasks import SETUP_PATH, has_result
 from node.base.operations.protocol import NOTE
-from node.hooks.undo.build_output import is_named_like_output
 from node.jobs.plan.profile import Choice
 from node.jobs.state.events import SETUP, Ended, Started
 from node.jobs.work.lacks import find_lack_untrusted
@@ -25,6 +24,7 @@ from node.tasks.executor.output_log import STDERR
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import pattern_of
 from node.tasks.state.task import Task
+from node.undo.build_output import is_named_like_output
 
 TAIL_BYTES_MAX = 4 * 1024
 """Bytes of output in an event."""

@@ -29,8 +29,8 @@ from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.readonly_db import read_once
 from node.base.agents.registry import title_of
+from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
-from node.hooks.gate.projects.identity import short_id
 from node.hooks.provider import provider_of
 from node.learning.distil.read_excerpts import read_excerpts
 from node.learning.observe.repositories import first_folders, repository_at

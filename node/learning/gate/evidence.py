@@ -17,13 +17,13 @@ from mesh.base.names import base32
 from mesh.base.printable import escaped, truncate
 from node.base.config.project_names import names_of
 from node.base.messages.inbox import FIELD_BYTES_MAX, REASONS_MAX, SCORE_ZERO, AdviceReason, ItemAdvice
+from node.base.projects.clones import restricted_names
+from node.base.projects.identity import identify
+from node.base.projects.work_tree import resolved
 from node.hooks.gate.call import Call
 from node.hooks.gate.check import check_call
 from node.hooks.gate.compiled import read_compiled
 from node.hooks.gate.learned import lesson_lines
-from node.hooks.gate.projects.clones import restricted_names
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.work_tree import resolved
 from node.learning.gate.accepted_lines import Line
 from node.learning.gate.prompt import Prompt
 from node.learning.observe.languages import languages_of

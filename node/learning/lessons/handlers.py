@@ -20,7 +20,7 @@ from mesh.base.names import base32, project_from
 from mesh.records.record import Verdict
 from mesh.replica.replica import Replica
 from node.base.operations.call import Call
-from node.hooks.gate.projects.clones import note_clones, read_clones
+from node.base.projects.clones import note_clones, read_clones
 from node.learning.observe.observer import Observer
 from node.learning.observe.repositories import repository_at
 from node.learning.prompts.same_repository import readable_by

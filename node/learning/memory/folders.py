@@ -19,9 +19,9 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import truncate
 from node.base.agents.extras import NOTES
 from node.base.messages.memory import ENTRIES_MAX, NOTE_BYTES_MAX, TEXT_BYTES_MAX, NotedRepository
+from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.system.files import read_plain
 from node.base.system.processes import DARWIN
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 from node.learning.memory.index import hash_of
 from node.learning.memory.merge import DEPTH_MAX, INDEX, MARK, Layout, is_note_path, lines_of, plain, text_of
 from node.learning.sync import files

@@ -16,8 +16,8 @@ from mesh.base.errors import MeshError
 from node.base.agents.extras import NOTES, NOTES_AGENT
 from node.base.agents.registry import get_agent
 from node.base.messages.memory import ENCODED_BYTES_MAX, NotedRepository
+from node.base.projects.identity import identity_of_roots
 from node.base.supervisor import contained
-from node.hooks.gate.projects.identity import identity_of_roots
 from node.learning.memory import folders, merge, store
 from node.learning.memory.notebooks import OF_TASK, Notebooks
 from node.learning.memory.remote import Exchange

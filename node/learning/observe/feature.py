@@ -6,9 +6,9 @@ from functools import partial
 
 from mesh.base.clock import read_clock
 from node.base.features import Feature, Node
+from node.base.projects.clones import note_clones
 from node.base.supervisor import Supervisor
 from node.hooks.feature import HOOKS
-from node.hooks.gate.projects.clones import note_clones
 from node.inbox.feature import INBOX
 from node.learning.feature import HIVE
 from node.learning.observe.observer import Observer

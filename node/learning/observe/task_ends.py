@@ -23,7 +23,7 @@ from mesh.base.errors import MeshError, Usage
 from node.base.agents.transcript import TEXT_CHARS_MAX
 from node.base.journal.journal import Journal
 from node.base.journal.store import Entry
-from node.hooks.gate.projects.of_task import identity_of_task
+from node.base.projects.of_task import identity_of_task
 from node.learning.observe.observer import RETRY_S, Observer
 from node.sessions.transcripts.failures_and_corrections import Origin
 from node.tasks.service import Tasks

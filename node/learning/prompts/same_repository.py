@@ -6,9 +6,9 @@ from collections.abc import Callable
 
 from hive.knowledge.lessons import Lesson
 from node.base.operations.call import Call
-from node.hooks.gate.projects.clones import read_clones
-from node.hooks.gate.projects.identity import is_same_or_copy
-from node.hooks.gate.projects.stored_by_name import LESSONS, is_stored_for
+from node.base.projects.clones import read_clones
+from node.base.projects.identity import is_same_or_copy
+from node.base.projects.stored_by_name import LESSONS, is_stored_for
 
 
 class RepositoryLessons:

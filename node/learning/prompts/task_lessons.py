@@ -24,8 +24,8 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, Usage
 from node.base.journal.journal import Journal
 from node.base.messages.tasks import ARGV_BYTES_MAX, LESSONS_BYTES_MAX, TaskSpec
+from node.base.projects.of_task import identity_of_task
 from node.base.storage.checksummed import store_object
-from node.hooks.gate.projects.of_task import identity_of_task
 from node.hooks.protocol import TRIGGERS_FILE
 from node.learning.prompts.teacher import Teacher
 from node.learning.prompts.work import task_work

@@ -9,8 +9,8 @@ from collections.abc import Sequence
 
 from hive.advice.curriculum import Work
 from mesh.base.errors import Usage
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.work_tree import WorkTree, resolved
+from node.base.projects.identity import identify
+from node.base.projects.work_tree import WorkTree, resolved
 from node.learning.observe.languages import languages_of
 from node.sessions.transcripts.workspace import read_place
 

@@ -24,9 +24,9 @@ from node.base.messages.everywhere import EVERYWHERE_REVISION, REPORT_REVISION, 
 from node.base.operations.call import Call
 from node.base.peers.on_demand import is_reachable
 from node.base.peers.rights import BRAKE, SPEAK, may, naming_command, roles_for
+from node.base.projects.clones import note_clones, read_clones
+from node.base.projects.identity import portable
 from node.base.wakeup import Wakeup
-from node.hooks.gate.projects.clones import note_clones, read_clones
-from node.hooks.gate.projects.identity import portable
 from node.inbox.notices.rule_handlers import LINE_BYTES_MAX, MORE_MAX, changes
 from node.limits.everywhere.gaps import UNREPORTED, gap_json, lines_digest
 from node.limits.everywhere.merge import Told, bodies, by_date, merged, refusal, told

@@ -21,9 +21,9 @@ from mesh.records.kinds import ACCEPTANCE, HOLD
 from node.base.journal.journal import Journal
 from node.base.messages.hold import HELD_REPOSITORIES_MAX, PROJECT, ROUND_MAX, SCOPES, SESSION, Hold, HoldEnd, Waiting
 from node.base.peers.rights import SPEAK, RightSettings, may, naming_command
+from node.base.projects.clones import note_clones, read_clones
+from node.base.projects.identity import portable
 from node.base.wakeup import Wakeup
-from node.hooks.gate.projects.clones import note_clones, read_clones
-from node.hooks.gate.projects.identity import portable
 from node.limits.hold.merge import (
     PAGES_MAX,
     Published,

@@ -13,10 +13,10 @@ from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
 from node.base.peers.purposes import PURPOSE_SPEND
 from node.base.peers.record_readers import make_brake_sealer
+from node.base.projects.clones import restricted_by_name
 from node.base.storage.databases import open_database
 from node.base.supervisor import Supervisor, run_supervised
 from node.hooks.feature import HOOKS
-from node.hooks.gate.projects.clones import restricted_by_name
 from node.limits.spend.handlers import SpendHandlers
 from node.limits.spend.ledger import FleetLedger
 from node.limits.spend.periods import Calendar

@@ -13,7 +13,7 @@ from mesh.base.errors import MeshError
 from node.base.agents.registry import names_with
 from node.base.agents.transcript import Kind, one_line
 from node.base.messages.sessions import KnownSession
-from node.hooks.gate.projects.identity import identity_of_roots
+from node.base.projects.identity import identity_of_roots
 from node.limits.spend.ledger import FleetLedger
 from node.sessions.transcripts import token_usage
 from node.sessions.transcripts.sandbox_home import SandboxSession, read_home

@@ -43,8 +43,6 @@ from node.base.storage.restore_swap import (
 )
 from node.base.system.disk import make_folders, sync_path
 from node.base.system.free_space import free_bytes
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.store import Copy
 from node.machines.backup import merge
 from node.machines.backup.archive import ArchiveKey, Entry, Manifest, newer, read_archive_untrusted
 from node.machines.backup.clone_guard import find_original
@@ -55,6 +53,8 @@ from node.machines.backup.not_in_backup import not_restored
 from node.machines.backup.rights import Right, changes, rights_of
 from node.machines.upkeep.purge import refuse_running_tasks
 from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
+from node.undo.loss import Loss
+from node.undo.store import Copy
 
 _FILES = [name for name in SAVED_NAMES if name != CARRY]
 _NEWLY_SAVED = [name for name, file in FILES.items() if file.newly_saved]

@@ -11,8 +11,8 @@ from node.base.agents.registry import get_agent
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
 from node.base.messages.everywhere import Gap
+from node.base.projects.work_tree import TreeFinder
 from node.base.system.process_table import process_table
-from node.hooks.gate.work_tree import TreeFinder
 from node.hooks.plugins.install import Plugin
 from node.hooks.plugins.logins import logins_without_hooks
 from node.hooks.plugins.receipts import installed_since_ms, read_receipts

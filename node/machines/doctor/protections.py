@@ -14,9 +14,9 @@ from node.base.agents.parts.plugin import Problem
 from node.base.config.gate_rules import masked
 from node.base.config.settings import Settings
 from node.base.home.paths import Home
+from node.base.projects.work_tree import RULES_FILE, TreeFinder, resolved
 from node.hooks.gate.misnamed_rule_files import misnamed_files, rules_in, similar_files
 from node.hooks.gate.rules.unmatched import find_unmatched
-from node.hooks.gate.work_tree import RULES_FILE, TreeFinder, resolved
 from node.hooks.last_event import last_heard
 from node.hooks.plugins.install import Plugin, find_plugins
 from node.hooks.plugins.logins import named_folders

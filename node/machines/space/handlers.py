@@ -34,15 +34,15 @@ from node.base.peers.channels import Conversation
 from node.base.peers.machine_names import find_machine
 from node.base.peers.purposes import PURPOSE_SPACE
 from node.base.peers.rights import SPEAK, RightSettings, may, must_ask_command
+from node.base.projects.identity import identify
+from node.base.projects.work_tree import resolved
 from node.base.storage.disk_budget import REMOVALS, total_bytes
 from node.base.supervisor import Supervisor
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.work_tree import resolved
-from node.hooks.undo.repository import tree_around
 from node.machines.space.local import FREED_KINDS, ID_CHARS_MIN, LocalSpace, Report, Request, deletes
 from node.tasks.feature import TASKS
 from node.tasks.space.limits import LIMIT_KEYS
 from node.tasks.space.notices import receive_notice
+from node.undo.repository import tree_around
 
 LIST_S = 45.0
 """Time for another machine's answer, for which it may have to measure much."""

@@ -26,6 +26,9 @@ from node.base.messages.space import (
     SpaceEnd,
     StoredRow,
 )
+from node.base.projects.clones import read_clones
+from node.base.projects.of_task import identity_of_task
+from node.base.projects.work_tree import WorkTree
 from node.base.storage.disk_budget import (
     CACHES,
     CHOSEN,
@@ -40,24 +43,21 @@ from node.base.storage.disk_budget import (
     Item,
     total_bytes,
 )
-from node.hooks.gate.projects.clones import read_clones
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.gate.work_tree import WorkTree
-from node.hooks.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
-from node.hooks.undo.deleted import Deleted, list_deleted, mark_seen, naming
-from node.hooks.undo.same_repository import SameRepository
 from node.jobs.service.store import job_origins
 from node.machines.space.refs import PersonsRepository, find_repositories
 from node.machines.upkeep.rescue import work_trees
 from node.tasks.feature import TASKS as TASKS_FEATURE
 from node.tasks.state.store import task_origins
+from node.undo.delete_file import FAILED, PACKED, UNIDENTIFIED, Place, WantedFile, delete_file
+from node.undo.deleted import Deleted, list_deleted, mark_seen, naming
+from node.undo.same_repository import SameRepository
 
 REFS, ALL_CACHES = "refs", "caches"
 FREED_KINDS = (ALL_CACHES, *CACHES, TASKS, RESULTS, OUTPUT, COPIES, REPLACED, SNAPSHOTS, REFS)
 """The words of ``--free``."""
 ID_CHARS_MIN = 4
 IN_USE, RECORDED, COMMITTED, PRESENT = "in_use", "recorded", "committed", "present"
-"""Reasons why something stays, beside those of :mod:`node.hooks.undo.delete_file`."""
+"""Reasons why something stays, beside those of :mod:`node.undo.delete_file`."""
 
 Request = AskSpace | AskDeleted | FreeSpace | DeleteFile
 

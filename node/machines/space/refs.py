@@ -14,7 +14,7 @@ from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError
 from node.base.git.command import Git
-from node.hooks.gate.work_tree import TreeFinder, resolved
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.machines.uninstall.repositories import search_repositories
 from node.machines.uninstall.save import PREFIX
 from node.tasks.state.result import REFS

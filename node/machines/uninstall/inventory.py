@@ -19,10 +19,9 @@ from mesh.base.names import base32
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import read_once
 from node.base.home.paths import Home
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.base.storage.checksummed import digest
 from node.base.system.files import read_plain
-from node.hooks.gate.work_tree import TreeFinder, resolved
-from node.hooks.undo.loss import Loss
 from node.jobs.service.store import given_jobs, job_origins
 from node.machines.offline_root import open_replica
 from node.machines.uninstall.repositories import Traces, find_traces, search_repositories, unmerged_refs, write_bundle
@@ -36,6 +35,7 @@ from node.tasks.state.store import find_tasks, recent_tasks, task_origins
 from node.tasks.state.task import FOLDER_CHARS, REQUESTED, Task
 from node.tasks.worker.workspace.stable_folder import own_name
 from node.terminals.move.records import Record, Records
+from node.undo.loss import Loss
 
 _KINDS = {"job": "job", "moved": "moved session", "kept": "work tree", "handoff": "hand-over", "step": "step"}
 _MOVED = "????????-??????"

@@ -15,10 +15,10 @@ import trio
 
 from mesh.base.errors import OurFault
 from node.base.git.command import Git, GitFailed, last_line
+from node.base.projects.work_tree import WorkTree
 from node.base.system.disk import replace_file
 from node.base.system.files import read_plain
 from node.base.system.remove import remove_parts
-from node.hooks.gate.work_tree import WorkTree
 from node.tasks.state.result import REFS
 from node.terminals.checkouts.exclude import HEADING
 from node.terminals.checkouts.worktrees import COMMAND_S, has_autostash

@@ -16,10 +16,10 @@ from mesh.records.offline_root import write_words
 from mesh.replica.keystore import read_key
 from node.base.system.disk import replace_file, sync_path
 from node.base.system.remove import remove_folder, remove_parts
-from node.hooks.undo.loss import Loss, NotSaved
-from node.hooks.undo.save import set_aside
 from node.machines.upkeep.rescue import HOW_TO_USE
 from node.tasks.state.set_aside import ALL_WORK
+from node.undo.loss import Loss, NotSaved
+from node.undo.save import set_aside
 
 PREFIX = "hivemesh-saved-"
 _HEADING = "`hivemesh self uninstall` saved these, because they may exist nowhere else.\n"

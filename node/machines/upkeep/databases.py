@@ -18,8 +18,8 @@ from node.base.home.files import DATABASES, FILES
 from node.base.home.paths import Home
 from node.base.home.preflight import repair
 from node.base.storage.replaced_files import delete_old_replaced
-from node.hooks.undo.snapshots.prune import expire
-from node.hooks.undo.store import make_room
+from node.undo.snapshots.prune import expire
+from node.undo.store import make_room
 
 FIRST_S = 10.0
 """Time from the start to the first round."""

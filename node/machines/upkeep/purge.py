@@ -22,7 +22,6 @@ from node.base.home.preflight import stopping_file
 from node.base.system.disk import TEMPORARY_PATTERN
 from node.base.system.processes import start_time
 from node.base.system.remove import remove_entry, remove_folder
-from node.hooks.undo import store as undo_store
 from node.limits.checkpoints.store import NAME_PATTERN
 from node.machines.upkeep.relocate import old_link
 from node.machines.upkeep.rescue import OnlyCopy, list_only_copies, rescue
@@ -32,6 +31,7 @@ from node.tasks.state.clusters import ClusterTable
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.workspace.stable_folder import own_name
 from node.terminals.host.server import TmuxServer
+from node.undo import store as undo_store
 
 END_S = 10.0
 """Seconds that killed tasks get to end."""

@@ -20,11 +20,6 @@ import trio
 from mesh.base.errors import OurFault
 from node.base.git.command import Git
 from node.base.home.paths import Home
-from node.hooks.undo.databases import POSTGRES_FOLDERS, is_database_folder
-from node.hooks.undo.history import list_entries
-from node.hooks.undo.loss import NotSaved
-from node.hooks.undo.save import TASK_MARK
-from node.hooks.undo.store import list_copies
 from node.tasks.state.task import FOLDER_PATTERN
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import bundle_start, has_files, has_work, parts_with_work
@@ -32,6 +27,11 @@ from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace.discard import DISCARDED, output_in
 from node.tasks.worker.workspace.state import read_state
 from node.tasks.worker.workspace_parts import WORKSPACE
+from node.undo.databases import POSTGRES_FOLDERS, is_database_folder
+from node.undo.history import list_entries
+from node.undo.loss import NotSaved
+from node.undo.save import TASK_MARK
+from node.undo.store import list_copies
 
 README = """\
 `hivemesh init --purge` moved these out of HiveMesh's home, because they may exist nowhere else.

@@ -14,9 +14,9 @@ from mesh.base.errors import MeshError, OurFault, Refused
 from mesh.base.names import project_from
 from node.base.config.project_names import NAMELESS, names_of
 from node.base.home.paths import Home
-from node.hooks.gate.projects.identity import identify, is_same
-from node.hooks.gate.projects.owners import FILE_NAME, INDEX, Name, change_names, folder_of, named_tree, read_names
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.identity import identify, is_same
+from node.base.projects.owners import FILE_NAME, INDEX, Name, change_names, folder_of, named_tree, read_names
+from node.base.projects.work_tree import WorkTree
 
 
 @dataclass(frozen=True, slots=True)

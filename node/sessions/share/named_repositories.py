@@ -6,9 +6,9 @@ import os
 from collections.abc import Iterable
 
 from node.base.config.gate_rules import parse_rule_untrusted
-from node.hooks.gate.projects.clones import note_clones
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.projects.owners import named_tree
+from node.base.projects.clones import note_clones
+from node.base.projects.identity import identify
+from node.base.projects.owners import named_tree
 from node.hooks.gate.repository import remembered_folders
 
 RESTRICTING_ACTS = ("pause", "stop", "end")

@@ -24,11 +24,10 @@ from node.base.config.live import LiveSettings
 from node.base.config.project_names import names_of
 from node.base.home.paths import Home
 from node.base.operations.call import Call
-from node.base.wakeup import Wakeup
-from node.hooks.gate.projects import owners, stored_by_name
-from node.hooks.gate.projects.clones import note_clones, read_clones
-from node.hooks.gate.projects.identity import identify, is_same
-from node.hooks.gate.projects.owners import (
+from node.base.projects import owners, stored_by_name
+from node.base.projects.clones import note_clones, read_clones
+from node.base.projects.identity import identify, is_same
+from node.base.projects.owners import (
     FILE_NAME,
     INDEX,
     LEARNED,
@@ -40,8 +39,9 @@ from node.hooks.gate.projects.owners import (
     read_names,
     subject_of,
 )
+from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
+from node.base.wakeup import Wakeup
 from node.hooks.gate.repository import remembered_folders
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
 from node.sessions.share.index_source import index_source
 from node.sessions.share.levels import LEVELS
 from node.sessions.share.stored_questions import TITLES, assign_stored, stored_questions

@@ -5,11 +5,11 @@ from __future__ import annotations
 import shlex
 
 from mesh.base.errors import OurFault, Usage
-from node.hooks.gate.projects.identity import identify, is_same, is_same_or_copy, quick_identity
-from node.hooks.gate.projects.owners import FILE_NAME, Name, change_names, folder_of, named_tree, read_names
-from node.hooks.gate.projects.stored_by_name import CARRY, LESSONS, candidates
+from node.base.projects.identity import identify, is_same, is_same_or_copy, quick_identity
+from node.base.projects.owners import FILE_NAME, Name, change_names, folder_of, named_tree, read_names
+from node.base.projects.stored_by_name import CARRY, LESSONS, candidates
+from node.base.projects.work_tree import WorkTree
 from node.hooks.gate.repository import remembered_folders
-from node.hooks.gate.work_tree import WorkTree
 
 TITLES = {CARRY: "copied secret files", LESSONS: "lessons without a repository"}
 """By subject, which is also the flag of ``rule assign``."""

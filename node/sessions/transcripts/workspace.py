@@ -8,8 +8,8 @@ from dataclasses import dataclass, field, replace
 from pathlib import Path, PurePosixPath, PureWindowsPath
 
 from mesh.base.names import project_from
-from node.hooks.gate.projects.identity import ROOTS_S, identify
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
+from node.base.projects.identity import ROOTS_S, identify
+from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 
 _WINDOWS = re.compile(r"[A-Za-z]:[\\/]|\\\\")
 

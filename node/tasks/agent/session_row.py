@@ -5,7 +5,7 @@ from __future__ import annotations
 from node.base.agents.prompt_text import as_written
 from node.base.agents.transcript import one_line
 from node.base.messages.tasks import WaitingBody
-from node.hooks.gate.projects.identity import identity_of_roots
+from node.base.projects.identity import identity_of_roots
 from node.sessions.status.summary import SessionBody, SessionState
 from node.tasks.state.task import Task
 

@@ -28,12 +28,12 @@ from node.base.agents.registry import all_agents, hook_of
 from node.base.config.gate_rules import LINES_MAX, InvalidRule, format_rule, parse_rule_untrusted
 from node.base.config.run_settings import RunSettings
 from node.base.config.sandbox_paths import is_below
+from node.base.projects.clones import read_clones
+from node.base.projects.of_task import identity_of_task
+from node.base.projects.owners import is_for_another, read_names
 from node.base.storage.checksummed import with_checksum
 from node.hooks.gate.compiled import compile_rules
 from node.hooks.gate.mentions import attachment_refusal
-from node.hooks.gate.projects.clones import read_clones
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.gate.projects.owners import is_for_another, read_names
 from node.hooks.mcp.tools import COMMAND_S, SETUP_S
 from node.hooks.protocol import AFTER_CALL, TRIGGERS_FILE
 from node.tasks.launcher.bundle import IMPORTER, collect

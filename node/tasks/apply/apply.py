@@ -31,7 +31,6 @@ from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
-from node.hooks.undo.replaceable import check_replaceable
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
@@ -45,6 +44,7 @@ from node.tasks.state.left_output import pattern_of
 from node.tasks.state.result import applied_ref_of, ref_of
 from node.tasks.state.task import REQUESTED, Key, Task
 from node.tasks.worker.left_work import untaken_result
+from node.undo.replaceable import check_replaceable
 
 NOTE = "applied"
 DISMISSED = "dismissed"

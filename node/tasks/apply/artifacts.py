@@ -18,10 +18,6 @@ from trio.to_thread import run_sync
 
 from mesh.base.errors import Refused, Unreachable, Usage
 from node.base.system.disk import read_start
-from node.hooks.undo.loss import BUILD_OUTPUT, DELETED, Loss
-from node.hooks.undo.older_versions import mark_older_files
-from node.hooks.undo.own_writes import own_writes
-from node.hooks.undo.store import Copy, list_copies
 from node.tasks.apply.applied_files import find_unchanged, record_applied
 from node.tasks.apply.plan import name_some, runs_later
 from node.tasks.apply.receive_files import Received, receive_files
@@ -34,6 +30,10 @@ from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import OUTPUT_ONLY, Task
 from node.tasks.worker.workspace.files import DEPENDENCIES
 from node.tasks.worker.workspace.output import list_files
+from node.undo.loss import BUILD_OUTPUT, DELETED, Loss
+from node.undo.older_versions import mark_older_files
+from node.undo.own_writes import own_writes
+from node.undo.store import Copy, list_copies
 
 _ELF, _MACH_O = b"\x7fELF", b"\xcf\xfa\xed\xfe"
 _ELF_MACHINE = slice(18, 20)

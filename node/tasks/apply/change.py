@@ -19,14 +19,14 @@ import trio
 
 from mesh.base.errors import Refused
 from node.base.git.repository import Repository
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.own_writes import own_writes
-from node.hooks.undo.store import Copy
 from node.tasks.apply.merge import TreeMerge
 from node.tasks.apply.originals import FOLDER, Originals, adopt_line_ends
 from node.tasks.apply.plan import FileChange, MergePlan, runs_later
 from node.tasks.apply.work_tree import FileChanged, FileStamp, SameFiles, WorkTree, fold_case
 from node.tasks.state.set_aside import ALL_WORK, copy_json, keep_only_copies
+from node.undo.loss import Loss
+from node.undo.own_writes import own_writes
+from node.undo.store import Copy
 
 TRIES = 4
 """Number of attempts to plan while files in the work tree keep changing."""

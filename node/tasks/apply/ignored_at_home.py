@@ -12,11 +12,11 @@ from trio.to_thread import run_sync
 from mesh.base.errors import Refused
 from node.base.git.command import Git
 from node.base.git.repository import Repository
-from node.hooks.undo.loss import Loss
 from node.tasks.apply.plan import name_some
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import folders_of
 from node.tasks.state.set_aside import keep_only_copies
+from node.undo.loss import Loss
 
 _BATCH = 100
 

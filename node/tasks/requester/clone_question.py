@@ -14,7 +14,6 @@ from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
 from node.base.messages.extra_files import EXTRA_BYTES_MAX
 from node.base.system.files import read_plain
-from node.hooks.undo.build_output import TOOL_FOLDERS
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
 from node.tasks.requester.clone_answer import agreed_paths, store_file_answer, unasked, usable_paths
@@ -31,6 +30,7 @@ from node.tasks.requester.path_dependencies import find_dependencies, find_ignor
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Files
 from node.tasks.state.left_output import parents
+from node.undo.build_output import TOOL_FOLDERS
 
 OFFERS_MAX = 12
 """Paths that one question offers; others are named, and need ``--with``."""

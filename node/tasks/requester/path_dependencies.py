@@ -18,11 +18,11 @@ from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
 from node.base.messages.tasks import SETUP_PATH
 from node.base.system.files import read_plain
-from node.hooks.undo.build_output import is_program
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
 from node.tasks.environment.tree_files import decode
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import OfferedPath, list_files
+from node.undo.build_output import is_program
 
 SEARCH_S_MAX = 5.0
 """Longest search for them; what was found until then is offered."""

@@ -56,10 +56,6 @@ from node.base.system.cache import remove_aside
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
 from node.base.system.remove import remove_parts
 from node.base.wakeup import Wakeup
-from node.hooks.undo.budget_check import note_check
-from node.hooks.undo.deleted import Deleted, list_deleted, naming, seen_ms
-from node.hooks.undo.snapshots.prune import fit_space
-from node.hooks.undo.stored_items import delete_stored
 from node.tasks.gc import delete_early, let_node_start, sweep_old
 from node.tasks.launcher.executor_handle import has_executor
 from node.tasks.space.limits import SpaceLimits
@@ -71,6 +67,10 @@ from node.tasks.worker.uncollected import MARK, sweep_uncollected
 from node.tasks.worker.workspace import lifecycle
 from node.tasks.worker.workspace.discard import discard_kept, output_in, save_discarded
 from node.tasks.worker.workspace_parts import WORKSPACE
+from node.undo.budget_check import note_check
+from node.undo.deleted import Deleted, list_deleted, naming, seen_ms
+from node.undo.snapshots.prune import fit_space
+from node.undo.stored_items import delete_stored
 
 IDLE_S = 3_600.0
 """Time between two checks while nothing is stored."""

@@ -18,7 +18,7 @@ from node.base.storage.disk_budget import (
     Item,
     plan_deletions,
 )
-from node.hooks.undo.store import COPIES_MAX
+from node.undo.store import COPIES_MAX
 
 LIMIT_KEYS = (
     "disk.bytes_max",

@@ -39,10 +39,6 @@ from node.base.storage.disk_budget import (
     Deletion,
 )
 from node.base.system.disk import make_folders, replace_file
-from node.hooks.undo.deleted import DELETED, LISTED_D, list_deleted, seen_ms
-from node.hooks.undo.output_copies import file_sizes, read_manifest
-from node.hooks.undo.store import read_copy
-from node.hooks.undo.stored_items import files_of_part
 from node.tasks.apply.applied_files import read_applied
 from node.tasks.space.survey import find_task
 from node.tasks.state.context import TaskContext
@@ -51,6 +47,10 @@ from node.tasks.state.task import REQUESTED, WORKED, Key, Task
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
+from node.undo.deleted import DELETED, LISTED_D, list_deleted, seen_ms
+from node.undo.output_copies import file_sizes, read_manifest
+from node.undo.store import read_copy
+from node.undo.stored_items import files_of_part
 
 RETRY_S = 10.0
 ANSWER_S = 60.0

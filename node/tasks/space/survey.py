@@ -42,9 +42,6 @@ from node.base.storage.disk_budget import (
 )
 from node.base.system.cache import Usage, measure
 from node.base.system.files import read_plain
-from node.hooks.undo.older_versions import rank_runs
-from node.hooks.undo.store import list_copies
-from node.hooks.undo.stored_items import copy_items, snapshot_items
 from node.tasks.apply.apply import Results
 from node.tasks.gc import has_only_copy
 from node.tasks.state.context import TaskContext
@@ -54,6 +51,9 @@ from node.tasks.worker.standalone import borrowed_mirrors
 from node.tasks.worker.uncollected import MARK, is_kept
 from node.tasks.worker.workspace.discard import DISCARDED, WORKSPACE_UNUSED_D
 from node.tasks.worker.workspace.state import read_state
+from node.undo.older_versions import rank_runs
+from node.undo.store import list_copies
+from node.undo.stored_items import copy_items, snapshot_items
 
 UNUSED_D = 30
 """Days after which an unused repository or dependency cache is deleted."""

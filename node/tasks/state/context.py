@@ -29,7 +29,6 @@ from node.base.operations.checks import Check
 from node.base.system.free_space import FreeBytes
 from node.base.system.inhibit_sleep import SleepInhibitor
 from node.base.system.open_at import open_folder
-from node.hooks.undo.store import copy_ids
 from node.tasks.environment.user_shell import UserShell
 from node.tasks.launcher.bwrap import Sandbox, sandbox_label
 from node.tasks.launcher.probe import SandboxProbe
@@ -45,6 +44,7 @@ from node.tasks.state.start_conditions import StartConditions, Wait, passes_hold
 from node.tasks.state.state_machine import Transition, apply_requester_event, apply_worker_event
 from node.tasks.state.store import TaskStore
 from node.tasks.state.task import REQUESTED, WORKED, Key, Task, folder_name
+from node.undo.store import copy_ids
 
 MEMBERSHIP_KINDS = (1, 4)
 """Record kinds of certificates and expulsions, which change who is a member."""

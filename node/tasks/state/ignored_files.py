@@ -18,7 +18,10 @@ from pathlib import Path
 from node.base.agents.catalog import TASK_AGENTS
 from node.base.agents.registry import get_agent
 from node.base.system.disk import read_start
-from node.hooks.undo.build_output import (
+from node.tasks.state.builds import is_configured_build
+from node.tasks.state.differences import IgnoredFile
+from node.tasks.state.left_output import parents
+from node.undo.build_output import (
     TOOL_FOLDERS,
     is_named_like_output,
     is_output_file,
@@ -26,9 +29,6 @@ from node.hooks.undo.build_output import (
     is_tool_file,
     is_tool_folder,
 )
-from node.tasks.state.builds import is_configured_build
-from node.tasks.state.differences import IgnoredFile
-from node.tasks.state.left_output import parents
 
 FOLDER_FILES_MAX = 1_000
 """Files in one ignored folder that are compared or offered; a larger folder is only named."""

@@ -10,10 +10,10 @@ import trio
 
 from mesh.base.names import NodeId
 from node.base.messages.tasks import TaskSpec
-from node.hooks.gate.projects.clones import note_clones, restricted_by_name
-from node.hooks.gate.projects.identity import identify, origin_of, quick_identity
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.gate.work_tree import TreeFinder, resolved
+from node.base.projects.clones import note_clones, restricted_by_name
+from node.base.projects.identity import identify, origin_of, quick_identity
+from node.base.projects.of_task import identity_of_task
+from node.base.projects.work_tree import TreeFinder, resolved
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 

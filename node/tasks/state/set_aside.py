@@ -1,4 +1,4 @@
-"""Sets only copies aside from within the node, before it deletes them: :mod:`node.hooks.undo` in a thread, with the
+"""Sets only copies aside from within the node, before it deletes them: :mod:`node.undo` in a thread, with the
 node's errors.
 """
 
@@ -13,10 +13,10 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused
-from node.hooks.undo.loss import DELETED, LIKELY_OUTPUT, Loss, NotSaved
-from node.hooks.undo.only_copies import find_only_copies
-from node.hooks.undo.save import Saved, TaskWork, set_aside
-from node.hooks.undo.store import Copy
+from node.undo.loss import DELETED, LIKELY_OUTPUT, Loss, NotSaved
+from node.undo.only_copies import find_only_copies
+from node.undo.save import Saved, TaskWork, set_aside
+from node.undo.store import Copy
 
 ALL_WORK = DELETED | {LIKELY_OUTPUT}
 """The kinds of files that HiveMesh saves before it deletes them itself: all but the folders of tools."""

@@ -39,9 +39,6 @@ from node.base.messages.extra_files import (
 from node.base.messages.private_paths import unpack_masks
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.remove import remove_parts
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.output_copies import mark_older, read_manifest
-from node.hooks.undo.store import Copy, read_copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
@@ -49,6 +46,9 @@ from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_chan
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
 from node.tasks.worker.workspace_parts import OTHER_FILES, WORKSPACE
+from node.undo.loss import Loss
+from node.undo.output_copies import mark_older, read_manifest
+from node.undo.store import Copy, read_copy
 
 _PLACED, _NOTE, _SIBLINGS = "placed", "note", "siblings"
 """Files in EXTRA: the entries and states of the placed files, sentences for the user, and a hash of the siblings."""

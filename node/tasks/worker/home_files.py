@@ -11,11 +11,11 @@ from pathlib import Path
 from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS, task_part
 from node.base.agents.registry import get_agent
 from node.base.agents.session_files import place_of
-from node.hooks.undo.build_output import is_tool_folder
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.only_copies import OnlyCopies, find_only_copies
 from node.tasks.environment.installers import INSTALLERS
 from node.tasks.state.left_output import parents
+from node.undo.build_output import is_tool_folder
+from node.undo.loss import Loss
+from node.undo.only_copies import OnlyCopies, find_only_copies
 
 _OF_TOOLS = (
     *(f"home/{name}" for name in (GATE, QUESTIONS, ".*_history", ".lesshst", ".viminfo", ".zcomp*")),

@@ -21,10 +21,6 @@ from mesh.base.printable import escaped_exactly
 from node.base.messages.output import NAMED_MAX, NOTHING_LEFT, LeftPaths, OutputCopy
 from node.base.storage.checksummed import digest
 from node.base.system.files import opened_folder, read_inner
-from node.hooks.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_file
-from node.hooks.undo.loss import NotSaved
-from node.hooks.undo.output_copies import adopt
-from node.hooks.undo.store import KEPT_MS, list_copies
 from node.tasks.launcher.executor_handle import has_started
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
@@ -41,6 +37,10 @@ from node.tasks.worker.workspace.discard import note_for_old_requester, sentence
 from node.tasks.worker.workspace.output import HOME_BYTES_MIN, Found, find_output, list_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
+from node.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_file
+from node.undo.loss import NotSaved
+from node.undo.output_copies import adopt
+from node.undo.store import KEPT_MS, list_copies
 
 
 async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) -> WorkerEvent:

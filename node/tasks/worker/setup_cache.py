@@ -43,15 +43,15 @@ from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import FOLDER_MODE
 from node.base.messages.auto_setup import Install
 from node.base.messages.tasks import SETUP_PATH, has_setup
+from node.base.projects.clones import note_clones
+from node.base.projects.identity import short_id
+from node.base.projects.of_task import identity_of_task
+from node.base.projects.stored_by_name import CARRY, is_stored_for
 from node.base.system.cache import set_aside
 from node.base.system.files import inner_place, opened_folder, read_inner, read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner
 from node.base.system.processes import LINUX
 from node.base.system.remove import remove_parts
-from node.hooks.gate.projects.clones import note_clones
-from node.hooks.gate.projects.identity import short_id
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.gate.projects.stored_by_name import CARRY, is_stored_for
 from node.tasks.environment.installers import INSTALLERS, is_input
 from node.tasks.environment.local_packages import ChangedTree
 from node.tasks.environment.tree_files import decode, read_linked, resolve

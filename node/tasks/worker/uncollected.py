@@ -22,16 +22,13 @@ from mesh.base.errors import MeshError, Refused
 from mesh.base.printable import escaped_exactly
 from node.base.git.bare import make_bare
 from node.base.git.index import read_index
+from node.base.projects.of_task import identity_of_task
 from node.base.storage.disk_budget import REPLACEABLE, RESULTS, Bound, Item, plan_deletions
 from node.base.system.cache import measure
 from node.base.system.files import read_plain
 from node.base.system.open_at import open_file, open_folder, open_inner, read_file
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
-from node.hooks.undo.save import TASK_MARK, TaskWork
-from node.hooks.undo.store import Copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS, UNFETCHED_D_MAX
 from node.tasks.state.result import HEAD_BYTES_MAX, NAMED_LEFT_OUT, BadResult, read_result_head_untrusted
@@ -42,6 +39,9 @@ from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.left_work import has_files, parts_with_work
 from node.tasks.worker.standalone import bundle_result, detach_repository
 from node.tasks.worker.workspace_parts import WORKSPACE
+from node.undo.loss import IGNORED, LIKELY_OUTPUT, Loss, NotSaved
+from node.undo.save import TASK_MARK, TaskWork
+from node.undo.store import Copy
 
 MARK = TASK_MARK
 WORK = ("repo", "tree", WORKSPACE)

@@ -9,7 +9,7 @@ from dataclasses import dataclass
 
 from mesh.base.errors import Refused, Usage
 from node.base.messages.git import BRANCH_BYTES_MAX
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.private_repository import CheckoutGit
 
 

@@ -4,9 +4,9 @@ from __future__ import annotations
 
 from pathlib import Path
 
+from node.base.projects.identity import identify
+from node.base.projects.work_tree import WorkTree
 from node.base.system.files import read_plain
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.work_tree import WorkTree
 
 _FILE = "hivemesh-copied-from"
 

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 
 from node.base.git.untracked import looks_secret
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.ignored import without_ignored
 from node.terminals.checkouts.private_repository import CheckoutGit
 

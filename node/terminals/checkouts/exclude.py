@@ -6,8 +6,8 @@ import os
 import re
 from collections.abc import Collection
 
+from node.base.projects.work_tree import WorkTree
 from node.base.system.files import inner_place
-from node.hooks.gate.work_tree import WorkTree
 
 HEADING = b"\n# Put into work trees by hivemesh\n"
 

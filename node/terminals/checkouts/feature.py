@@ -8,8 +8,8 @@ from pathlib import Path
 
 from mesh.base.names import base32
 from node.base.features import Feature, Node
+from node.base.projects.work_tree import is_within, resolved
 from node.base.supervisor import Supervisor
-from node.hooks.gate.work_tree import is_within, resolved
 from node.sessions.feature import SESSION_DETAILS, WATCHER
 from node.tasks.feature import TASKS
 from node.tasks.state.task import WORKED

@@ -13,8 +13,8 @@ from pathlib import Path
 import trio
 
 from node.base.messages.extra_files import some_paths
+from node.base.projects.work_tree import WorkTree
 from node.base.system.files import opened_folder, read_plain
-from node.hooks.gate.work_tree import WorkTree
 from node.tasks.worker.setup_cache import copy_whole
 from node.terminals.checkouts.private_repository import CheckoutGit
 

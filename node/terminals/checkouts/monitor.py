@@ -18,9 +18,9 @@ import trio
 
 from mesh.base.errors import MeshError
 from node.base.messages.git import GitState
+from node.base.projects.work_tree import WorkTree, is_within, resolved
 from node.base.system.inotify import FolderWatches
 from node.base.wakeup import Wakeup
-from node.hooks.gate.work_tree import WorkTree, is_within, resolved
 
 FOLDERS_MAX = 128
 """Folders of sessions and terminals whose git state is kept; further ones show none."""

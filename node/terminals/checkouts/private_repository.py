@@ -23,9 +23,9 @@ from mesh.base.errors import OurFault, Refused
 from node.base.git.bare import add_alternate, set_work_tree
 from node.base.git.command import Git, GitFailed
 from node.base.operations.caller import TASK_MARK
+from node.base.projects.work_tree import WorkTree
 from node.base.system.disk import read_start
 from node.base.system.files import open_plain
-from node.hooks.gate.work_tree import WorkTree
 from node.terminals.checkouts.task_tree import TaskTree
 
 INDEX_BYTES_MAX = 256 << 20

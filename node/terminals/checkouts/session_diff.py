@@ -15,7 +15,7 @@ from mesh.base.errors import MeshError
 from mesh.base.printable import one_line
 from node.base.home.paths import Home
 from node.base.messages.sessions import DIFF_PART_CHARS, DiffPart
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.sessions.watcher import Watcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED

@@ -12,8 +12,8 @@ import trio
 
 from mesh.base.errors import MeshError
 from node.base.messages.git import BRANCH_BYTES_MAX, COUNT_MAX, GitState
+from node.base.projects.work_tree import WorkTree
 from node.base.system.files import open_plain
-from node.hooks.gate.work_tree import WorkTree
 from node.tasks.worker.setup_script import blob_id
 from node.terminals.checkouts.private_repository import CheckoutGit, PrivateRepository
 

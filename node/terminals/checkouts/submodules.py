@@ -7,8 +7,8 @@ from collections.abc import Iterator
 from pathlib import Path
 
 from mesh.base.errors import MeshError
+from node.base.projects.work_tree import WorkTree, is_within, resolved
 from node.base.system.disk import read_start
-from node.hooks.gate.work_tree import WorkTree, is_within, resolved
 from node.terminals.checkouts.private_repository import INFO_BYTES_MAX, CheckoutGit
 from node.terminals.checkouts.uncommitted import find_uncommitted
 

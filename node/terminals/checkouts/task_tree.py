@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, is_within, resolved
+from node.base.projects.work_tree import TreeFinder, WorkTree, is_within, resolved
 
 
 class TaskTree(WorkTree):

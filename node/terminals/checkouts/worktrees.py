@@ -22,13 +22,11 @@ from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from node.base.config.run_settings import RunSettings
 from node.base.git.command import GitFailed, last_line
 from node.base.messages.tasks import SETUP_PATH
+from node.base.projects.identity import identify
+from node.base.projects.work_tree import TreeFinder, WorkTree, resolved
 from node.base.storage.checksummed import digest
 from node.base.system.disk import read_start
 from node.base.system.files import opened_folder
-from node.hooks.gate.projects.identity import identify
-from node.hooks.gate.work_tree import TreeFinder, WorkTree, resolved
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.store import Copy
 from node.tasks.state.set_aside import ALL_WORK, keep_only_copies
 from node.tasks.worker.setup_cache import carry_files
 from node.terminals.checkouts.branch import choose_branch
@@ -38,6 +36,8 @@ from node.terminals.checkouts.prepare import PENDING, STEPS, prepare_prefix
 from node.terminals.checkouts.private_repository import INFO_BYTES_MAX, CheckoutGit, PrivateRepository
 from node.terminals.checkouts.submodules import is_plain_copy
 from node.terminals.checkouts.uncommitted import Uncommitted, commit_uncommitted, find_uncommitted
+from node.undo.loss import Loss
+from node.undo.store import Copy
 
 WORKTREES_MAX = 256
 """Work trees that one machine has made and not removed; a further one is refused."""

@@ -15,9 +15,9 @@ from mesh.base.errors import NOT_FOUND, MeshError, Refused, Usage
 from node.base.agents.catalog import terminal_part
 from node.base.git.repository import find_repository
 from node.base.messages.tasks import TaskSpec
-from node.hooks.gate.projects.identity import differs, quick_identity
-from node.hooks.gate.projects.of_task import identity_of_task
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.identity import differs, quick_identity
+from node.base.projects.of_task import identity_of_task
+from node.base.projects.work_tree import WorkTree
 from node.tasks.state.context import TaskContext
 from node.tasks.worker.job import start_folder
 from node.terminals.host.transcripts import find_transcript, folder_of_transcript, user_folder

@@ -25,8 +25,7 @@ from node.base.git.tree_refs import stored_tree_refs
 from node.base.messages.move import Arrived, Done, Marked, Offer, Part, Release, Tree, Want
 from node.base.messages.terminals import NAME_BYTES_MAX, SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_CHUNK_BYTES_MAX, PackChunk
-from node.hooks.gate.work_tree import WorkTree
-from node.hooks.undo.build_output import is_tool_folder
+from node.base.projects.work_tree import WorkTree
 from node.sessions.status.summary import SessionBody
 from node.sessions.transcripts import store
 from node.tasks.requester.received_objects import copy_missing
@@ -41,6 +40,7 @@ from node.terminals.move.scratch import on_disk, open_scratch
 from node.terminals.move.session_files import may_travel, written_and_unsent
 from node.terminals.move.snapshots import extended, keep
 from node.terminals.terminal import Terminal
+from node.undo.build_output import is_tool_folder
 
 LOOK_S = 1.0
 """Longest pause between two looks at an agent whose end is awaited."""

@@ -19,7 +19,6 @@ from node.base.agents.transcript import fit
 from node.base.messages.move import TEXT_BYTES_MAX, Arrived, Done, Expect, Marked, Offer, Part, Want
 from node.base.messages.terminals import SHELL, TerminalSpec
 from node.base.messages.transfer import PACK_BYTES_MAX, PackChunk
-from node.hooks.undo.loss import Loss
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.terminal_spec import check_name
 from node.terminals.move import state
@@ -29,6 +28,7 @@ from node.terminals.move.records import Key, Record
 from node.terminals.move.remote import WORK_S, Exchange
 from node.terminals.move.scratch import open_scratch
 from node.terminals.terminal import free_name
+from node.undo.loss import Loss
 
 EXPECTED_MAX = 64
 """Moves that a machine waits for; with a further one the oldest is forgotten."""

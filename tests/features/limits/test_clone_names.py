@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.hooks.gate.projects.clones import read_clones
+from node.base.projects.clones import read_clones
 from tests.features.fleet import open_fleet
 from tests.features.sessions.test_projects import clone, make
 from tests.process.coordination import Session, operate

@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from node.cli.console import Console
-from node.hooks.undo.store import list_copies
+from node.undo.store import list_copies
 from tests.fakes.destroyed import shell
 from tests.fakes.watched import Watched
 from tests.features.fleet import open_fleet, open_network

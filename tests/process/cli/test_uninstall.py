@@ -19,11 +19,11 @@ from mesh.replica.keystore import read_key
 from node.base.home.paths import find_home
 from node.base.system.process_table import process_table
 from node.hooks.protocol import IDLE
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.save import set_aside
 from node.machines.uninstall.repositories import find_traces
 from node.machines.update.installation import Installation
 from node.machines.upkeep.purge import only_copies
+from node.undo.loss import Loss
+from node.undo.save import set_aside
 from tests.fakes.service_managers import ServiceManagers
 from tests.fakes.transcripts import Claude
 from tests.process.jobs import job_models, with_agents

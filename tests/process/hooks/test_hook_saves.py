@@ -11,10 +11,10 @@ import pytest
 from node.base.home.paths import find_home
 from node.hooks.command import hook_argv
 from node.hooks.rules_file import write_rules_file
-from node.hooks.undo.history import list_entries
-from node.hooks.undo.restore import restore
-from node.hooks.undo.store import list_copies
 from node.hooks.unsaved import UNSAVED, note_names
+from node.undo.history import list_entries
+from node.undo.restore import restore
+from node.undo.store import list_copies
 from tests.fakes.destroyed import make_busy_tree, picture, shell
 from tests.features.hooks.test_hook_saves import event, hook
 
@@ -104,6 +104,7 @@ def test_reads_load_nothing_for_saving(home, shop):
     )
     assert b"node.hooks.gate.check" in listed.stderr
     assert b"node.hooks.undo" not in listed.stderr
+    assert b"node.undo" not in listed.stderr
 
 
 def test_a_snapshot_is_silent_and_one_after_an_edit_needs_no_git(home, shop):

@@ -12,7 +12,7 @@ import pytest
 
 from node.base.home.paths import find_home
 from node.hooks.command import SCRIPT, hooks_config
-from node.hooks.undo.history import list_entries
+from node.undo.history import list_entries
 from tests.fakes.agents import Agents, needs, open_agents
 from tests.fakes.destroyed import shell
 from tests.process.nodes import ROOT, Node, git, open_network, repository

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 from pathlib import Path
 
-from node.hooks.undo.deleted import list_deleted
+from node.undo.deleted import list_deleted
 from tests.fakes.watched import Watched
 from tests.process.nodes import open_network, repository, until
 from tests.process.troubles import set_clock

@@ -161,7 +161,7 @@ def _confirm_limit(console: Console, key: str, value: Any) -> None:
     try:
         losses: Any = call(console.home, "space.losses", {"key": key, "value": value}, timeout_s=_MEASURE_S)
     except MeshError:  # No node runs, or one of an earlier version.
-        from node.hooks.undo.stored_items import list_stored
+        from node.undo.stored_items import list_stored
 
         limits = SpaceLimits(NEVER, NEVER, NEVER, NEVER, NEVER).with_setting(key, value)
         items = limits.losses(list_stored(console.home.undo_dir), time.time_ns() // 1_000_000)

@@ -8,13 +8,13 @@ from typing import Any
 
 from mesh.base.errors import Usage
 from node.base.operations.unheard import absent_labels, unheard_note
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.names.labels import known_machines, named_by_label
 from node.cli.names.resolve import session_named
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import role_note
-from node.hooks.gate.work_tree import working_folder
 from node.limits.hold.stop import require_sessions
 from node.sessions.share.named_repositories import note_named
 

@@ -7,10 +7,10 @@ import os
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.commands.lesson.list_add_remove import SLOW_S
 from node.cli.console import Console, counted, shown
-from node.hooks.gate.work_tree import working_folder
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:

@@ -9,12 +9,12 @@ from typing import Any
 from mesh.base.errors import MeshError, Refused, Usage
 from mesh.base.names import project_from
 from node.base import replies
+from node.base.projects.work_tree import TreeFinder, working_folder
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
-from node.hooks.gate.work_tree import TreeFinder, working_folder
 from node.learning.lessons.wording import RULE, is_mere_count, is_unused, listed_as, use_of
 
 HEADS = (

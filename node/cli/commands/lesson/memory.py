@@ -6,10 +6,10 @@ import argparse
 from shlex import quote
 from typing import Any
 
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.table import local_time, print_table
-from node.hooks.gate.work_tree import working_folder
 
 _MACHINE_STATES = {
     "on": "takes part",

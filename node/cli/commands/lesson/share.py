@@ -6,9 +6,9 @@ import argparse
 from collections.abc import Mapping, Sequence
 from typing import Any
 
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.hooks.gate.work_tree import working_folder
 
 REASONS = {
     "personal": "the class is personal",

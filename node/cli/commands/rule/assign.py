@@ -9,9 +9,9 @@ import os
 from typing import Any
 
 from mesh.base.errors import Usage
+from node.base.projects.identity import valid_marks
 from node.cli.client import call
 from node.cli.console import Console, counted, shown
-from node.hooks.gate.projects.identity import valid_marks
 
 
 def register(name: str, parser: argparse.ArgumentParser) -> None:

@@ -22,6 +22,7 @@ from node.base.config.settings import load_settings, parse_setting, remove_from_
 from node.base.config.shared_rules import FILE, read_shared, travelling_text
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
+from node.base.projects.work_tree import WorkTree, working_folder
 from node.base.system.files import inner_place, opened_user_folder
 from node.cli.amounts import typed_usd
 from node.cli.client import NodeError, call
@@ -44,7 +45,6 @@ from node.hooks.gate.repository import RULES_FILE, end_rule, list_rules
 from node.hooks.gate.rules.claudectl_import import Part, convert_untrusted
 from node.hooks.gate.rules.claudectl_settings import read_settings
 from node.hooks.gate.rules.unmatched import find_unmatched
-from node.hooks.gate.work_tree import WorkTree, working_folder
 from node.hooks.plugins.broken_hooks import check_in_force, check_reach
 from node.inbox.notices.rule_handlers import CAUTIOUS, LINE_BYTES_MAX, MORE_MAX, add_lines, own_lines
 from node.machines.doctor.protections import plugins_here, sentence, stray_warnings, unhooked_warnings

@@ -11,13 +11,13 @@ from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.shared_rules import changed, read_shared, store_shared, why_local
 from node.base.home.lock import lock_holder
 from node.base.operations.caller import refuse_agents_here
+from node.base.projects.clones import read_clones
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.console import Console, shown
 from node.cli.names.labels import named_by_label
 from node.cli.shared.node.offline_change import open_change, write_journal
-from node.hooks.gate.projects.clones import read_clones
 from node.hooks.gate.rules.unmatched import find_unmatched
-from node.hooks.gate.work_tree import working_folder
 from node.inbox.notices.rule_handlers import changes
 from node.sessions.share.named_repositories import note_named, project_of_line
 

@@ -8,13 +8,13 @@ from shlex import quote
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from node.base.projects.work_tree import working_folder
 from node.base.storage.disk_budget import LARGE_BYTES, REMOVALS
 from node.cli.client import call
 from node.cli.commands.status import usage_line
 from node.cli.console import Console, counted, shown, size
 from node.cli.names.labels import named_by_label
 from node.cli.table import Column, print_table
-from node.hooks.gate.work_tree import working_folder
 
 WAIT_S = 600.0
 """Longest wait for the node, which may have to measure or delete much."""

@@ -17,6 +17,7 @@ from node.base.agents.registry import names_with, title_of
 from node.base.config.settings import default_settings, load_settings
 from node.base.home.lock import lock_holder
 from node.base.home.paths import Home
+from node.base.projects.work_tree import working_folder
 from node.base.system.process_table import process_table
 from node.base.system.processes import descendants
 from node.cli.client import call
@@ -25,7 +26,6 @@ from node.cli.console import Console, counted, shown
 from node.cli.shared.agents.hook_checks import plugins_of, refuse_agents
 from node.cli.shared.node.autostart import start_node
 from node.cli.shared.node.daemonize import stop_node
-from node.hooks.gate.work_tree import working_folder
 from node.hooks.plugins.install import Plugin
 from node.machines.uninstall.inventory import Inventory, take_inventory, task_title
 from node.machines.uninstall.remove import end_processes, exports_of, remove_files

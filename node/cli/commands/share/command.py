@@ -11,12 +11,12 @@ from typing import Any
 
 from mesh.base.errors import MeshError, Usage
 from mesh.base.names import base32
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.commands.share.remove_outsider import ProjectLinks
 from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing, fields, refuse_list_options
 from node.cli.table import Column, local_time, machine, print_table
-from node.hooks.gate.work_tree import working_folder
 
 SEEN = {
     "status": "the status of its sessions",

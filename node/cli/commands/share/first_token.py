@@ -10,13 +10,13 @@ from typing import NamedTuple
 from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.discovery.interfaces import choose_announced, read_addresses
 from node.base.config.settings import load_settings
+from node.base.projects.owners import named_tree
+from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.commands.share.index.build import branch_name, build_for_link
 from node.cli.commands.share.index.local_grants import publication_of
 from node.cli.commands.share.link_checks import describe_index, name_deleted, name_served
 from node.cli.console import Console, shown
-from node.hooks.gate.projects.owners import named_tree
-from node.hooks.gate.work_tree import working_folder
 from node.machines.query_server.dead_links import WILDCARDS, lost_address
 from query.indexing.build import preview_files
 from query.indexing.drift import deleted_files

@@ -16,6 +16,7 @@ from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, NotRunning, Usage
 from mesh.base.names import base32, typed_project
 from node.base.home.lock import lock_holder
+from node.base.projects.work_tree import TreeFinder, working_folder
 from node.base.system.firewall import port_command
 from node.cli import client
 from node.cli.commands.share import audit, explain, remove_outsider
@@ -26,7 +27,6 @@ from node.cli.lists import HERE, Listing, fields
 from node.cli.since import read_time_ms
 from node.cli.table import Column, local_time, print_table
 from node.cli.unheard import empty_note
-from node.hooks.gate.work_tree import TreeFinder, working_folder
 
 HEADS = (
     Column("GRANT"),

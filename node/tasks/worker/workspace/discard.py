@@ -27,8 +27,6 @@ from mesh.base.printable import escaped_exactly
 from node.base.messages.output import NAMED_MAX, OUTPUT_REVISION, LeftOutput, OutputCopy
 from node.base.operations.protocol import STARTS_WITHOUT
 from node.base.system.cache import set_aside
-from node.hooks.undo.output_copies import adopt
-from node.hooks.undo.store import KEPT_MS, RESTORED, copy_ids
 from node.tasks.state.context import TaskContext
 from node.tasks.state.lease import DAY_MS
 from node.tasks.state.left_output import bounded, folders_of, group_files, name_largest
@@ -38,6 +36,8 @@ from node.tasks.worker.workspace.output import find_output, list_files, sizes_si
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import not_output, read_state
 from node.tasks.worker.workspace_parts import CHANGED, DROPPED, WORKSPACE
+from node.undo.output_copies import adopt
+from node.undo.store import KEPT_MS, RESTORED, copy_ids
 
 WORKSPACE_UNUSED_D = 7
 """Days after which an unused workspace is deleted."""

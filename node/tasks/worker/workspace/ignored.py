@@ -13,7 +13,6 @@ from trio.to_thread import run_sync
 
 from mesh.base.codec import Malformed, decode_untrusted, encode
 from node.base.messages.ignored import BUILD_PATH_BYTES_MAX, ELSEWHERE_MAX, GROUPS_MAX, Build, IgnoredFiles
-from node.hooks.undo.build_output import is_tool_file
 from node.tasks.state.builds import build_of, last_writes
 from node.tasks.state.differences import IgnoredFile, summarize
 from node.tasks.state.ignored_files import Hashes, find_ignored, unread_file
@@ -23,6 +22,7 @@ from node.tasks.worker.listed_paths import find_states
 from node.tasks.worker.workspace.state import WorkspaceState
 from node.tasks.worker.workspace.tree import KeptTree
 from node.tasks.worker.workspace_parts import READY, WORKSPACE
+from node.undo.build_output import is_tool_file
 
 _LIST = f"{WORKSPACE}/ignored"
 _LIST_BYTES_MAX = 16 << 10

@@ -16,10 +16,10 @@ from node.base.git.bare import IDENTITY
 from node.base.messages.output import LeftPath
 from node.base.system.files import opened_folder
 from node.base.system.open_at import open_inner
-from node.hooks.undo.build_output import is_tool_file, is_tool_folder
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.left_output import folders_of, group_files, parents
 from node.tasks.worker.workspace.files import DEPENDENCIES
+from node.undo.build_output import is_tool_file, is_tool_folder
 
 DEPTH_MAX = 100
 """Folders within each other that are searched."""

@@ -32,8 +32,6 @@ from node.base.messages.output import (
 from node.base.peers.channels import Conversation, expected
 from node.base.system.files import inner_place, opened_folder
 from node.base.system.open_at import open_file
-from node.hooks.undo.output_copies import read_manifest
-from node.hooks.undo.store import list_copies, read_copy
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words
 from node.tasks.state.task import WORKED, Key, Task
@@ -45,6 +43,8 @@ from node.tasks.worker.workspace.output import find_matches
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.tasks.worker.workspace_parts import CHANGED, IGNORED_FILES, WORKSPACE
+from node.undo.output_copies import read_manifest
+from node.undo.store import list_copies, read_copy
 
 _READ_BYTES = 16 * CHUNK_BYTES_MAX
 _TICK_MS = 10

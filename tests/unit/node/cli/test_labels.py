@@ -8,7 +8,7 @@ from collections.abc import Iterator
 import pytest
 
 from node.base.home.paths import find_home
-from node.hooks.gate.projects.clones import Clones, note_clones
+from node.base.projects.clones import Clones, note_clones
 from tests.fakes.answers import MANY, SESSION, TASK, WAITING
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon

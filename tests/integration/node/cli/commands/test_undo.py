@@ -10,8 +10,8 @@ import pytest
 
 from mesh.base.clock import parse_rfc3339_ms
 from node.cli.commands import undo
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.save import set_aside
+from node.undo.loss import Loss
+from node.undo.save import set_aside
 from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.destroyed import shell
 from tests.fakes.watched import Watched

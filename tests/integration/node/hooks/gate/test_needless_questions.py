@@ -4,12 +4,12 @@ import os
 import subprocess
 
 from node.base.home.paths import find_home
-from node.hooks.undo.restore import restore
-from node.hooks.undo.store import list_copies
+from node.undo.restore import restore
+from node.undo.store import list_copies
 from tests.features.hooks.test_hook_saves import hook
 
 CLEANUP = "find ~/.tool/sessions -mmin +120 -type f"
-NO_SCRATCH = "from node.hooks.undo import only_copies; only_copies._is_scratch = lambda path: False"
+NO_SCRATCH = "from node.undo import only_copies; only_copies._is_scratch = lambda path: False"
 """The test's home lies in a temporary folder, whose files are not saved."""
 
 

@@ -5,12 +5,15 @@ import shutil
 import pytest
 
 from node.base.home.paths import find_home
-from node.hooks.gate import committed_files, git_programs
+from node.base.projects import committed_files, git_programs
 from tests.fakes.newest_git import use_newest_git
 from tests.features.hooks.test_hook_saves import hook
 
 LEASE = "git push --force-with-lease"
-PATIENT = "from node.hooks.gate import committed_files, repository; committed_files.REF_S = repository.GIT_S = 60"
+PATIENT = (
+    "from node.base.projects import committed_files; from node.hooks.gate import repository; "
+    "committed_files.REF_S = repository.GIT_S = 60"
+)
 
 
 @pytest.fixture(autouse=True)

@@ -13,12 +13,12 @@ from mesh.base.names import project_from, project_name, typed_project
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.project_names import former_name
 from node.base.messages.hold import PROJECT, Hold
+from node.base.projects.identity import differs, identify, identity_of_roots, is_same, quick_identity
+from node.base.projects.owners import FILE_NAME, assign, is_for_another, read_names, subject_of
+from node.base.projects.work_tree import WorkTree
 from node.coordination.roles.address import Address, Holder, holders_of, resolve_untrusted
 from node.hooks.gate.always_allow import keep_rule
 from node.hooks.gate.pauses import applies, stored_standing
-from node.hooks.gate.projects.identity import differs, identify, identity_of_roots, is_same, quick_identity
-from node.hooks.gate.projects.owners import FILE_NAME, assign, is_for_another, read_names, subject_of
-from node.hooks.gate.work_tree import WorkTree
 from node.limits.hold.merge import covering
 from tests.fakes.gate import Gate
 

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 
 from mesh.base.errors import Usage
-from node.hooks.gate import git_programs, repository, seen_repository_rules
+from node.base.projects import git_programs
+from node.hooks.gate import repository, seen_repository_rules
 from node.hooks.gate.check import meet
 from node.hooks.gate.repository import end_rule, list_rules
 

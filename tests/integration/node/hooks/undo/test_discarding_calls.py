@@ -11,7 +11,7 @@ import pytest
 from node.hooks.gate.call import Call
 from node.hooks.undo import globs
 from node.hooks.undo.calls import Discards, discards_of
-from node.hooks.undo.loss import EDITED, IGNORED, UNTRACKED
+from node.undo.loss import EDITED, IGNORED, UNTRACKED
 from tests.fakes.gate import Gate
 
 LETTERS = {EDITED: "e", UNTRACKED: "u", IGNORED: "i"}

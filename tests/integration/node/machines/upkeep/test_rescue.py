@@ -9,10 +9,10 @@ import pytest
 from mesh.base.errors import OurFault
 from node.base.git.bare import make_bare, set_work_tree
 from node.base.home.paths import find_home
-from node.hooks.undo.loss import Loss
-from node.hooks.undo.save import set_aside
 from node.machines.upkeep import rescue
 from node.machines.upkeep.purge import only_copies, purge_home
+from node.undo.loss import Loss
+from node.undo.save import set_aside
 from tests.fakes.trees import git, make_repository, write
 
 TASK = "a" * 16

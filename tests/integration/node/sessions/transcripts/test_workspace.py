@@ -3,7 +3,7 @@ import subprocess
 
 import pytest
 
-from node.hooks.gate.work_tree import FILE_BYTES_MAX
+from node.base.projects.work_tree import FILE_BYTES_MAX
 from node.sessions.transcripts.workspace import Workspace, read_place
 
 

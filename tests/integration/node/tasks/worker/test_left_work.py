@@ -18,8 +18,6 @@ import trio
 from mesh.base.errors import OurFault
 from node.base.messages.terminals import TerminalSpec
 from node.base.storage.disk_budget import CACHES, FIXED
-from node.hooks.undo.output_copies import adopt
-from node.hooks.undo.store import list_copies
 from node.tasks.gc import remove_orphans, sweep_old
 from node.tasks.launcher.executor_handle import read_executor_process
 from node.tasks.requester.submit import RunRequest
@@ -29,6 +27,8 @@ from node.tasks.state.task import WORKED, Key
 from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import BUNDLE, FETCHED
 from node.tasks.worker.uncollected import MARK, set_work_aside, sweep_uncollected
+from node.undo.output_copies import adopt
+from node.undo.store import list_copies
 from tests.fakes.machines import Fleet
 from tests.fakes.overlays import until
 from tests.fakes.set_aside import undo

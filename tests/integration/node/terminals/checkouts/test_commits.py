@@ -6,7 +6,7 @@ import os
 import subprocess
 from pathlib import Path
 
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.sessions.show.commits import commits_json
 from node.terminals.checkouts.diff import read_diff
 from node.terminals.checkouts.private_repository import CheckoutGit

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import trio
 
-from node.hooks.gate.work_tree import TreeFinder
+from node.base.projects.work_tree import TreeFinder
 from node.terminals.checkouts.diff import cut_diff, read_diff
 from node.terminals.checkouts.private_repository import CheckoutGit
 

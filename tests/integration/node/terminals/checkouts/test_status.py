@@ -12,7 +12,7 @@ import pytest
 
 from mesh.base.errors import MeshError
 from node.base.messages.git import GitState, git_json
-from node.hooks.gate.work_tree import WorkTree
+from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.status import parse_status_untrusted, read_state, read_status
 from node.terminals.checkouts.task_tree import TaskTree, find_checkout

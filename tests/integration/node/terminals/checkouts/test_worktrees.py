@@ -11,13 +11,13 @@ import pytest
 
 from mesh.base.errors import OurFault, Refused, Usage
 from node.base.config.run_settings import RunSettings
-from node.hooks.gate.work_tree import WorkTree
-from node.hooks.undo.restore import restore
+from node.base.projects.work_tree import WorkTree
 from node.terminals.checkouts.exclude import exclude
 from node.terminals.checkouts.prepare import PENDING
 from node.terminals.checkouts.private_repository import CheckoutGit
 from node.terminals.checkouts.uncommitted import find_uncommitted
 from node.terminals.checkouts.worktrees import KEPT_REFS, Removal, Worktree, Worktrees
+from node.undo.restore import restore
 from tests.fakes.checkouts import User, write
 from tests.fakes.set_aside import undo
 

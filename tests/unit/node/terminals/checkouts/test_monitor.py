@@ -11,8 +11,8 @@ from trio.testing import MockClock, active_thread_count, wait_all_tasks_blocked,
 
 from mesh.base.errors import Refused
 from node.base.messages.git import GitState
+from node.base.projects.work_tree import WorkTree
 from node.base.system.inotify import FolderWatches
-from node.hooks.gate.work_tree import WorkTree
 from node.terminals.checkouts import monitor
 from node.terminals.checkouts.monitor import FAILURES_MAX, FOLDERS_MAX, GitMonitor
 from node.terminals.checkouts.task_tree import find_checkout

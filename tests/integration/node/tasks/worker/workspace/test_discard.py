@@ -8,9 +8,9 @@ from pathlib import Path
 import pytest
 
 from node.base.home.paths import find_home
-from node.hooks.undo.store import list_copies
 from node.machines.upkeep.rescue import list_only_copies, rescue
 from node.tasks.worker.workspace import lifecycle
+from node.undo.store import list_copies
 from tests.fakes.overlays import until
 from tests.fakes.trees import write
 from tests.integration.node.base.git.test_repository import make
