@@ -86,9 +86,9 @@ def quantity(name: str, value: float) -> str:
 
 
 def commands() -> Iterator[str]:
-    texts = load_texts()
-    rows = [(f"`{name}`", texts[name].title or texts[name].about, code(children(name))) for name in children("")]
-    yield table(("command", "what it does", "sub-commands"), rows)
+    names = children("")
+    yield table(("command", "sub-commands"), ((f"`{name}`", code(children(name))) for name in names if children(name)))
+    yield paragraph(f"These have no sub-commands: {code(name for name in names if not children(name))}.")
 
 
 def replies() -> Iterator[str]:
