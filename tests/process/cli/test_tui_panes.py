@@ -115,9 +115,7 @@ async def test_an_item_that_came_under_a_key_is_not_answered_by_it(
     first = session.prompt(command="make test")
     item = session.item(nodes[1])
     async with hosting(InboxPane(client, item), (120, 23)) as host:
-        await host.sees(
-            "$ make test", str(session.cwd), f"laptop · session {session.id[:8]}\n", "claude wants to use Bash"
-        )
+        await host.sees("$ make test", str(session.cwd), "laptop · Claude Code", session.id[:8], "Run make test?")
         await host.press("y", **EARLY)
         await host.told("has only just appeared")
         first.terminate()
