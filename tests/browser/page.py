@@ -48,7 +48,7 @@ class Page:
 
     def go(self, place: str) -> None:
         self.browser.evaluate("void (location.hash = arguments[0])", f"#/{place}")
-        self.find(f"nav [aria-current][href='#/{place.partition('/')[0]}']")
+        self.find(f".frame:has(nav [aria-current][href='#/{place.partition('/')[0]}'])")
 
     def has(self, selector: str, text: str = "") -> Any:
         """Return the first visible element that has a text, or None."""

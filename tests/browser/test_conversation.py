@@ -156,7 +156,8 @@ def test_a_result_that_needs_a_yes_is_applied_only_after_it(page: Page, machines
     task = run_task(laptop, mini, "sh", "-c", "echo true > .envrc; sed -i 1s/19/20/ prices.py", cwd=folder)
     wait_task(laptop, task)
     (folder / "prices.py").write_text((folder / "prices.py").read_text() + "# mine\n")
-    page.click("a.row", "to apply")
+    page.go("inbox")
+    page.click("a.row", ".envrc")
     page.click("button", "Apply")
     for question in ("programs run later", "was changed since"):
         page.find(".problem", question)

@@ -63,7 +63,7 @@ def test_a_plan_hides_nothing_and_only_its_own_button_sends_it_back(page: Page, 
     plan += f"{'|c' * 40}|w7|\n|-|\n\n" + "- step\n" * 40
     agent = Agent(machines[1], "/srv/shop", "Planner").write("busy")
     agent.event("UserPromptSubmit", prompt="Plan").wait()
-    hook = agent.prompt("ExitPlanMode", plan=plan, planFilePath="/w8")
+    hook = agent.prompt("ExitPlanMode", plan=plan, allowedPrompts=["w8"])
     open_session(page, agent)
     page.find(".document .strong", "w0")
     page.find(".docked button", "Read on")

@@ -190,7 +190,7 @@ def _news(prompt: str) -> str:
     if MAIL_SENTENCE in prompt:
         return "woken for mail"
     summary = prompt.partition("<summary>")[2].partition("</summary>")[0]
-    return f"a background task has ended: {html.unescape(summary)}".removesuffix(": ")
+    return html.unescape(summary) or "a background task has ended"
 
 
 def prose_in(row: Row) -> list[str]:
