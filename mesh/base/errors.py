@@ -183,3 +183,10 @@ def mesh_error_in(error: BaseException) -> MeshError | None:
         return None
     found = [mesh_error_in(leaf) for leaf in error.exceptions]
     return found[0] if all(found) else None
+
+
+def write_fault(
+    place: object, error: OSError, *, hint: str = "check the folder's permissions and the disk"
+) -> OurFault:
+    """Build the error for a file or folder that cannot be written."""
+    return OurFault(f"{place} cannot be written: {error.strerror}", hint=hint)

@@ -7,6 +7,10 @@ from __future__ import annotations
 
 import unicodedata
 
+TYPE_CHECKING = False
+if TYPE_CHECKING:
+    from collections.abc import Callable, Sequence
+
 
 def escaped(text: str) -> str:
     """Replace control, bidirectional and invisible characters by their code points, so that nothing is lost."""
@@ -33,6 +37,12 @@ def one_line(text: str, chars_max: int) -> str:
 def truncate(text: str, bytes_max: int) -> str:
     """Cut a text at a character boundary so that its UTF-8 encoding fits."""
     return text.encode("utf-8", "replace")[:bytes_max].decode("utf-8", "ignore")
+
+
+def first_few(names: Sequence[str], count_max: int, show: Callable[[str], str] = str) -> str:
+    """Join the first names for a sentence, and count the others."""
+    more = f" and {len(names) - count_max} more" if len(names) > count_max else ""
+    return ", ".join(map(show, names[:count_max])) + more
 
 
 def _blank(c: str) -> str:

@@ -16,8 +16,8 @@ from pathlib import Path
 from mesh.base.clock import Now, next_version
 from mesh.base.codec import encode
 from mesh.base.crypto import KEY_BYTES, Entropy, SigningKey
-from mesh.base.db import Connection, Database
-from mesh.base.errors import OurFault, Refused
+from mesh.base.db import Connection, Database, sync
+from mesh.base.errors import OurFault, Refused, write_fault
 from mesh.base.names import NodeId, node_id
 from mesh.records.certificates import EpochBody, found, mesh_id
 from mesh.records.kinds import CERTIFICATE, EPOCH
@@ -25,7 +25,7 @@ from mesh.records.network_keys import network_key_commitment
 from mesh.records.record import Record, make
 from mesh.replica import former_meshes, store
 from mesh.replica.former_meshes import FormerMesh
-from mesh.replica.keystore import DATABASE, FLEET, GATE, GENESIS_FACT, HELD, KEYS, sync_folder, write_key
+from mesh.replica.keystore import DATABASE, FLEET, GATE, GENESIS_FACT, HELD, KEYS, write_key
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,13 +124,11 @@ def decide_move(data_dir: Path, credentials: JoinCredentials, now_ms: int) -> No
         if (moving / f"{DATABASE}-wal").exists():
             # Closing writes the journal into the file. On a full disk that fails, and the file alone is incomplete.
             raise OSError(errno.ENOSPC, os.strerror(errno.ENOSPC))
-        sync_folder(moving)
+        sync(moving)
         moving.rename(moved)
-        sync_folder(data_dir)
+        sync(data_dir)
     except OSError as error:
-        raise OurFault(
-            f"{data_dir} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
-        ) from error
+        raise write_fault(data_dir, error, hint="check the folder's rights and the disk") from error
 
 
 def _fill(connection: Connection, credentials: JoinCredentials, now_ms: int) -> None:
@@ -165,7 +163,7 @@ def finish_move(data_dir: Path) -> None:
             for old in (database, Path(f"{database}-wal"), Path(f"{database}-shm")):
                 old.unlink(missing_ok=True)
             (moved / DATABASE).rename(database)
-        sync_folder(data_dir)
+        sync(data_dir)
         shutil.rmtree(moved)
     except OSError as error:
         raise OurFault(

@@ -15,9 +15,9 @@ from pathlib import Path
 
 from mesh.base.codec import Malformed, decode_untrusted
 from mesh.base.crypto import KEY_BYTES, Entropy, SigningKey
-from mesh.base.db import Database
+from mesh.base.db import Database, sync
 from mesh.base.disk import sync_to_disk
-from mesh.base.errors import Damaged, OurFault
+from mesh.base.errors import Damaged, OurFault, write_fault
 from mesh.base.names import MeshId, NodeId, node_id
 from mesh.records.certificates import Genesis, mesh_id
 from mesh.records.kinds import Category
@@ -66,15 +66,9 @@ def write_key(path: Path, key: SigningKey) -> None:
             file.write(key.seed)
             file.flush()
             sync_to_disk(file.fileno())
-        folder = os.open(path.parent, os.O_RDONLY)
-        try:
-            sync_to_disk(folder)
-        finally:
-            os.close(folder)
+        sync(path.parent)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
-        ) from error
+        raise write_fault(path, error, hint="check the folder's rights and the disk") from error
 
 
 def read_key(path: Path) -> SigningKey:
@@ -110,15 +104,6 @@ def read_key(path: Path) -> SigningKey:
             hint="restore the key file from a backup",
         )
     return SigningKey(seed)
-
-
-def sync_folder(path: Path) -> None:
-    """Sync a directory to disk, so that files created or renamed in it survive a crash."""
-    descriptor = os.open(path, os.O_RDONLY)
-    try:
-        sync_to_disk(descriptor)
-    finally:
-        os.close(descriptor)
 
 
 def read_identity(data_dir: Path, database: Database) -> Identity:
@@ -179,11 +164,9 @@ def make_next_key(data_dir: Path, entropy: Entropy) -> SigningKey:
             part.unlink(missing_ok=True)
             write_key(part, SigningKey(entropy(KEY_BYTES)))
             part.rename(path)
-            sync_folder(path.parent)
+            sync(path.parent)
         except OSError as error:
-            raise OurFault(
-                f"{path} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
-            ) from error
+            raise write_fault(path, error, hint="check the folder's rights and the disk") from error
     return read_key(path)
 
 
@@ -213,11 +196,9 @@ def finish_rotation(data_dir: Path, database: Database) -> None:
     try:
         with suppress(FileNotFoundError):  # Another process has already replaced it.
             os.replace(path, node)
-        sync_folder(node.parent)
+        sync(node.parent)
     except OSError as error:
-        raise OurFault(
-            f"{node} cannot be written: {error.strerror}", hint="check the folder's rights and the disk"
-        ) from error
+        raise write_fault(node, error, hint="check the folder's rights and the disk") from error
 
 
 def forget_root(data_dir: Path, database: Database) -> None:
@@ -235,7 +216,7 @@ def forget_root(data_dir: Path, database: Database) -> None:
     database.write_now(lambda connection: store.put_fact(connection, "root key", b""))
     try:
         (data_dir / KEYS / "root.key").unlink(missing_ok=True)
-        sync_folder(data_dir / KEYS)
+        sync(data_dir / KEYS)
     except OSError as error:
         raise OurFault(
             f"the root key cannot be removed: {error.strerror}", hint="check the folder's rights and the disk"

@@ -4,11 +4,12 @@ from __future__ import annotations
 
 import shlex
 
+from mesh.base.printable import first_few
 from node.cli.console import Console, shown
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
-    from collections.abc import Collection, Mapping, Sequence
+    from collections.abc import Collection, Mapping
     from typing import Any
 
 NAMED_MAX = 8
@@ -23,7 +24,7 @@ def print_set_aside(console: Console, found: Mapping[str, Any], machine: str = "
         console.flush()
         where = f" on {shown(machine)}, there" if machine else ""
         command = console.advice(f"to bring it back{where}: hivemesh undo {shown(copy['id'])}")
-        console.note(f"saved: {_some(copy['files'])}; {command}", quotes=True)
+        console.note(f"saved: {first_few(copy['files'], NAMED_MAX, shown)}; {command}", quotes=True)
 
 
 def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[Mapping[str, str]]) -> None:
@@ -41,9 +42,3 @@ def print_losses(console: Console, found: Mapping[str, Any], listed: Collection[
         for rename in renames:
             console.note(f"  {shown(shlex.join(['git', 'mv', '--', rename['from'], rename['to']]))}", quotes=True)
     print_set_aside(console, found)
-
-
-def _some(names: Sequence[str]) -> str:
-    return ", ".join(map(shown, names[:NAMED_MAX])) + (
-        f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    )

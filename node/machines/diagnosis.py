@@ -9,6 +9,7 @@ from ipaddress import IPv4Address, IPv6Address, ip_address, ip_network
 
 from mesh.base.errors import MeshError, Refused
 from mesh.base.ports import Member
+from mesh.base.printable import first_few
 from mesh.discovery.interfaces import LocalAddress, choose_networks, is_bridge
 from mesh.link.address import endpoint_of
 from mesh.link.connector import may_be_denied
@@ -54,10 +55,6 @@ def span(ms: float) -> str:
     return f"{minutes:.0f} min" if minutes < 90 else f"{minutes / 60:.1f} h"
 
 
-def _some(names: Sequence[str]) -> str:
-    return ", ".join(names[:NAMED_MAX]) + (f" and {len(names) - NAMED_MAX} more" if names[NAMED_MAX:] else "")
-
-
 def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
     """Say whose clock is wrong; the majority is taken to be right.
 
@@ -75,7 +72,7 @@ def judge_clocks(leads: Mapping[str, Lead], platform: str) -> list[Check]:
     if len(agreeing) > (len(leads) + 1) // 2:
         found = (
             f"this machine's clock is {_apart(Lead(-middle_ms, all(off[name].measured for name in agreeing)))} "
-            f"{_some(agreeing)}"
+            f"{first_few(agreeing, NAMED_MAX)}"
         )
         return [Check("clock", "warn", found, command, "clock")]
     where = "on that machine" if len(off) < len(leads) else "on the machine whose `date` is wrong"

@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import ipaddress
 import logging
 from collections.abc import Callable, Collection, Sequence
 
@@ -13,7 +12,7 @@ from mesh.discovery.address_events import open_address_events
 from mesh.discovery.interfaces import LocalAddress, choose_announced, read_addresses
 from mesh.link.address import Address
 from mesh.link.ticks import next_tick
-from node.base.config.addresses import Endpoint
+from node.base.config.addresses import Endpoint, is_loopback
 from node.base.system.processes import LINUX
 
 LOOK_S = 5.0
@@ -79,7 +78,7 @@ class Reachability:
     @property
     def loopback(self) -> bool:
         """True if the node can be reached only from this machine."""
-        return all(_is_loopback(endpoint.host) for endpoint in self.bound)
+        return all(is_loopback(endpoint.host) for endpoint in self.bound)
 
     @property
     def fixed(self) -> list[str] | None:
@@ -110,7 +109,7 @@ class Reachability:
     def _detected(self) -> list[str]:
         ports = [one.port for one in self.bound if _is_any(one.host)]
         everywhere = [Endpoint(host, port) for port in ports for host in self._own]
-        single = [one for one in self.bound if one.host in self._own and not _is_loopback(one.host)]
+        single = [one for one in self.bound if one.host in self._own and not is_loopback(one.host)]
         # Each port comes once before any comes twice, since a network may let only one of them out.
         best = [one for one in everywhere if one.host == self._own[0]]
         return [str(one) for one in (*best, *single, *everywhere)]
@@ -147,10 +146,3 @@ class Reachability:
 
 def _is_any(host: str) -> bool:
     return host in ("", "0.0.0.0", "::")
-
-
-def _is_loopback(host: str) -> bool:
-    try:
-        return ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return host == "localhost"

@@ -77,12 +77,7 @@ class ClusterHandlers:
                 reason="limit",
                 hint="hivemesh machine cluster remove NAME",
             )
-        if tasks := self._count(name):
-            raise Refused(
-                f"{name} has unfinished tasks: {tasks}",
-                reason="busy",
-                hint="wait for them or cancel them: hivemesh task list",
-            )
+        self._check_idle(name)
 
     async def remove(self, call: Call) -> object:
         """Remove a cluster without unfinished tasks; the folders of its ended ones expire as usual."""
@@ -94,12 +89,7 @@ class ClusterHandlers:
                 f"this machine is not the gateway of a cluster {name[:40]!r}",
                 hint=f"remove it on {gateway.name}" if gateway else "see hivemesh machine cluster list",
             )
-        if tasks := self._count(name):
-            raise Refused(
-                f"{name} has unfinished tasks: {tasks}",
-                reason="busy",
-                hint="wait for them or cancel them: hivemesh task list",
-            )
+        self._check_idle(name)
         folder = table.named[name].folder
         await table.store(name, None)
         self._announce()
@@ -118,6 +108,14 @@ class ClusterHandlers:
             for name in member.clusters
         ]
         return [*map(self._own_row, self._context.clusters.named.values()), *others]
+
+    def _check_idle(self, name: str) -> None:
+        if tasks := self._count(name):
+            raise Refused(
+                f"{name} has unfinished tasks: {tasks}",
+                reason="busy",
+                hint="wait for them or cancel them: hivemesh task list",
+            )
 
     def _count(self, name: str) -> int:
         return sum(task.spec.cluster == name for task in self._context.store.live(WORKED))

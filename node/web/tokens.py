@@ -23,7 +23,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.clock import Now, rfc3339
-from mesh.base.errors import OurFault, Refused, Usage
+from mesh.base.errors import Refused, Usage, write_fault
 from node.base.storage.restore_mark import ACCEPT_HINT
 from node.base.system.disk import replace_file, sync_path
 from node.base.system.files import read_plain
@@ -200,10 +200,7 @@ def _write(folder: Path, tokens: Collection[Token]) -> None:
         sync_path(folder)
         sync_path(folder.parent)
     except OSError as error:
-        raise OurFault(
-            f"the tokens in {folder} cannot be written: {error.strerror}",
-            hint="check the folder's permissions and the disk",
-        ) from None
+        raise write_fault(f"the tokens in {folder}", error) from None
 
 
 class TokenStore:
@@ -299,12 +296,6 @@ class TokenStore:
 
     def _handovers(self, secret: str) -> list[str]:
         return [digest for digest, (ticket, _) in self._codes.items() if ticket.secret == secret]
-
-    def has_code(self, kind: str) -> bool:
-        """Return whether a code for a token of this kind can still be used."""
-        return any(
-            ticket.kind == kind and self._clock().wall_ms < until_ms for ticket, until_ms in self._codes.values()
-        )
 
     def take_code_untrusted(self, code: str) -> Ticket | None:
         """Use up a code; None if it is unknown, used or too old."""

@@ -13,7 +13,7 @@ from pathlib import Path
 
 from mesh.base.db import Connection
 from mesh.base.disk import sync_to_disk
-from mesh.base.errors import OurFault
+from mesh.base.errors import OurFault, write_fault
 from query.access import audit
 from query.access.audit import Head, Row
 
@@ -69,7 +69,7 @@ class AuditLog:
                 self._write(last_head(connection))
                 sync_to_disk(self._file.fileno())
         except OSError as error:
-            raise OurFault(f"{self._path} cannot be written: {error.strerror}", hint="check the disk") from error
+            raise write_fault(self._path, error, hint="check the disk") from error
         connection.execute("UPDATE clock SET anchored = 1")
 
     def begin(self, connection: Connection, wall_ms: int) -> None:

@@ -6,6 +6,7 @@ import os
 from pathlib import Path
 
 from mesh.base.crypto import KEY_BYTES, Entropy
+from mesh.base.db import sync
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import Damaged, OurFault
 
@@ -57,8 +58,4 @@ def _make(path: Path, content: bytes) -> None:
     finally:
         os.close(handle)
         aside.unlink()
-    folder = os.open(path.parent, os.O_RDONLY)
-    try:
-        sync_to_disk(folder)
-    finally:
-        os.close(folder)
+    sync(path.parent)

@@ -13,7 +13,7 @@ from pathlib import Path
 from typing import Any
 
 from mesh.base.db import sync
-from mesh.base.errors import OurFault
+from mesh.base.errors import write_fault
 from query.search.instruction_files import outsiders_path
 from query.search.stale import file_states, stamp_path
 
@@ -75,9 +75,7 @@ class ProjectFiles:
                 yield
         except OSError as error:
             place = error.filename or self.index_dir
-            raise OurFault(
-                f"{place} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
-            ) from error
+            raise write_fault(place, error) from error
 
 
 def indexed_projects(index_dir: Path) -> list[str]:

@@ -11,7 +11,7 @@ from collections.abc import Callable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
-from mesh.base.errors import Damaged, OurFault, Unreachable, Usage
+from mesh.base.errors import Damaged, OurFault, Unreachable, Usage, write_fault
 from mesh.base.printable import one_line
 from mesh.base.readonly_db import remove_leftovers
 from mesh.base.tls_roots import client_context
@@ -107,9 +107,7 @@ def store(index_dir: Path, contents: Mapping[ModelFile, bytes]) -> None:
         for file, data in contents.items():
             replace_file(stored_path(index_dir, file), [data])
     except OSError as error:
-        raise OurFault(
-            f"{models_dir(index_dir)} cannot be written: {error.strerror}", hint="check its permissions and the disk"
-        ) from error
+        raise write_fault(models_dir(index_dir), error, hint="check its permissions and the disk") from error
 
 
 def remove_models(index_dir: Path) -> None:

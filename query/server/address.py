@@ -14,7 +14,7 @@ from pathlib import Path
 from typing import NamedTuple
 
 from mesh.base.disk import sync_to_disk
-from mesh.base.errors import OurFault
+from mesh.base.errors import write_fault
 
 FOLDER = "serve"
 """Folder for the address, the lock and the self-signed certificate, beside the grants database."""
@@ -119,6 +119,4 @@ def replace_file(path: Path, content: bytes) -> None:
             sync_to_disk(file.fileno())
         os.replace(aside, path)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
-        ) from error
+        raise write_fault(path, error) from error

@@ -11,7 +11,7 @@ from functools import partial
 from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import Damaged, OurFault, Refused, Usage
+from mesh.base.errors import Damaged, Refused, Usage, write_fault
 from node.base.agents.roles import flat_keys
 from node.base.system.disk import make_folders, replace_file
 
@@ -188,9 +188,7 @@ def write_text(path: Path, text: str, expected: bytes | None = None) -> None:
         make_folders(path.parent)
         replace_file(path, text.encode(), durable=True, before_rename=compare)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
-        ) from None
+        raise write_fault(path, error) from None
 
 
 def _hash(data: bytes) -> str:

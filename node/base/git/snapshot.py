@@ -22,8 +22,8 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import OurFault, Refused
-from mesh.base.printable import escaped_exactly
+from mesh.base.errors import Refused, write_fault
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.bare import add_alternate, cut_history, link_large_objects, make_bare, object_id
 from node.base.git.broken_links import BrokenLink, find_broken_links
 from node.base.git.command import Git, GitFailed, last_line
@@ -196,9 +196,7 @@ async def take_snapshot(
         except GitFailed as failed:
             raise explain(failed) from failed
         except OSError as error:
-            raise OurFault(
-                f"the snapshot of the work tree cannot be written: {error.strerror}", hint="check the disk"
-            ) from error
+            raise write_fault("the snapshot of the work tree", error, hint="check the disk") from error
 
 
 async def _choose_parent(
@@ -718,8 +716,7 @@ class _Stage:
 
 def _some(paths: Iterable[bytes]) -> str:
     names = [os.fsdecode(path).rstrip("/") for path in paths]
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
-    return ", ".join(escaped_exactly(name) for name in names[:NAMED_MAX]) + more
+    return first_few(names, NAMED_MAX, escaped_exactly)
 
 
 def _size(top: Path, path: bytes) -> int:

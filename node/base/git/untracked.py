@@ -11,7 +11,7 @@ from dataclasses import dataclass
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import is_home_secret, is_secret_name
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 
 UNTRACKED_FILES_MAX = 50
 """Number of untracked files that are sent without asking. With more a terminal asks; without a terminal the task is
@@ -113,8 +113,7 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
     hint = f"{ignore}, {otherwise}"
     untracked, tracked = ([file.path for file in kind if looks_secret(file.path)] for kind in (files, local))
     if secret := untracked + tracked:
-        names = ", ".join(escaped_exactly(path) for path in secret[:NAMED_MAX])
-        more = f" and {len(secret) - NAMED_MAX} more" if len(secret) > NAMED_MAX else ""
+        names = first_few(secret, NAMED_MAX, escaped_exactly)
         if tracked:
             untrack = escaped_exactly(
                 shlex.join(["git", "rm", "--cached", "--sparse", "--", *(f":/{path}" for path in tracked[:NAMED_MAX])])
@@ -123,7 +122,7 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
                 f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to "
                 f".gitignore; else {otherwise}"
             )
-        raise Refused(f"local files that look like secrets would be sent: {names}{more}", reason="untracked", hint=hint)
+        raise Refused(f"local files that look like secrets would be sent: {names}", reason="untracked", hint=hint)
     if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
         largest = max(files, key=lambda file: file.size_bytes)
         raise Refused(

@@ -13,7 +13,7 @@ from collections.abc import Mapping
 from contextlib import suppress
 from types import TracebackType
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import OurFault, Refused, write_fault
 from node import VERSION
 from node.base.home.paths import CONTROL_ADDRESS_BYTES_MAX, Home, read_note
 from node.base.system.disk import replace_file
@@ -124,9 +124,7 @@ def write_note(path: str, text: str) -> None:
     try:
         replace_file(path, os.fsencode(text), durable=False)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
-        ) from None
+        raise write_fault(path, error) from None
 
 
 class HomeLock:
@@ -195,9 +193,7 @@ def lock_home(home: Home) -> HomeLock:
         os.pwrite(handle, str(os.getpid()).encode(), 0)
     except OSError as error:
         os.close(handle)
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="free some space on that disk, then start again"
-        ) from None
+        raise write_fault(path, error, hint="free some space on that disk, then start again") from None
     with suppress(OurFault):  # Without the note, commands ask for the version.
         write_note(os.path.join(home.data_dir, "run", "version"), f"{os.getpid()} {VERSION}")
     return HomeLock(handle)

@@ -19,7 +19,7 @@ from io import TextIOWrapper
 from pathlib import Path
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import OurFault
+from mesh.base.errors import write_fault
 
 BACKUPS = 3
 """Rotated log files kept beside the current one; each of the four may have a quarter of ``log.bytes_max``."""
@@ -167,10 +167,7 @@ def open_log(path: Path, level: str, bytes_max: int) -> Iterator[LogFile]:
     try:
         handler = LogFile(path, bytes_max)
     except OSError as error:
-        raise OurFault(
-            f"the log file {path} cannot be written: {error.strerror}",
-            hint="check the folder's permissions and the disk",
-        ) from None
+        raise write_fault(f"the log file {path}", error) from None
     root = logging.getLogger()
     before = root.level
     root.addHandler(handler)

@@ -209,11 +209,6 @@ class Home:
         return self._data("run")
 
     @property
-    def lock_file(self) -> Path:
-        """Lock file of the running node; contains its process id."""
-        return self._data("run", "lock")
-
-    @property
     def api_file(self) -> Path:
         """File with the address of the HTTP interface."""
         return self._data("run", "api.json")

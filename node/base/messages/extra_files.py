@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from mesh.base.codec import LATER, Count, Range, Size
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 
 EXTRA_PATHS_MAX = 32
 """``--with`` options of one task; more are a usage error."""
@@ -75,8 +75,7 @@ class ExtraFiles:
 
 def some_paths(paths: Sequence[str]) -> str:
     """Name the first of some paths for a note, and count the others."""
-    named = ", ".join(map(escaped_exactly, paths[:NAMED_MAX]))
-    return f"{named} and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else named
+    return first_few(paths, NAMED_MAX, escaped_exactly)
 
 
 def stored_path(name: str) -> str:

@@ -15,9 +15,9 @@ from collections.abc import Mapping
 from dataclasses import asdict, dataclass, replace
 from pathlib import Path
 
-from mesh.base.clock import VERSION_MAX, version_ms
+from mesh.base.clock import VERSION_MAX
 from mesh.base.db import put_stamp, read_stamp
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import Refused, write_fault
 from node.base.system.disk import replace_file
 
 MARK_BYTES_MAX = 512
@@ -48,11 +48,6 @@ class RestoreMark:
     stamped: bool
     restored: bool
 
-    @property
-    def after_ms(self) -> int:
-        """The first millisecond after everything this home signed, as far as the marker shows."""
-        return version_ms(self.newest) + 1
-
 
 def read_mark(path: Path) -> RestoreMark | None:
     """Read the marker; None if it is missing or invalid."""
@@ -80,9 +75,7 @@ def write_mark(path: Path, mark: RestoreMark) -> None:
     try:
         replace_file(path, json.dumps(asdict(mark)).encode(), durable=True)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the folder's permissions and the disk"
-        ) from None
+        raise write_fault(path, error) from None
 
 
 def older(mark: RestoreMark | None, stamps: Mapping[str, int]) -> list[str]:

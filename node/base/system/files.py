@@ -12,17 +12,27 @@ from node.base.system.open_at import open_file, open_folder, open_inner
 
 
 @contextmanager
-def opened_folder(folder: Path) -> Iterator[int]:
+def opened_folder(folder: Path, inode: int = 0) -> Iterator[int]:
     """Open a directory for a ``with`` block; yields its descriptor.
 
     Raises:
         OSError: The directory does not exist, or is a symbolic link.
     """
-    at = open_folder(folder)
+    at = open_folder(folder, inode)
     try:
         yield at
     finally:
         os.close(at)
+
+
+@contextmanager
+def opened_inner(at: int, name: str) -> Iterator[int]:
+    """Open a directory inside an open one for a ``with`` block; yields its descriptor."""
+    inner = open_inner(at, name)
+    try:
+        yield inner
+    finally:
+        os.close(inner)
 
 
 @contextmanager

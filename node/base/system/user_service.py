@@ -13,7 +13,7 @@ from contextlib import suppress
 from pathlib import Path
 from typing import NamedTuple
 
-from mesh.base.errors import OurFault
+from mesh.base.errors import OurFault, write_fault
 from node.base.system.disk import replace_file
 
 MANAGER_S = 30.0
@@ -133,9 +133,7 @@ def write_file(path: Path, render: Callable[[str], bytes]) -> bool:
         path.parent.mkdir(parents=True, exist_ok=True)
         replace_file(path, new, durable=False, mode=0o666)
     except OSError as error:
-        raise OurFault(
-            f"{path} cannot be written: {error.strerror}", hint="check the permissions of its directory and the disk"
-        ) from None
+        raise write_fault(path, error, hint="check the permissions of its directory and the disk") from None
     return True
 
 

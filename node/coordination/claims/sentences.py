@@ -4,6 +4,7 @@ from __future__ import annotations
 
 from collections.abc import Sequence
 
+from mesh.base.printable import first_few
 from node.coordination.claims.claim import Claim, duration, holder_name
 from node.coordination.claims.soft_claim_table import TOUCH_MS
 from node.coordination.roles.proven_caller import Party
@@ -20,9 +21,7 @@ _QUEUE = (
 
 def _paths(paths: Sequence[str]) -> str:
     unique = list(dict.fromkeys(paths))
-    return ", ".join(map(quoted, unique[:NAMED_MAX])) + (
-        f" and {len(unique) - NAMED_MAX} more" if len(unique) > NAMED_MAX else ""
-    )
+    return first_few(unique, NAMED_MAX, quoted)
 
 
 def held(found: Sequence[tuple[Claim, str]], writer: Party, now_ms: int, *, asks: bool) -> str:

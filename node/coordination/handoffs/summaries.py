@@ -6,7 +6,6 @@ from __future__ import annotations
 
 import json
 import logging
-import re
 from collections.abc import Collection
 from dataclasses import dataclass, field
 from functools import partial
@@ -28,7 +27,7 @@ from node.hooks.event import HookEvent
 from node.inbox.feature import INBOX
 from node.inbox.sources.questions import Question
 from node.learning.gate.accepted_lines import Lines
-from node.learning.model.chat import completion_text_untrusted, json_or_none, without_thoughts
+from node.learning.model.chat import completion_text_untrusted, json_or_none, plain_request, without_thoughts
 from node.learning.model.client import complete
 from node.learning.model.state import read_state
 from node.sessions.feature import FLEET
@@ -112,14 +111,8 @@ class Summaries:
 
 
 async def _ask(endpoint: Endpoint, words: str, others: dict[str, str]) -> tuple[str, str] | None:
-    facts = json.dumps({"words": await trio.to_thread.run_sync(redact, words[-WORDS_CHARS_MAX:]), "others": others})
-    # Servers turn texts such as <|im_end|> and [INST] into the tokens that end a message.
-    asked = re.sub(r"<(?=[^\s<>]+>)|\[(?=/?[A-Z_]+\])", lambda found: f"\\u{ord(found[0]):04x}", facts)
-    request = {
-        **({"model": endpoint.model} if endpoint.model else {}),
-        "messages": [{"role": "user", "content": f"{INSTRUCTIONS}\n\n{asked}"}],
-        "stream": False,
-    }
+    facts = {"words": await trio.to_thread.run_sync(redact, words[-WORDS_CHARS_MAX:]), "others": others}
+    request = plain_request(endpoint.model, INSTRUCTIONS, facts)
     with trio.move_on_after(ANSWER_S):
         return parse_route_untrusted(await complete(endpoint, [json.dumps(request).encode()]), others)
     return None

@@ -178,12 +178,13 @@ def due_ms(message: Message) -> int:
     if message.state not in ENDS:
         if message.taken_until_ms:
             return message.taken_until_ms
-        if message.places or _can_expire(message):
+        if message.places or is_new(message):
             return message.expires_ms
     return (message.ended_ms if message.state in ENDS else message.expires_ms) + KEPT_MS
 
 
-def _can_expire(message: Message) -> bool:
+def is_new(message: Message) -> bool:
+    """Tell whether a message still looks for a reader."""
     return message.state in UNREAD or (message.any and message.state == "shown")
 
 
@@ -195,7 +196,7 @@ def tick(message: Message, now_ms: int) -> Message:
         message = _settled(replace(message, taken_ms=0, taken_until_ms=0))
     if now_ms < message.expires_ms:
         return message
-    if not _can_expire(message):
+    if not is_new(message):
         return replace(message, places=())
     why = (
         "no person allowed it"

@@ -13,8 +13,9 @@ from typing import Any
 import msgspec
 
 from mesh.base.db import Connection
-from node.coordination.mail.message import ENDS, INTERRUPTS, UNREAD, Address, Message
+from node.coordination.mail.message import ENDS, INTERRUPTS, Address, Message
 from node.coordination.mail.state import due_ms
+from node.coordination.mail.state import is_new as is_new
 from node.coordination.roles.proven_caller import PERSON, Party
 
 SCHEMA = (
@@ -69,11 +70,6 @@ def rank_of(message: Message) -> int:
 def is_offered(message: Message, me: str) -> bool:
     """Tell whether this machine offers a message to its sessions."""
     return me in message.places and message.state not in ENDS
-
-
-def is_new(message: Message) -> bool:
-    """Tell whether a message still looks for a reader."""
-    return message.state in UNREAD or (message.any and message.state == "shown")
 
 
 def put(connection: Connection, message: Message, me: str) -> None:

@@ -13,7 +13,7 @@ from msgspec import Struct
 from msgspec.structs import replace
 
 from mesh.base.errors import MeshError, OurFault, Refused
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.repository import NO_TREE, Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
@@ -141,8 +141,7 @@ async def current_branch(git: Git, top: Path) -> str:
 
 def named(paths: Sequence[str], count_max: int = NAMED_MAX) -> str:
     """Join the first few paths for a sentence."""
-    more = f" and {len(paths) - count_max} more" if len(paths) > count_max else ""
-    return ", ".join(map(escaped_exactly, paths[:count_max])) + more
+    return first_few(paths, count_max, escaped_exactly)
 
 
 async def _repository(git: Git, cwd: Path) -> Repository:

@@ -9,7 +9,7 @@ from collections import Counter
 from collections.abc import Collection, Iterable, Iterator
 from difflib import SequenceMatcher
 
-from mesh.base.printable import escaped_exactly, one_line
+from mesh.base.printable import escaped_exactly, first_few, one_line
 from node.jobs.plan.file_kinds import is_test
 
 SENTENCES_MAX = 50
@@ -188,9 +188,7 @@ def _hunks(old: list[str], new: list[str]) -> list[tuple[list[str], list[str]]]:
 def _losses(before: str, after: str | None, gained: Counter[str]) -> Iterator[str]:
     left = _cases(before) - _cases(after or "")
     if removed := list(left - gained):
-        names = ", ".join(one_line(name, 80) for name in removed[:NAMED_MAX]) + (
-            f" and {len(removed) - NAMED_MAX} more" if len(removed) > NAMED_MAX else ""
-        )
+        names = first_few(removed, NAMED_MAX, lambda name: one_line(name, 80))
         yield f"{'deleted, with the tests' if after is None else 'tests removed:'} {names}"
     if (skips := len(_SKIP.findall(after or "")) - len(_SKIP.findall(before))) > 0:
         yield f"{skips} more {'marks that skip' if skips > 1 else 'mark that skips'} tests"

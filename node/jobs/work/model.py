@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import json
-import re
 from functools import partial
 
 import trio
@@ -15,7 +14,7 @@ from node.base.config.model_endpoint import Endpoint
 from node.jobs.plan.agent_reports import REASONS_CHARS_MAX, parse_pass_untrusted
 from node.jobs.state.actions import AskModel
 from node.jobs.state.events import Judged
-from node.learning.model.chat import completion_text_untrusted, json_or_none, without_thoughts
+from node.learning.model.chat import completion_text_untrusted, json_or_none, plain_request, without_thoughts
 from node.learning.model.client import complete
 
 DIFF_CHARS_MAX = 48_000
@@ -64,17 +63,7 @@ async def judge(endpoint: Endpoint, action: AskModel, diff: str) -> Judged:
         )
         return Judged(id=action.id, passed=False, reasons=(reason,), cost_usd=0)
     diff = await trio.to_thread.run_sync(redact, diff) if endpoint.is_remote else diff
-    # Servers turn texts such as <|im_end|> and [INST] into the tokens that end a message.
-    asked = re.sub(
-        r"<(?=[^\s<>]+>)|\[(?=/?[A-Z_]+\])",
-        lambda found: f"\\u{ord(found[0]):04x}",
-        json.dumps({"question": action.question, "diff": diff}),
-    )
-    request = {
-        **({"model": endpoint.model} if endpoint.model else {}),
-        "messages": [{"role": "user", "content": f"{INSTRUCTIONS}\n\n{asked}"}],
-        "stream": False,
-    }
+    request = plain_request(endpoint.model, INSTRUCTIONS, {"question": action.question, "diff": diff})
     with trio.move_on_after(ANSWER_S):
         body = await complete(endpoint, (json.dumps(request | form).encode() for form in _FORMS))
         tokens, cost_usd = parse_usage_untrusted(body, endpoint)

@@ -62,15 +62,23 @@ class Reply(NamedTuple):
 
 def request_body(model: str, question: Question, form: int) -> bytes:
     """Build a request. The last form has no system message, which some chat templates reject."""
-    # Servers turn texts such as <|im_end|> and [INST] into the tokens that end a message.
-    call = re.sub(
-        r"<(?=[^\s<>]+>)|\[(?=/?[A-Z_]+\])", lambda found: f"\\u{ord(found[0]):04x}", json.dumps(question._asdict())
-    )
+    call = _without_tokens(question._asdict())
     turns = [("system", INSTRUCTIONS), ("user", call)] if FORMS[form] else [("user", f"{INSTRUCTIONS}\n\n{call}")]
     messages = [{"role": role, "content": text} for role, text in turns]
     return json.dumps(
         {**({"model": model} if model else {}), "messages": messages, "stream": False, **FORMS[form]}
     ).encode()
+
+
+def plain_request(model: str, instructions: str, facts: object) -> dict[str, Any]:
+    """Build a request whose only message holds instructions and the facts that they are about."""
+    messages = [{"role": "user", "content": f"{instructions}\n\n{_without_tokens(facts)}"}]
+    return {**({"model": model} if model else {}), "messages": messages, "stream": False}
+
+
+def _without_tokens(facts: object) -> str:
+    # Servers turn texts such as <|im_end|> and [INST] into the tokens that end a message.
+    return re.sub(r"<(?=[^\s<>]+>)|\[(?=/?[A-Z_]+\])", lambda found: f"\\u{ord(found[0]):04x}", json.dumps(facts))
 
 
 def parse_reply_untrusted(body: bytes) -> Reply:

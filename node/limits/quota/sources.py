@@ -16,7 +16,7 @@ from mesh.base.errors import MeshError
 from node.base.agents.extras import QUOTAS, STATUS_LINE_AGENT
 from node.base.agents.parts.extras import Report
 from node.base.agents.transcript import BadLine
-from node.base.system.files import read_plain
+from node.base.system.files import opened_user_folder, read_plain
 from node.base.system.open_at import open_file
 from node.limits.quota.reports import REPORT_BYTES_MAX, reports_untrusted, status_line_untrusted
 from node.limits.quota.tracker import QuotaTracker
@@ -209,8 +209,5 @@ async def take_status_line(path: str, tracker: QuotaTracker) -> None:
 
 def _file_reports(agent: str, path: str) -> list[Report]:
     folder, name = os.path.split(os.path.realpath(path))
-    at = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
+    with opened_user_folder(folder) as at:
         return _tail_reports(agent, open_file(at, name))
-    finally:
-        os.close(at)

@@ -22,16 +22,10 @@ from mesh.replica.group_keys import GroupKeys
 from mesh.replica.keystore import GENESIS_FACT, Identity, read_identity
 from mesh.replica.replica import Replica
 from node.base.home.files import DATABASES
-from node.base.home.paths import Home, find_home
 from node.base.storage.databases import schema_of
 from node.machines.backup.contents import SAVED_NAMES
 
 SCHEMAS = {name: schema_of(name) for name in DATABASES if name in SAVED_NAMES}
-
-
-def home_in(folder: Path) -> Home:
-    """Return the home whose files are all in one folder."""
-    return find_home(str(folder), {})
 
 
 @contextmanager

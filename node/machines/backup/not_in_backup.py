@@ -14,6 +14,7 @@ import trio
 
 from mesh.base.db import Connection
 from mesh.base.errors import MeshError
+from mesh.base.printable import first_few
 from mesh.base.readonly_db import read_once
 from node.base.git.command import Git
 from node.base.home.paths import Home
@@ -47,9 +48,7 @@ def _jobs_with_work(connection: Connection) -> list[_Job]:
 
 
 def _some(ids: Sequence[str]) -> str:
-    return ", ".join(id_[:12] for id_ in ids[:NAMED_MAX]) + (
-        f" and {len(ids) - NAMED_MAX} more" if ids[NAMED_MAX:] else ""
-    )
+    return first_few([id_[:12] for id_ in ids], NAMED_MAX)
 
 
 def _by_repository(jobs: Sequence[_Job]) -> Iterator[tuple[str, str]]:

@@ -24,7 +24,7 @@ from node.base.agents.catalog import task_part
 from node.base.agents.registry import get_agent
 from node.base.agents.session_files import PLANS, SUBAGENTS, TODOS, TOOL_RESULTS, Place, place_of
 from node.base.messages.agents import AgentReport
-from node.base.system.files import inner_place, opened_folder
+from node.base.system.files import inner_place, opened_folder, opened_inner
 from node.base.system.open_at import open_file, open_inner, read_file
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Key, Task
@@ -136,11 +136,8 @@ def _open_matching(at: int, parts: Sequence[str]) -> Iterator[int]:
             if len(parts) == 1:
                 yield open_file(at, name)
             else:
-                inner = open_inner(at, name)
-                try:
+                with opened_inner(at, name) as inner:
                     yield from _open_matching(inner, parts[1:])
-                finally:
-                    os.close(inner)
         except OSError:
             continue
 

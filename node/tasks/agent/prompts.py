@@ -25,6 +25,7 @@ from node.base.agents.catalog import ANSWERED, ASKED, QUESTIONS
 from node.base.journal.journal import Journal
 from node.base.messages.inbox import ItemAdvice, Picks
 from node.base.messages.tasks import RECORD_BYTES_MAX, AnswerBody, Answered, AnswerRecord, WaitingBody
+from node.base.system.files import opened_inner
 from node.base.system.open_at import open_file, open_inner, read_file
 from node.hooks.decisions import record_decision
 from node.hooks.event import parse_report_untrusted
@@ -224,11 +225,8 @@ class AgentPrompts:
             OSError: The directory is missing or was replaced.
         """
         with self._context.opened(task) as at:
-            home = open_inner(at, "home")
-            try:
+            with opened_inner(at, "home") as home:
                 inner = open_inner(home, QUESTIONS)
-            finally:
-                os.close(home)
             try:
                 yield inner
             finally:

@@ -16,7 +16,7 @@ from pathlib import Path
 
 import trio
 
-from mesh.base.errors import OurFault, Refused, Unreachable
+from mesh.base.errors import Refused, Unreachable, write_fault
 from node.base.agents.catalog import GATE, JOB_AGENTS, PLACES, TASK_AGENTS, task_part
 from node.base.agents.credentials import KEY_HELPER, KEYCHAIN, KEYRING, RUN_OUT, Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Launch
@@ -555,7 +555,6 @@ def _write(home: Path, files: Mapping[str, bytes], folder: str) -> None:
                 with os.fdopen(fd, "wb") as file:
                     file.write(data)
     except OSError as error:
-        raise OurFault(
-            f"the home of the task cannot be written: {error.strerror}",
-            hint="check the disk and the permissions of the node's directories",
+        raise write_fault(
+            "the home of the task", error, hint="check the disk and the permissions of the node's directories"
         ) from error

@@ -8,7 +8,7 @@ from dataclasses import dataclass
 from fnmatch import fnmatchcase
 
 from mesh.base.errors import Refused
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.agents.registry import all_agents
 
 NAMED_MAX = 8
@@ -225,5 +225,4 @@ def check_plan(
 
 def name_some(paths: tuple[bytes, ...]) -> str:
     """Name the first of some files for a message, and count the others."""
-    more = f" and {len(paths) - NAMED_MAX} more" if len(paths) > NAMED_MAX else ""
-    return ", ".join(escaped_exactly(os.fsdecode(path)) for path in paths[:NAMED_MAX]) + more
+    return first_few([os.fsdecode(path) for path in paths], NAMED_MAX, escaped_exactly)

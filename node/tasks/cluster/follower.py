@@ -18,7 +18,8 @@ import trio
 
 from mesh.base.errors import Refused, Unreachable
 from mesh.base.printable import one_line
-from node.base.system.open_at import open_file, open_inner, read_file
+from node.base.system.files import opened_inner
+from node.base.system.open_at import open_file, read_file
 from node.base.system.remove import remove_parts
 from node.tasks.cluster.batch import CANCEL, EXPOSED, SIGNALLED, touch
 from node.tasks.cluster.engine import EngineJob
@@ -108,14 +109,10 @@ def trouble_of(at: int) -> str:
 
 def _log_size(at: int) -> tuple[int, int]:
     """Measure the last segment of a log by opening it, which makes a network file system ask its server."""
-    with suppress(OSError):
-        log = open_inner(at, "log")
-        try:
-            for start in segment_starts(log)[-1:]:
-                with os.fdopen(open_file(log, segment_name(start)), "rb") as file:
-                    return start, os.fstat(file.fileno()).st_size
-        finally:
-            os.close(log)
+    with suppress(OSError), opened_inner(at, "log") as log:
+        for start in segment_starts(log)[-1:]:
+            with os.fdopen(open_file(log, segment_name(start)), "rb") as file:
+                return start, os.fstat(file.fileno()).st_size
     return 0, 0
 
 

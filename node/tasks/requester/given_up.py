@@ -12,7 +12,7 @@ from functools import partial
 import trio
 
 from mesh.base.clock import rfc3339
-from mesh.base.errors import OurFault
+from mesh.base.errors import write_fault
 from node.base.messages.inbox import PROBLEM
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
@@ -89,5 +89,5 @@ class GivenUpTasks:
             try:
                 await trio.to_thread.run_sync(partial(replace_file, path, b"\n", durable=True))
             except OSError as error:
-                raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the disk") from error
+                raise write_fault(path, error, hint="check the disk") from error
         return "noted"

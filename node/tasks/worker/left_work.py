@@ -5,11 +5,12 @@ directory is untrusted.
 from __future__ import annotations
 
 import os
-from collections.abc import Iterator, Mapping
-from contextlib import closing, contextmanager, suppress
+from collections.abc import Mapping
+from contextlib import closing, suppress
 from pathlib import Path
 
-from node.base.system.open_at import open_folder, open_inner, read_file
+from node.base.system.files import opened_folder
+from node.base.system.open_at import open_inner, read_file
 from node.tasks.state.result import HEAD_BYTES_MAX, BadResult, ResultHeader, read_result_head_untrusted
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 
@@ -19,18 +20,9 @@ BUNDLE = "changes.bundle"
 PATCH = "changes.patch"
 
 
-@contextmanager
-def _opened(folder: Path, inode: int = 0) -> Iterator[int]:
-    at = open_folder(folder, inode)
-    try:
-        yield at
-    finally:
-        os.close(at)
-
-
 def has_files(folder: Path, name: str, inode: int = 0) -> bool:
     """Return whether a directory in a task's directory has something in it; no link is followed."""
-    with suppress(OSError), _opened(folder, inode) as at:
+    with suppress(OSError), opened_folder(folder, inode) as at:
         try:
             inner = open_inner(at, name)
         except PermissionError:
@@ -45,7 +37,7 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
 
 def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
     """Return the header of a result with files that was neither fetched from this machine nor imported on it."""
-    with suppress(OSError), _opened(folder, inode) as at:
+    with suppress(OSError), opened_folder(folder, inode) as at:
         data = b"" if os.path.lexists(folder / FETCHED) else read_file(at, "result", HEAD_BYTES_MAX)
         for id_chars in (40, 64):
             with suppress(BadResult):

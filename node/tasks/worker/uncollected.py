@@ -19,14 +19,14 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import MeshError, Refused
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.git.bare import make_bare
 from node.base.git.index import read_index
 from node.base.projects.of_task import identity_of_task
 from node.base.storage.disk_budget import REPLACEABLE, RESULTS, Bound, Item, plan_deletions
 from node.base.system.cache import measure
-from node.base.system.files import read_plain
-from node.base.system.open_at import open_file, open_folder, open_inner, read_file
+from node.base.system.files import opened_folder, opened_inner, read_plain
+from node.base.system.open_at import open_file, open_folder, read_file
 from node.base.system.process_table import process_table
 from node.base.system.remove import remove_parts
 from node.tasks.state.context import TaskContext
@@ -82,10 +82,9 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> st
             os.close(open_file(at, MARK, os.O_WRONLY | os.O_CREAT))
         except OSError:
             return "its changes could not be collected on the machine that ran it. "
-    more = f" and {len(names) - NAMED_MAX} more" if len(names) > NAMED_MAX else ""
     lost = (
         f"{NAMED_LEFT_OUT}, because too large, unreadable or a repository of its own: "
-        f"{', '.join(map(escaped_exactly, names[:NAMED_MAX]))}{more}"
+        f"{first_few(names, NAMED_MAX, escaped_exactly)}"
         if names
         else "its changes could not be collected"
     )
@@ -95,12 +94,8 @@ def keep_uncollected(context: TaskContext, task: Task, *, collected: bool) -> st
 
 def _left_out(at: int) -> list[str]:
     """Read the names of the files that the collecting script left out."""
-    with suppress(OSError):
-        repo = open_inner(at, "repo")
-        try:
-            return os.fsdecode(read_file(repo, LEFT_OUT, LEFT_OUT_BYTES_MAX)).splitlines()
-        finally:
-            os.close(repo)
+    with suppress(OSError), opened_inner(at, "repo") as repo:
+        return os.fsdecode(read_file(repo, LEFT_OUT, LEFT_OUT_BYTES_MAX)).splitlines()
     return []
 
 
@@ -233,12 +228,8 @@ async def set_work_aside(
 
 
 def _mark(folder: Path, inode: int) -> None:
-    at = open_folder(folder, inode)
-    try:
-        with open(open_file(at, MARK, os.O_WRONLY | os.O_CREAT), "wb") as file:
-            file.write(_SAVED)
-    finally:
-        os.close(at)
+    with opened_folder(folder, inode) as at, open(open_file(at, MARK, os.O_WRONLY | os.O_CREAT), "wb") as file:
+        file.write(_SAVED)
 
 
 async def list_ignored(context: TaskContext, folder: Path) -> list[str]:

@@ -7,7 +7,7 @@ import re
 from collections.abc import Collection
 
 from node.base.projects.work_tree import WorkTree
-from node.base.system.files import inner_place
+from node.base.system.files import inner_place, opened_user_folder
 
 HEADING = b"\n# Put into work trees by hivemesh\n"
 
@@ -20,14 +20,8 @@ def exclude(tree: WorkTree, paths: Collection[bytes]) -> None:
     """
     if not paths:
         return
-    common = os.open(tree.common_dir, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        with inner_place(common, b"info/exclude", make=True) as (at, name):
-            handle = os.open(
-                name, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644, dir_fd=at
-            )
-    finally:
-        os.close(common)
+    with opened_user_folder(tree.common_dir) as common, inner_place(common, b"info/exclude", make=True) as (at, name):
+        handle = os.open(name, os.O_WRONLY | os.O_APPEND | os.O_CREAT | os.O_NOFOLLOW | os.O_NONBLOCK, 0o644, dir_fd=at)
     lines = (b"/" + re.sub(rb"[\\*?[ ]", rb"\\\g<0>", path) + b"\n" for path in sorted(paths))
     with os.fdopen(handle, "ab") as file:
         file.write(HEADING + b"".join(lines))

@@ -19,6 +19,7 @@ from mesh.base.errors import MeshError
 from node.base.messages.terminals import SHELL
 from node.base.operations.caller import ProcessKey
 from node.base.supervisor import run_supervised
+from node.base.system.files import opened_user_folder
 from node.base.system.process_table import process_table
 from node.base.system.processes import descendants, start_time
 from node.hooks.agent_process import find_agent_process
@@ -127,11 +128,8 @@ class SandboxHooks:
         folder = self.terminals.folder(terminal.id) / HOOKS_FOLDER / "run"
         folder.mkdir(0o700, parents=True, exist_ok=True)
         (folder / "hooks.sock").unlink(missing_ok=True)
-        at = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
+        with opened_user_folder(folder) as at:
             await listener.bind(f"/proc/self/fd/{at}/hooks.sock")  # The folder's own path may be too long for a socket.
-        finally:
-            os.close(at)
         listener.listen(4 * CONNECTIONS_MAX)
 
     async def _serve_one(self, stream: trio.SocketStream, served: _Served, room: trio.Semaphore) -> None:

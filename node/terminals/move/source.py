@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.errors import MeshError, Refused, Unreachable
 from mesh.base.names import NodeId
-from mesh.base.printable import escaped_exactly
+from mesh.base.printable import escaped_exactly, first_few
 from node.base.agents.move_files import FILES_MAX, TOOL_RESULTS, Stamp, stamp
 from node.base.agents.transcript import fit
 from node.base.git.command import GitFailed
@@ -470,9 +470,7 @@ def _notes(snapshot: Snapshot | None, record: Record) -> list[str]:
 
 
 def _listed(names: list[str]) -> str:
-    return ", ".join(map(escaped_exactly, names[:LISTED_MAX])) + f" and {len(names) - LISTED_MAX} more" * (
-        len(names) > LISTED_MAX
-    )
+    return first_few(names, LISTED_MAX, escaped_exactly)
 
 
 def _pieces(path: Path) -> Iterator[bytes]:

@@ -10,14 +10,14 @@ import os
 import re
 import secrets
 import stat
-from collections.abc import Iterator
-from contextlib import ExitStack, contextmanager, suppress
+from contextlib import ExitStack, suppress
 from itertools import islice
 
 from mesh.base.disk import sync_to_disk
 from mesh.base.errors import Refused
+from node.base.system.files import opened_inner
 from node.base.system.free_space import DISK_FREE_BYTES_MIN
-from node.base.system.open_at import open_file, open_inner
+from node.base.system.open_at import open_file
 
 FOLDER = "put"
 STORE_BYTES_MAX = 1 << 30
@@ -43,15 +43,6 @@ def file_name_untrusted(name: bytes) -> str:
     return safe if safe.strip(".") else "file"
 
 
-@contextmanager
-def _opened(at: int, name: str) -> Iterator[int]:
-    fd = open_inner(at, name)
-    try:
-        yield fd
-    finally:
-        os.close(fd)
-
-
 def _names(at: int, count_max: int) -> list[str]:
     with os.scandir(at) as entries:
         return [entry.name for entry in islice(entries, count_max)]
@@ -59,7 +50,7 @@ def _names(at: int, count_max: int) -> list[str]:
 
 def _remove(store: int, slot: str) -> None:
     with suppress(OSError):
-        with _opened(store, slot) as at:
+        with opened_inner(store, slot) as at:
             for name in _names(at, _SLOT_NAMES_MAX):
                 os.unlink(name, dir_fd=at)
         os.rmdir(slot, dir_fd=store)
@@ -72,9 +63,9 @@ def sweep(parent: int, now_s: float) -> tuple[int, int]:
         OSError: The store is missing, or is no folder.
     """
     count = used_bytes = 0
-    with _opened(parent, FOLDER) as store:
+    with opened_inner(parent, FOLDER) as store:
         for slot in _names(store, FILES_MAX):
-            with suppress(OSError), _opened(store, slot) as at:
+            with suppress(OSError), opened_inner(store, slot) as at:
                 files = {name: os.lstat(name, dir_fd=at) for name in _names(at, _SLOT_NAMES_MAX)}
                 changed_s = max(one.st_mtime for one in (os.fstat(at), *files.values()))
                 if _SLOT.fullmatch(slot) and now_s - changed_s > (PARTIAL_S if _PARTIAL in files else KEEP_D * 86_400):
@@ -114,10 +105,10 @@ class Upload:
         self._path = f"{shown}/{FOLDER}/{slot}"
         self._kept = False
         with ExitStack() as stack:
-            store = stack.enter_context(_opened(parent, FOLDER))
+            store = stack.enter_context(opened_inner(parent, FOLDER))
             os.mkdir(slot, 0o700, dir_fd=store)
             stack.callback(lambda: None if self._kept else _remove(store, slot))
-            self._folders = (stack.enter_context(_opened(store, slot)), store, parent)
+            self._folders = (stack.enter_context(opened_inner(store, slot)), store, parent)
             self._file = open_file(self._folders[0], _PARTIAL, os.O_WRONLY | os.O_CREAT | os.O_EXCL)
             stack.callback(os.close, self._file)
             os.ftruncate(self._file, size_bytes)

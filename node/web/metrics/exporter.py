@@ -4,7 +4,6 @@ process of its own.
 
 from __future__ import annotations
 
-import ipaddress
 import math
 import socket
 import socketserver
@@ -16,6 +15,7 @@ from http.server import BaseHTTPRequestHandler
 from typing import Any
 
 from mesh.base.errors import MeshError
+from node.base.config.addresses import is_loopback
 
 CONTENT_TYPE = "text/plain; version=0.0.4; charset=utf-8"
 CONNECTIONS_MAX = 16
@@ -24,14 +24,6 @@ CONNECTION_S = 15.0
 """Life of a connection; it is then closed."""
 FRESH_S = 1.0
 """Time for which an answer is reused, so that callers without a token cannot keep the node busy."""
-
-
-def is_loopback(host: str) -> bool:
-    """Return whether a name or address means this machine whatever DNS says."""
-    try:
-        return host == "localhost" or ipaddress.ip_address(host).is_loopback
-    except ValueError:
-        return False
 
 
 class _Handler(BaseHTTPRequestHandler):

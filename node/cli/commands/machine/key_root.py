@@ -10,7 +10,7 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
-from mesh.base.errors import NotRunning, OurFault, Refused, Usage
+from mesh.base.errors import NotRunning, Refused, Usage, write_fault
 from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -135,9 +135,7 @@ def _sign(arguments: argparse.Namespace, console: Console) -> int:
     try:
         Path(arguments.out).write_text(text)
     except OSError as error:
-        raise OurFault(
-            f"{arguments.out} cannot be written: {error.strerror}", hint="choose another file with --out"
-        ) from None
+        raise write_fault(arguments.out, error, hint="choose another file with --out") from None
     return console.show(
         {"file": arguments.out, "records": 1},
         lambda *_: console.line(

@@ -10,7 +10,7 @@ import subprocess
 import time
 from functools import partial
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import OurFault, Refused, write_fault
 from node.base.system.program import command_line
 from node.cli.client import call
 from node.cli.commands.self.backup_restore import NODE_S, refuse_agents
@@ -50,10 +50,7 @@ def _bundle(arguments: argparse.Namespace, console: Console) -> int:
         with open(os.open(target, os.O_WRONLY | os.O_CREAT | os.O_EXCL, 0o600), "wb") as file:
             file.write(data)
     except OSError as error:
-        raise OurFault(
-            f"{target} cannot be written: {error.strerror}",
-            hint="name another file, or print it: hivemesh self debug -",
-        ) from None
+        raise write_fault(target, error, hint="name another file, or print it: hivemesh self debug -") from None
     if console.as_json:
         console.json({"file": target, "bytes": len(data)})
         return 0

@@ -50,9 +50,9 @@ def _metrics(arguments: argparse.Namespace, console: Console) -> int:
 
 def _serve(address: str, console: Console) -> None:
     """Serve until interrupted, also across restarts of the node."""
-    from node.base.config.addresses import Endpoint, parse_endpoint
+    from node.base.config.addresses import Endpoint, is_loopback, parse_endpoint
     from node.base.system.port_owner import port_taken
-    from node.web.metrics.exporter import Exporter, is_loopback
+    from node.web.metrics.exporter import Exporter
 
     wanted = parse_endpoint(HOST * address.startswith(":") + address, port=PORT)
     if not is_loopback(wanted.host):

@@ -15,6 +15,7 @@ from contextlib import closing, suppress
 from urllib.parse import urlsplit
 
 from mesh.base.errors import MeshError
+from mesh.base.printable import first_few
 from mesh.discovery.interfaces import read_addresses
 from node.base.config.settings import load_settings
 from node.cli.commands.share.index.build import build_command
@@ -42,8 +43,7 @@ def name_served(console: Console, paths: Collection[str]) -> None:
     console.note(f"The link can quote from {counted(len(paths), 'file')}:")
     top_files = sorted(path for path in paths if "/" not in path)
     for names in filter(None, ([f"{name}/ ({count})" for name, count in folders.most_common()], top_files)):
-        more = f" and {len(names) - TOPS_MAX} more" if names[TOPS_MAX:] else ""
-        console.note(f"  {shown(', '.join(names[:TOPS_MAX]))}{more}")
+        console.note(f"  {shown(first_few(names, TOPS_MAX))}")
     console.note("To leave some out, list them in .queryignore.")
 
 
@@ -95,8 +95,7 @@ def warn_deleted(console: Console) -> None:
 def name_deleted(console: Console, paths: list[str]) -> None:
     """Print the first of the deleted files, if there are any."""
     if paths:
-        more = f" and {len(paths) - NAMED_MAX} more" if paths[NAMED_MAX:] else ""
-        console.warn(f"deleted, but still in the index: {shown(', '.join(paths[:NAMED_MAX]))}{more}")
+        console.warn(f"deleted, but still in the index: {shown(first_few(paths, NAMED_MAX))}")
 
 
 def warn_unanswered(console: Console, url: str) -> None:

@@ -11,12 +11,13 @@ from typing import NamedTuple
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import ITEMS_MAX
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINT, in_folder, parse_ci_untrusted, skipped_tests
-from node.jobs.profile.detect.ci_file import read_ci_file, text_of
+from node.jobs.profile.detect.ci_file import read_ci_file
 from node.jobs.profile.detect.files import INSTRUCTIONS, JUSTFILES, MAKEFILES, Files, is_ci_file
 from node.jobs.profile.detect.instructions import stated_tests
 from node.jobs.profile.detect.linters import find_linters, tools_of, without_venv
 from node.tasks.environment.detect import parse_json, table
 from node.tasks.environment.installers import INSTALLERS, LOCKS
+from node.tasks.environment.tree_files import decode
 
 FROM_CI_MAX = 3
 """Commands of CI files that are tried as the check; further ones are ignored."""
@@ -93,7 +94,7 @@ class Candidates(NamedTuple):
 
 
 def _text(files: Files, *paths: str) -> str:
-    return "\n".join(text_of(files.contents.get(path, b"")) for path in paths).replace("\r", "\n")
+    return "\n".join(decode(files.contents.get(path, b"")) for path in paths).replace("\r", "\n")
 
 
 def _folder_of(command: str) -> str:

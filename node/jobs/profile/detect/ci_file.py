@@ -4,7 +4,6 @@ parts that it cannot follow.
 
 from __future__ import annotations
 
-import codecs
 import re
 from collections.abc import Iterator
 from dataclasses import dataclass, field
@@ -15,6 +14,7 @@ from mesh.base.printable import one_line
 from node.jobs.profile.detect.ci_script import VARIABLES_MAX, Shell, read_script
 from node.jobs.profile.detect.ci_values import Reference, Unreadable, Value, first_text, list_of, mapping_of
 from node.jobs.profile.detect.files import FILE_BYTES_MAX
+from node.tasks.environment.tree_files import decode
 
 SCRIPTS_MAX = 500
 """Steps or jobs that are read of one file; a profile names a file with more."""
@@ -87,13 +87,6 @@ class CiFile:
         self.unread[one_line(part[:_VALUE_CHARS_MAX], _NAME_CHARS_MAX)] = one_line(why, _VALUE_CHARS_MAX)
 
 
-def text_of(data: bytes) -> str:
-    """Decode a file as editors save it."""
-    return data.decode(
-        "utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig", "replace"
-    )
-
-
 def read_ci_file(data: bytes) -> CiFile:
     """Read a file of either system."""
     from node.jobs.profile.detect.yaml_values import read_yaml  # An idle node does not load PyYAML.
@@ -102,7 +95,7 @@ def read_ci_file(data: bytes) -> CiFile:
     try:
         if len(data) >= FILE_BYTES_MAX:
             raise Unreadable(f"it has {FILE_BYTES_MAX >> 10} KiB or more")
-        document = read_yaml(text_of(data))
+        document = read_yaml(decode(data))
         if document.value and not isinstance(document.value, dict):
             raise Unreadable("it is not a mapping of keys to values")
         file.is_plain = document.is_plain

@@ -6,8 +6,8 @@ import re
 from collections.abc import Iterator
 
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, commands_of
-from node.jobs.profile.detect.ci_file import text_of
 from node.jobs.profile.detect.ci_script import Shell
+from node.tasks.environment.tree_files import decode
 
 SNIPPETS_MAX = 200
 """Pieces of code about tests that are read of one file; further ones are ignored."""
@@ -30,7 +30,7 @@ def is_example(command: str) -> bool:
 def stated_tests(data: bytes) -> list[str]:
     """List the commands in the code of a Markdown file that run tests, the likeliest to run all of them first."""
     found: dict[str, tuple[bool, int, bool]] = {}
-    snippets = [one for one in _snippets(text_of(data)) if _ABOUT_TESTS.search(one[1])]
+    snippets = [one for one in _snippets(decode(data)) if _ABOUT_TESTS.search(one[1])]
     for before, code, remark in snippets[:SNIPPETS_MAX]:
         if len(code) > COMMAND_CHARS_MAX or _NOT_MEANT.search(remark):
             continue

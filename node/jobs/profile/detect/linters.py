@@ -6,9 +6,9 @@ import re
 from collections.abc import Iterator
 
 from node.jobs.profile.detect.ci import COMMAND_CHARS_MAX, LINTER, is_linter
-from node.jobs.profile.detect.ci_file import text_of
 from node.jobs.profile.detect.files import Files
 from node.tasks.environment.detect import parse_json, parse_toml, table
+from node.tasks.environment.tree_files import decode
 
 _OF_HOOKS = {
     "ruff": "ruff check --no-fix .",
@@ -35,7 +35,7 @@ def find_linters(files: Files, manager: str, ci: str) -> Iterator[tuple[str, str
         manager: The program that runs the scripts of its ``package.json``.
         ci: The text of the repository's CI files, whose actions run linters too.
     """
-    texts = {path: text_of(data) for path, data in files.contents.items()}
+    texts = {path: decode(data) for path, data in files.contents.items()}
     yield from _of_python(texts, files.names, ci)
     scripts = table(parse_json(texts.get("package.json", "")), "scripts")
     tested = str(scripts.get("test", "")) + str(scripts.get("pretest", ""))
@@ -78,7 +78,7 @@ def without_venv(command: str, files: Files) -> str:
 
 def _flake8_excludes(files: Files) -> list[str]:
     for name in ("setup.cfg", "tox.ini", ".flake8"):
-        _, head, rest = text_of(files.contents.get(name, b"")).partition("[flake8]")
+        _, head, rest = decode(files.contents.get(name, b"")).partition("[flake8]")
         if head:
             lines = (line for line in rest.partition("\n[")[0].splitlines() if line.strip()[:1] not in ("", "#", ";"))
             found = re.search(r"(?m)^extend[-_]exclude *[=:](.*(?:\n[ \t].*)*)", "\n".join(lines))
@@ -89,7 +89,7 @@ def _flake8_excludes(files: Files) -> list[str]:
 def pinned_versions(files: Files) -> dict[str, str]:
     """Return the versions of the linters that pre-commit installs by itself, by their programs."""
     found: dict[str, str] = {}
-    for part in text_of(files.contents.get(".pre-commit-config.yaml", b"")).split("repo:")[:_ITEMS_MAX]:
+    for part in decode(files.contents.get(".pre-commit-config.yaml", b"")).split("repo:")[:_ITEMS_MAX]:
         if version := re.search(r"""\brev: *['"]?(?:[0-9a-f]{40}['"]? *# *frozen: *)?v?(\d+(?:\.\d+)+)\b""", part):
             hooks = (hook for hook in re.findall(r"\bid: *([\w-]+)", part) if hook in _OF_HOOKS)
             found |= {_OF_HOOKS[hook].split()[0]: version[1] for hook in hooks}

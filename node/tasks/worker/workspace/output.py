@@ -14,8 +14,7 @@ from pathlib import Path
 
 from node.base.git.bare import IDENTITY
 from node.base.messages.output import LeftPath
-from node.base.system.files import opened_folder
-from node.base.system.open_at import open_inner
+from node.base.system.files import opened_folder, opened_inner
 from node.tasks.state.artifact_patterns import matcher
 from node.tasks.state.left_output import folders_of, group_files, parents
 from node.tasks.worker.workspace.files import DEPENDENCIES
@@ -62,11 +61,8 @@ def list_files(
                     and path.count("/") < DEPTH_MAX
                     and os.access(name, os.R_OK | os.X_OK, dir_fd=at)
                 ):
-                    inner = open_inner(at, name)
-                    try:
+                    with opened_inner(at, name) as inner:
                         yield from walk(inner, f"{path}/")
-                    finally:
-                        os.close(inner)
                 elif stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
                     yield path, found
 

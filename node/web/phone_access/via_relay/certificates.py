@@ -16,7 +16,7 @@ import trio
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from mesh.base.clock import read_clock, rfc3339
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import OurFault, Refused, write_fault
 from mesh.base.ports import Member
 from node.base.messages.phone import CHALLENGE, OpenPort
 from node.base.storage.state_file import StateFile
@@ -65,7 +65,7 @@ def _write(path: Path, content: bytes) -> None:
     try:
         replace_file(path, content, durable=True)
     except OSError as error:
-        raise OurFault(f"{path} cannot be written: {error.strerror}", hint="check the disk") from None
+        raise write_fault(path, error, hint="check the disk") from None
 
 
 class Certificates:

@@ -68,7 +68,7 @@ def test_a_code_counts_once_and_for_a_short_time(home: Home):
         None,
     )
     home.wait(30)
-    assert (store.has_code("device"), store.take_code_untrusted(late)) == (False, None)
+    assert store.take_code_untrusted(late) is None
 
 
 async def test_codes_for_an_installed_page_are_few_and_short_lived(home: Home):

@@ -22,15 +22,7 @@ def test_an_option_beats_the_variable_and_puts_everything_under_one_folder(tmp_p
         home.sessions_db,
         home.grants_db,
     ]
-    places += [
-        home.index_dir,
-        home.tasks_dir,
-        home.repos_dir,
-        home.log_file,
-        home.lock_file,
-        home.api_file,
-        home.api_token_file,
-    ]
+    places += [home.index_dir, home.tasks_dir, home.repos_dir, home.log_file, home.api_file, home.api_token_file]
     assert [str(place.relative_to(tmp_path / "a")) for place in places] == [
         "config.toml",
         "identity",
@@ -43,7 +35,6 @@ def test_an_option_beats_the_variable_and_puts_everything_under_one_folder(tmp_p
         "tasks",
         "repos",
         "log/node.log",
-        "run/lock",
         "run/api.json",
         "run/api.token",
     ]

@@ -126,13 +126,12 @@ def test_only_stamps_of_this_or_an_interrupted_start_are_valid(starts: int, stam
     assert older(mark, stamps) == [name for name, stamp in stamps.items() if stamp not in lawful]
 
 
-def test_the_newest_version_only_rises_and_a_boot_begins_after_it(tmp_path: Path):
+def test_the_newest_version_only_rises(tmp_path: Path):
     keeper = start(tmp_path)
     keeper.note(5_000 << 16 | 7)
     keeper.note(4_000 << 16)
     found = start(tmp_path).mark
     assert found.newest == 5_000 << 16 | 7
-    assert found.after_ms == 5_001
     assert start(tmp_path, "another machine").mark.newest == 0, "another mesh has never heard of this key"
 
 
