@@ -520,7 +520,11 @@ class TaskHandlers:
         """List the tasks, newest first; for an agent, those that it may read. Of the finished ones at most
         ``finished_max``. With ``fold``, the parts of ``run --parts`` are one row, which has the field ``parts``.
         """
-        listed = self.tasks.listed(all_=call.flag("all"), with_kept=call.flag("all") or call.flag("with_kept"))
+        listed = self.tasks.listed(
+            all_=call.flag("all"),
+            with_kept=call.flag("all") or call.flag("with_kept"),
+            with_left=call.flag("with_left"),
+        )
         found = [task for task in listed if may_read_task(call, self.tasks, task)]
         summaries: dict[Key, replies.Task] = {}
         if call.flag("fold"):

@@ -244,19 +244,24 @@ class Tasks:
             )
         task = max(found, key=lambda task: (task.key.attempt, not task.is_echo))
         if task.reason == OUTPUT_ONLY and not with_expired:
-            hint = f"for files that it left: hivemesh apply {task.text_id[:12]} --artifact PATH"
-            raise Usage("that task has expired, with its log and its result", reason=NOT_FOUND, hint=hint)
+            hint = f"for its output: hivemesh apply {task.text_id[:12]} --artifact PATH (. for all)"
+            if task.origin:
+                hint += f"; for changes that you did not apply: git for-each-ref 'refs/hivemesh/{task.text_id[:12]}*'"
+            raise Usage("that task has expired, with its log", reason=NOT_FOUND, hint=hint)
         return self._counted(task)
 
-    def listed(self, *, all_: bool = False, with_kept: bool = False) -> list[Task]:
+    def listed(self, *, all_: bool = False, with_kept: bool = False, with_left: bool = False) -> list[Task]:
         """List the runs of both sides, newest first, at most 1000: unfinished ones and those of the last
-        day, or all. With ``with_kept``, older ones follow whose kept result waits.
+        day, or all. With ``with_kept``, older ones follow whose kept result waits. ``with_left`` adds the expired ones
+        that have named output.
         """
         since_ms = self._context.now_ms() - (ALL_MS if all_ else LISTED_MS)
         tasks = [
             self._counted(task)
             for task in self._context.store.recent(since_ms)
-            if task.spec.terminal is None and not task.is_echo and task.reason != OUTPUT_ONLY
+            if task.spec.terminal is None
+            and not task.is_echo
+            and (task.reason != OUTPUT_ONLY or (with_left and task.left))
         ]
         if with_kept:
             keys = {task.key for task in tasks}

@@ -60,6 +60,8 @@ def _tasks(arguments: argparse.Namespace, console: Console) -> int:
     is_table = not console.as_json and (console.on_terminal or not arguments.watch)
     if is_table and not (arguments.all or filters_of(arguments)):
         args["fold"] = True
+    if is_table and arguments.all and console.on_terminal:
+        args["with_left"] = True
     hides_trials = console.on_terminal and not arguments.all
 
     def fetch() -> tuple[list[replies.Task], Sequence[str]]:

@@ -60,7 +60,7 @@ class Key:
 
 
 OUTPUT_ONLY = "output_only"
-"""The ``reason`` of a task that has expired. No list has it; its record stays so that its output can be fetched."""
+"""The ``reason`` of a task that has expired. Only its record stays so that its output can be fetched."""
 
 
 @dataclass(frozen=True, slots=True)

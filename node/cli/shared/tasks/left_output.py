@@ -61,8 +61,9 @@ def output_lines(task: replies.Task) -> list[str]:
 
 def until(stamp: str | None) -> str:
     """Return the words for the end of a term; none if that is over or unknown."""
-    end = datetime.fromisoformat(stamp).astimezone() if stamp else None
-    return f", until {end:%Y-%m-%d}" if end and end.timestamp() > time.time() else ""
+    if not stamp or datetime.fromisoformat(stamp).timestamp() < time.time():
+        return ""
+    return f", until {_local_time(stamp)}"
 
 
 def _space_lines(task: replies.Task, machine: str) -> list[str]:
