@@ -43,7 +43,7 @@ from node.tasks.requester.run_notes import RunNotes
 from node.tasks.requester.submit import RunRequest, SubmittedTask
 from node.tasks.requester.told_notes import ToldNotes
 from node.tasks.requester.validate import checked_ports
-from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, show_change
+from node.tasks.result_handlers import EditGate, apply_artifacts, apply_change, folder_of_call, show_change
 from node.tasks.service import Tasks, may_read_task
 from node.tasks.state.agent_spec import AgentRequest, agent_taking, checked_agent_request, last_agent
 from node.tasks.state.install_end import find_notice_end
@@ -263,7 +263,7 @@ class TaskHandlers:
         """Ask the owner's machines whether they would run the task of a call; raises Refused if none would."""
         self._check_member()
         return await self.tasks.pick(
-            _cwd(call) if call.flag("tree") else None,
+            folder_of_call(call) if call.flag("tree") else None,
             _timeout_s(call),
             call.texts("where", count_max=REQUIREMENTS_MAX, bytes_max=256),
             agent.agent if agent else "",
@@ -607,7 +607,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
     return RunRequest(
         member.node,
         argv,
-        cwd=_cwd(call),
+        cwd=folder_of_call(call),
         tree=call.flag("tree"),
         ref=call.optional_text("ref", bytes_max=1024) or "",
         setup=not call.flag("no_setup"),
@@ -647,11 +647,6 @@ def _with_paths(call: Call) -> tuple[str, ...]:
     return tuple(call.texts("with", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX))
 
 
-def _cwd(call: Call) -> Path | None:
-    cwd = call.optional_text("cwd", bytes_max=8192)
-    return None if cwd is None else Path(cwd)
-
-
 def _timeout_s(call: Call) -> int | None:
     timeout = call.optional_text("timeout", bytes_max=16)
     return None if timeout is None else parse_duration_s(timeout)
@@ -676,7 +671,7 @@ def check_strangers(call: Call, workers: Iterable[Member], agent: AgentSpec | No
     Raises:
         Refused: The directory is in a repository, or the request names files to send.
     """
-    cwd, names_files = _cwd(call), bool(call.args.get("with"))
+    cwd, names_files = folder_of_call(call), bool(call.args.get("with"))
     strangers = dict.fromkeys(f"{title(one)} belongs to {one.owner_name}" for one in workers if not one.mine)
     sends_files = call.flag("tree") or (agent is not None and names_files)
     if not strangers or not sends_files or cwd is None or any(map(call.flag, ("yes", "may_send", "may_share"))):

@@ -87,7 +87,8 @@ class EditGate:
                 raise Refused(message, reason="gate", hint=RUN_IT_YOURSELF)
 
 
-def _cwd(call: Call) -> Path | None:
+def folder_of_call(call: Call) -> Path | None:
+    """Return the caller's folder, if it sent one."""
     text = call.optional_text("cwd", bytes_max=8192)
     return None if text is None else Path(text)
 
@@ -96,7 +97,7 @@ async def show_change(tasks: Tasks, call: Call, task: Task) -> object:
     """Return the files that a task changed, and a repository that has its commits."""
     results = tasks.results
     async with results.lock:
-        task = await results.load(task.key, _cwd(call))
+        task = await results.load(task.key, folder_of_call(call))
         files = await results.changes(task)
     assert task.result is not None
     return {
@@ -137,7 +138,7 @@ async def apply_change(tasks: Tasks, call: Call, task: Task, gate: EditGate | No
     """Apply a task's changes, undo them or create a branch; an event lists the planned changes first, even if they are
     then refused.
     """
-    results, cwd, undo = tasks.results, _cwd(call), call.flag("undo")
+    results, cwd, undo = tasks.results, folder_of_call(call), call.flag("undo")
     branch = call.optional_text("branch", bytes_max=256)
     if undo and branch is not None:
         raise Usage("--undo works on the work tree, not on a branch", hint="to delete the branch: git branch -D NAME")
@@ -220,8 +221,8 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
     results, context = tasks.results, tasks.context
     patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
     async with results.lock:
-        task = await results.load_ended(task.key, _cwd(call))
-    cwd, folder = _cwd(call), context.folder_of(task.key)
+        task = await results.load_ended(task.key, folder_of_call(call))
+    cwd, folder = folder_of_call(call), context.folder_of(task.key)
     repository: Repository | None
     if task.origin:
         repository = await results.find(task, cwd)

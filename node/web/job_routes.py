@@ -28,7 +28,8 @@ _ORDERS = {
 """Summary and required fields of each order."""
 
 
-async def _passed(operation: str, request: Request) -> object:
+async def pass_on(operation: str, request: Request) -> object:
+    """Call an operation with the arguments of a request."""
     return await request.call(operation, request.args)
 
 
@@ -73,27 +74,27 @@ def job_routes() -> list[Route]:
         get(
             one,
             "read",
-            partial(_passed, "job.show"),
+            partial(pass_on, "job.show"),
             "One job, with the checks and findings of its steps.",
             reply="Job",
         ),
         get(
             f"{one}/documents/{{document}}",
             "read",
-            partial(_passed, "job.show"),
+            partial(pass_on, "job.show"),
             "A job's plan, spec or report.",
             reply="Document",
         ),
         get(
             f"{one}/diff",
             "read",
-            partial(_passed, "job.diff"),
+            partial(pass_on, "job.diff"),
             "The changes of a job or a step.",
             {"step": str},
             reply="JobDiff",
         ),
-        get(f"{one}/prs", "read", partial(_passed, "job.prs"), "The pull requests of a job."),
-        post(f"{one}/cancel", "work", partial(_passed, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
+        get(f"{one}/prs", "read", partial(pass_on, "job.prs"), "The pull requests of a job."),
+        post(f"{one}/cancel", "work", partial(pass_on, "job.cancel"), "Cancel a job or a step.", fields, reply="Job"),
         *(
             post(f"{one}/{verb}", "always", partial(_order, verb), summary, fields | {"digest": str}, needed, "Job")
             for verb, (summary, needed) in _ORDERS.items()
@@ -101,7 +102,7 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/accept",
             "always",
-            partial(_passed, "job.accept"),
+            partial(pass_on, "job.accept"),
             "Merge a ready job into its branch.",
             {"into": str, "yes_executes": bool, "no_check": bool, "update": bool, "wait_s": int},
             is_long=True,
@@ -109,7 +110,7 @@ def job_routes() -> list[Route]:
         post(
             f"{one}/discard",
             "always",
-            partial(_passed, "job.discard"),
+            partial(pass_on, "job.discard"),
             "End a job and drop its work.",
             {"text": str},
             reply="Job",

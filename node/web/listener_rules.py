@@ -9,6 +9,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 
 from node.web.tokens import DIRECT, Ticket, Token
+from query.server.request_filter import is_address
 
 _HOST = re.compile(r"(\[[0-9a-f:.]{2,45}\]|[a-z0-9._-]{1,253})(?::[0-9]{1,5})?")
 
@@ -50,17 +51,9 @@ class Entrance:
         """Return whether a Host header, in lower case, names this listener."""
         found = _HOST.fullmatch(host)
         return found is not None and (
-            host in self.hosts or found[1] in self.hosts or (self.any_address and _is_address(found[1]))
+            host in self.hosts or found[1] in self.hosts or (self.any_address and is_address(found[1]))
         )
 
     def allows_origin(self, origin: str, host: str) -> bool:
         """Return whether an Origin header, in lower case, is that of the node's own page."""
         return origin == f"{'https' if self.tls or self.proxied else 'http'}://{host}"
-
-
-def _is_address(name: str) -> bool:
-    try:
-        ipaddress.ip_address(name.strip("[]"))
-    except ValueError:
-        return False
-    return True

@@ -6,14 +6,11 @@ from __future__ import annotations
 
 from functools import partial
 
+from node.web.job_routes import pass_on
 from node.web.route import Request, Route
 
 MESSAGES_MAX = 100
 """Open messages in a reply, and as many that were sent from this machine."""
-
-
-async def _passed(operation: str, request: Request) -> object:
-    return await request.call(operation, request.args)
 
 
 async def _messages(request: Request) -> object:
@@ -40,7 +37,7 @@ def mail_routes() -> list[Route]:
         post(
             "/api/mail",
             "always",
-            partial(_passed, "mail.send"),
+            partial(pass_on, "mail.send"),
             "Send a message to a role or session.",
             {"to": str, "text": str},
             ("to", "text"),
@@ -49,14 +46,14 @@ def mail_routes() -> list[Route]:
         get(
             "/api/roles",
             "read",
-            partial(_passed, "role.list"),
+            partial(pass_on, "role.list"),
             "The mail addresses (roles) on all your machines.",
             reply="Object[]",
         ),
         post(
             "/api/roles/free",
             "always",
-            partial(_passed, "role.free"),
+            partial(pass_on, "role.free"),
             "Take a mail address (a role) away from its holder.",
             {"role": str, "session": str},
             ("role",),
@@ -64,7 +61,7 @@ def mail_routes() -> list[Route]:
         post(
             "/api/sessions/{session}/role",
             "always",
-            partial(_passed, "role.bind"),
+            partial(pass_on, "role.bind"),
             "Give a session a mail address (a role), such as `reviewer`.",
             {"role": str},
             ("role",),
@@ -72,8 +69,8 @@ def mail_routes() -> list[Route]:
         get(
             "/api/claims",
             "read",
-            partial(_passed, "claim.list"),
+            partial(pass_on, "claim.list"),
             "The file reservations (claims) on all your machines.",
         ),
-        post("/api/claims/{claim}/free", "always", partial(_passed, "claim.free"), "End a file reservation."),
+        post("/api/claims/{claim}/free", "always", partial(pass_on, "claim.free"), "End a file reservation."),
     ]

@@ -14,9 +14,6 @@ from typing import Annotated
 from mesh.base.codec import LATER, Count, Malformed, Range, Size, decode_untrusted
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
 
-KIND_GRANT = 6
-KIND_REVOCATION = 7
-
 GRANTS_MAX = 256
 """Active grants at one time; a further one is refused until one is revoked or expires."""
 LABEL_BYTES_MAX = 80

@@ -69,7 +69,7 @@ class Hosts:
         if not found:
             return False
         name = found["name"].lower().rstrip(".")
-        return name in self.names or (self.any_address and _is_address(name))
+        return name in self.names or (self.any_address and is_address(name))
 
 
 def hosts_of(bound: str, names: Iterable[str] = ()) -> Hosts:
@@ -90,12 +90,13 @@ def hosts_of(bound: str, names: Iterable[str] = ()) -> Hosts:
         allowed.append(found["name"].lower().rstrip("."))
     address = bound.strip("[]")
     shown = f"[{address}]" if ":" in address else address
-    wildcard = _is_address(address) and ipaddress.ip_address(address).is_unspecified
-    loopback = address == "localhost" or (_is_address(address) and ipaddress.ip_address(address).is_loopback)
+    wildcard = is_address(address) and ipaddress.ip_address(address).is_unspecified
+    loopback = address == "localhost" or (is_address(address) and ipaddress.ip_address(address).is_loopback)
     return Hosts(frozenset((*_LOOPBACK, shown.lower(), *allowed)), wildcard, loopback, frozenset(allowed))
 
 
-def _is_address(name: str) -> bool:
+def is_address(name: str) -> bool:
+    """Return whether a host is an IP address."""
     try:
         ipaddress.ip_address(name.strip("[]"))
     except ValueError:

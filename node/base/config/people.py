@@ -10,7 +10,8 @@ from collections.abc import Sequence
 from mesh.base.errors import Usage
 from mesh.base.names import OwnerId, base32, name_key
 from mesh.base.ports import Member
-from node.base.config.policy_rules import person_text, quoted
+from node.base.config.gate_rules import quoted
+from node.base.config.policy_rules import person_text
 from node.base.peers.machine_names import find_machine
 
 PEOPLE_LISTED_MAX = 6

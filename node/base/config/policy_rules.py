@@ -24,6 +24,7 @@ from mesh.base.names import ID_BYTES, OwnerId, base32, typed_project, unbase32
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s, plain_usd
 from mesh.records.certificates import nobody
+from node.base.config.gate_rules import quoted
 from node.base.config.project_names import names_of
 from node.base.messages.tasks import TIMEOUT_S_MAX, TaskSpec
 
@@ -159,13 +160,6 @@ def write_line(
         ("lend_key", "yes")
     ] * caps.lend_key
     return " ".join([decision, *(f"{name}={quoted(value)}" for name, value in words)])
-
-
-def quoted(value: str) -> str:
-    """Quote a value so that :func:`read_line` reads it as one."""
-    if re.fullmatch(r"[\w@%+=:,./~-]+", value):
-        return value
-    return '"' + value.replace("\\", "\\\\").replace('"', '\\"') + '"'
 
 
 def read_line(text: str) -> PolicyRule:

@@ -10,6 +10,7 @@ from contextlib import suppress
 from typing import Any
 
 from mesh.base.errors import Refused, Usage
+from mesh.base.printable import first_few
 from node.base import replies
 from node.cli.client import NodeError, call, stream
 from node.cli.console import Console, counted, shown
@@ -133,14 +134,14 @@ def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]
     asks = console.may_ask() and not console.yes and console.is_typed()
     applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
     code = console.show(applied, _print_artifacts)
-    if (kept := applied.get("kept")) and console.ask(f"Yours is newer, and was kept: {_some(kept)}. Replace it?"):
+    if (kept := applied.get("kept")) and console.ask(f"Yours is newer, and was kept: {some_paths(kept)}. Replace it?"):
         _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
     return code
 
 
-def _some(paths: Sequence[str]) -> str:
-    more = f" and {len(paths) - SHOWN_MAX} more" if len(paths) > SHOWN_MAX else ""
-    return ", ".join(map(shown, paths[:SHOWN_MAX])) + more
+def some_paths(paths: Sequence[str]) -> str:
+    """Name the first paths, and count the others."""
+    return first_few(paths, SHOWN_MAX, shown)
 
 
 def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str]) -> dict[str, Any]:
@@ -168,7 +169,7 @@ def apply_after_run(console: Console, task: replies.Task, patterns: Sequence[str
 
 def _note_applied(console: Console, found: Mapping[str, Any]) -> None:
     if not console.as_json:
-        _list_files(console, found)
+        list_files(console, found)
         _print_losses(console, found)
         _warn_of_artifacts(console, found)
         console.note(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
@@ -189,7 +190,7 @@ def _apply_artifacts(console: Console, args: Mapping[str, object], patterns: Seq
 
 
 def _print_artifacts(console: Console, found: Any) -> None:
-    _list_files(console, found)
+    list_files(console, found)
     print_set_aside(console, found)
     _warn_of_artifacts(console, found)
     if found["files"]:
@@ -205,7 +206,7 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
         kinds = "links, .git, unreadable folders and secret files"
         console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
     if older := found.get("older"):
-        console.warn(f"warning: older than this task, which did not write it: {_some(older)}")
+        console.warn(f"warning: older than this task, which did not write it: {some_paths(older)}")
     newer = "warning: written there after this task, so it may be another run's version"
     for field, remark in (("newer", newer), ("foreign", "built for another system")):
         if paths := found.get(field):
@@ -228,14 +229,15 @@ def _print_applied(console: Console, found: Any) -> None:
     if "branch" in found:
         if later := found.get("runs_later"):
             console.note(
-                f"check these files first, because programs run them later without asking: {_some(later)}", quotes=True
+                f"check these files first, because programs run them later without asking: {some_paths(later)}",
+                quotes=True,
             )
         if found.get("warning"):
             console.warn(f"warning: {shown(found['warning'])}")
         advice = f"; to add its changes to yours: {shown(found['command'])}" if found["command"] else ""
         console.text(f"created branch {shown(found['branch'])}{advice}")
     else:
-        _list_files(console, found)
+        list_files(console, found)
         _print_losses(console, found)
         _summarize(console, found)
     if earlier := found.get("earlier"):
@@ -250,7 +252,7 @@ def _confirm(console: Console, refusal: NodeError, plan: Mapping[str, Any]) -> b
         Refused: The user answered no.
     """
     if not console.as_json:
-        _list_files(console, plan)
+        list_files(console, plan)
     if not console.may_ask():
         return False
     if not console.ask(f"{shown(refusal.message)} Apply it?"):
@@ -266,7 +268,8 @@ def _ask(console: Console, args: Mapping[str, object], plan: dict[str, Any]) -> 
         return conversation.result
 
 
-def _list_files(console: Console, plan: Mapping[str, Any]) -> None:
+def list_files(console: Console, plan: Mapping[str, Any]) -> None:
+    """Print the changed files of a plan."""
     files = plan["files"]
     for one in files[:SHOWN_MAX]:
         console.note(f"  {shown(one['change'])} {shown(one['path'])}", quotes=True)
@@ -283,7 +286,7 @@ def _summarize(console: Console, found: Mapping[str, Any]) -> None:
     else:
         console.text(f"applied: {count} in {shown(found['top'])}, not committed and not staged")
         if kept := found["not_deleted"]:
-            names = _some(kept)
+            names = some_paths(kept)
             console.note(
                 f"deleted by the task, but left out of your sparse checkout, so not deleted here: {names}", quotes=True
             )

@@ -17,7 +17,7 @@ from pathlib import Path
 import msgspec
 import trio
 
-from mesh.base.errors import OurFault, Refused
+from mesh.base.errors import Refused
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
 from node.jobs.branch.base import named
@@ -29,6 +29,7 @@ from node.jobs.branch.refs import JobRefs
 from node.jobs.branch.skipped_hooks import find_skipped
 from node.jobs.branch.target import Target, branch_tip, find_target, publishing_commands
 from node.jobs.state.update import Update
+from node.tasks.apply.apply import on_disk
 from node.tasks.apply.change import Written
 from node.tasks.apply.ignored_at_home import move_away_hint, save_endangered
 from node.tasks.apply.merge import TreeMerge
@@ -178,19 +179,14 @@ async def _opened(job_branch: JobBranch, end: str, agreed: Collection[str]) -> A
 def explaining_faults() -> Iterator[None]:
     """Turn the faults of git and of the disk during a merge into errors for the user."""
     try:
-        yield
+        with on_disk():
+            yield
     except GitFailed as failed:
         raise Refused(
             f"git cannot merge the job: {last_line(failed.text)}",
             reason="git",
             hint="see git status; the same command continues",
         ) from failed
-    except OSError as error:
-        name = f"{os.fsdecode(error.filename)}: " if error.filename else ""
-        raise OurFault(
-            f"{name}{error.strerror}",
-            hint="check the disk and the file permissions, then run the same command again to continue",
-        ) from error
 
 
 class _Session:

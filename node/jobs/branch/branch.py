@@ -22,6 +22,7 @@ from node.jobs.branch.target import is_ancestor
 from node.jobs.plan.patterns import matches_any
 from node.jobs.state.actions import Inspect, Merge, MoveLine, WriteFiles
 from node.jobs.state.events import Done, Failed, Inspected, Merged
+from node.tasks.apply.merge import line_count
 from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.undo.loss import Loss
@@ -110,7 +111,7 @@ class JobBranch:
             output = os.fsdecode(await objects.run("diff-tree", "-r", "-z", "--numstat", "--no-renames", old, new))
         rows = [row.split("\t", 2) for row in output.split("\0") if row]
         return [
-            {"path": as_text(path), "insertions": _count(added), "deletions": _count(deleted)}
+            {"path": as_text(path), "insertions": line_count(added), "deletions": line_count(deleted)}
             for added, deleted, path in rows
         ]
 
@@ -258,10 +259,6 @@ class JobBranch:
             control=control,
             steered=found.commands,
         )
-
-
-def _count(text: str) -> int | None:
-    return int(text) if text.isdigit() else None
 
 
 async def discarded_copy(undo_dir: Path, job: str) -> Copy | None:

@@ -228,12 +228,13 @@ async def list_changes(git: Git, back: Path, before: str, after: str) -> list[di
     output = await git.run(args, cwd=back, env={"GIT_DIR": str(back)}, config=TAKE_CONFIG)
     rows = [line.split(b"\t", 2) for line in output.split(b"\0") if line]
     return [
-        {"path": os.fsdecode(path), "insertions": _count(added), "deletions": _count(deleted)}
+        {"path": os.fsdecode(path), "insertions": line_count(added), "deletions": line_count(deleted)}
         for added, deleted, path in rows
     ]
 
 
-def _count(text: bytes) -> int | None:
+def line_count(text: bytes) -> int | None:
+    """Read a number of git's numstat; None for a binary file."""
     return int(text) if text.isdigit() else None
 
 

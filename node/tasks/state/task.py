@@ -14,7 +14,7 @@ from typing import Annotated
 from mesh.base.clock import rfc3339
 from mesh.base.codec import LATER, Range, encode
 from mesh.base.crypto import digest
-from mesh.base.errors import EXIT_OF_RUN_FAULT, MeshError, OurFault, Refused, Unreachable
+from mesh.base.errors import EXIT_OF_RUN_FAULT
 from mesh.base.names import NodeId, TaskId, base32
 from mesh.base.printable import truncate
 from node.base import replies
@@ -353,17 +353,3 @@ def exit_code_of(task: Task) -> int:
     if task.exit_code is not None and task.state not in ("refused", "lost"):
         return task.exit_code or int(task.state == "failed")
     return EXIT_OF_RUN_FAULT
-
-
-def fault_of(task: Task) -> MeshError | None:
-    """Return the error for a task that a fault of HiveMesh ended; None if it ended by itself, by its time limit or by
-    cancellation.
-    """
-    if not task.final or exit_code_of(task) != EXIT_OF_RUN_FAULT or task.exit_code is not None:
-        return None
-    detail = task.detail or f"the task is {task.state}"
-    if task.reason == "unreachable":
-        return Unreachable(detail, hint="see hivemesh machine list; with --detach the task waits for the machine")
-    if task.state == "refused":
-        return Refused(detail, reason=task.reason)
-    return OurFault(detail)

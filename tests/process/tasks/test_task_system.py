@@ -18,7 +18,7 @@ from pathlib import Path
 import pytest
 import trio
 
-from mesh.base.errors import Refused, Unreachable, Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.names import base32
 from node.base.config.run_settings import RunSettings
 from node.base.peers.purposes import PURPOSE_FOLLOW, PURPOSE_OFFER
@@ -26,7 +26,7 @@ from node.base.system.processes import stat_fields
 from node.tasks.requester.submit import RunRequest
 from node.tasks.service import Tasks
 from node.tasks.state.output_reader import Frame, Gap
-from node.tasks.state.task import Key, Task, exit_code_of, fault_of, folder_name
+from node.tasks.state.task import Key, Task, exit_code_of, folder_name
 from tests.fakes.machines import FAST, Fleet, Machine
 
 DEADLINE_S = 30
@@ -277,10 +277,8 @@ async def test_a_hostile_repository_runs_nothing_anywhere(tmp_path: Path):
 async def test_a_refusing_machine_says_why(tmp_path: Path):
     async with pair(tmp_path, runs="off") as two:
         over = await two.asks.wait_final((await two.sh("echo ran > /tmp/x")).key)
-        fault = fault_of(over)
         assert over.state == "refused"
-        assert isinstance(fault, Refused)
-        assert fault.reason == "policy"
+        assert over.reason == "policy"
         assert exit_code_of(over) == 125
         assert two.there(over) is None
         assert not list((two.mini.folder / "tasks").iterdir())
@@ -318,7 +316,7 @@ async def test_an_unreachable_machine_fails_in_time_and_nothing_stays_queued(tmp
     async with pair(tmp_path) as two:
         two.fleet.network.cut(two.laptop.node, two.mini.node)
         over = await two.asks.wait_final((await two.sh("true")).key)
-        assert isinstance(fault_of(over), Unreachable)
+        assert over.reason == "unreachable"
         assert exit_code_of(over) == 125
         two.fleet.network.mend(two.laptop.node, two.mini.node)
         await trio.sleep(0.2)

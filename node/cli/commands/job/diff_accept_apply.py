@@ -2,12 +2,10 @@
 
 from __future__ import annotations
 
-import os
-from contextlib import suppress
-
 from mesh.base.errors import Refused
 from node.base import replies
 from node.cli.client import NodeError, call, stream
+from node.cli.commands.apply import SHOWN_MAX, folder_argument, list_files, some_paths
 from node.cli.commands.job.accept_text import accept_warnings
 from node.cli.commands.job.text import caution_lines
 from node.cli.console import Console, counted, shown
@@ -17,11 +15,9 @@ from node.cli.set_aside import print_losses
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     import argparse
-    from collections.abc import Mapping, Sequence
+    from collections.abc import Mapping
     from typing import Any
 
-SHOWN_MAX = 20
-"""Files that are listed; of the others the number is printed."""
 GIT_S = 600.0
 _EXECUTES = "also change files that run or configure programs, such as hooks, CI and build files"
 
@@ -71,7 +67,7 @@ def register_apply(parser: argparse.ArgumentParser) -> None:
 def show_diff(console: Console, job: str, step: str = "") -> int:
     """Print the change of a job or of one of its steps."""
     found: Any = call(
-        console.home, "job.diff", {"job": job, **({"step": step} if step else {}), **_here()}, timeout_s=GIT_S
+        console.home, "job.diff", {"job": job, **({"step": step} if step else {}), **folder_argument()}, timeout_s=GIT_S
     )
     console.show(found, _print_diff, step)
     if found["cut"]:
@@ -89,18 +85,12 @@ def _print_diff(console: Console, found: Any, step: str) -> None:
         print_diff(console, str(found["diff"]))
 
 
-def _here() -> dict[str, object]:
-    with suppress(FileNotFoundError):
-        return {"cwd": os.getcwd()}
-    return {}
-
-
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     args = {
         "job": arguments.id,
         "yes_executes": arguments.yes_executes,
         "ignore_claims": arguments.ignore_claims,
-        **_here(),
+        **folder_argument(),
     }
     args |= {name: value for name in ("into", "base") if (value := getattr(arguments, name)) is not None}
     args["no_check"] = arguments.no_check
@@ -148,7 +138,7 @@ def _confirm_update(console: Console, job: replies.Job) -> None:
         console.flush()
     if console.yes or not console.may_ask() or not console.ask("Merge the job with this change?"):
         raise Refused(
-            f"the job is updated and not merged yet; an agent changed {_some(update['files'])}",
+            f"the job is updated and not merged yet; an agent changed {some_paths(update['files'])}",
             reason="updated",
             hint=f"read hivemesh diff {named}/{shown(step)}, then: hivemesh job accept {named}",
         )
@@ -156,7 +146,7 @@ def _confirm_update(console: Console, job: replies.Job) -> None:
 
 def _print_accepted(console: Console, found: Any) -> None:
     _list_cautions(console, found)
-    _list_files(console, found["files"])
+    list_files(console, found)
     print_losses(console, found, found["files"][:SHOWN_MAX])
     branch = shown(found["branch"] or "the detached HEAD")
     if found["files"]:
@@ -172,10 +162,10 @@ def _print_accepted(console: Console, found: Any) -> None:
     if found["uncommitted"]:
         console.warn(
             "changed in the work tree but not committed, because the change builds on uncommitted work, "
-            f"or is in a submodule or under a filter such as LFS: {_some(found['uncommitted'])}"
+            f"or is in a submodule or under a filter such as LFS: {some_paths(found['uncommitted'])}"
         )
     if found["runs_later"]:
-        console.note(f"programs run these changed files later: {_some(found['runs_later'])}")
+        console.note(f"programs run these changed files later: {some_paths(found['runs_later'])}")
     for line in accept_warnings(found):
         console.warn(shown(line))
     if not found["top"]:
@@ -190,7 +180,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         "yes": console.yes,
         "yes_executes": arguments.yes_executes,
         "ignore_claims": arguments.ignore_claims,
-        **_here(),
+        **folder_argument(),
     }
     while True:
         plan: dict[str, Any] = {}
@@ -203,7 +193,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
         except NodeError as refusal:
             if refusal.reason != "needs_yes" or not console.may_ask():
                 raise
-            _list_files(console, plan["files"])
+            list_files(console, plan)
             if not console.ask(f"{shown(refusal.message)} Apply it?"):
                 raise Refused("nothing was changed", reason="needs_yes") from None
             args["seen"] = plan["tree"]
@@ -212,7 +202,7 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
 
 def _print_applied(console: Console, found: Any) -> None:
     _list_cautions(console, found)
-    _list_files(console, found["files"])
+    list_files(console, found)
     print_losses(console, found, found["files"][:SHOWN_MAX])
     count = counted(len(found["files"]), "file")
     console.text(
@@ -225,23 +215,10 @@ def _print_applied(console: Console, found: Any) -> None:
     if found["not_deleted"]:
         console.warn(
             "deleted by the job, but left out of your sparse checkout, so not deleted here: "
-            f"{_some(found['not_deleted'])}"
+            f"{some_paths(found['not_deleted'])}"
         )
 
 
 def _list_cautions(console: Console, found: Any) -> None:
     for line in caution_lines(found)[1:]:
         console.note(line, quotes=True)
-
-
-def _list_files(console: Console, files: Sequence[Mapping[str, str]]) -> None:
-    for one in files[:SHOWN_MAX]:
-        console.note(f"  {shown(one['change'])} {shown(one['path'])}", quotes=True)
-    if len(files) > SHOWN_MAX:
-        console.note(f"  and {len(files) - SHOWN_MAX} more")
-
-
-def _some(paths: Sequence[str]) -> str:
-    return ", ".join(map(shown, paths[:SHOWN_MAX])) + (
-        f" and {len(paths) - SHOWN_MAX} more" if len(paths) > SHOWN_MAX else ""
-    )
