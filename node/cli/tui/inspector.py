@@ -15,7 +15,15 @@ from node.base.agents.registry import title_of
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import has_choices, item_notes
 from node.cli.console import age, counted, shown
-from node.cli.shared.sessions.fleet_table import context_text, cost_text, on_screen, short_id, status_of, tokens_used
+from node.cli.shared.sessions.fleet_table import (
+    context_text,
+    cost_text,
+    on_screen,
+    seconds,
+    short_id,
+    status_of,
+    tokens_used,
+)
 from node.cli.shared.sessions.git_text import git_branch, git_words
 from node.cli.shared.sessions.health_text import health_fields
 from node.cli.shared.tasks import task_report
@@ -23,7 +31,7 @@ from node.cli.tui.lines import Line, clipped, folded, spread
 from node.cli.tui.request import Marked, action_lines, asker, mark_style, marked_lines
 from node.cli.tui.sidebar import glyph_of
 from node.cli.tui.state import FleetState
-from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, seconds, task_fields
+from node.cli.tui.tree import Entry, View, halts_of, in_words, name_of, task_fields
 from node.inbox.items.offers import action_of, is_only_dismissed, offered
 from node.inbox.items.title import item_title
 

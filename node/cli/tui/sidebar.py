@@ -10,8 +10,9 @@ from textual.geometry import Region
 from textual.message import Message
 
 from node.cli.console import age
+from node.cli.shared.sessions.fleet_table import seconds
 from node.cli.tui.lines import Line, LinesView, Span, accent_of, clipped, folded, spread, width_of_line
-from node.cli.tui.tree import NEEDS_YOU, Entry, View, seconds
+from node.cli.tui.tree import NEEDS_YOU, Entry, View
 
 WIDTH_MIN, WIDTH_MAX = 24, 60
 GLYPHS: dict[str, Span] = {

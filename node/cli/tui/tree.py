@@ -14,7 +14,7 @@ from node.base import replies
 from node.base.agents.registry import all_agents
 from node.base.operations.task_command import command_title, split_shard
 from node.cli.console import counted
-from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, status_of, unfinished
+from node.cli.shared.sessions.fleet_table import STATUSES, STOPPING, in_order, on_screen, seconds, status_of, unfinished
 from node.cli.shared.tasks.task_report import details, first_line, what
 from node.cli.tui.state import FleetState, Row
 from node.inbox.items.offers import is_only_dismissed
@@ -121,14 +121,6 @@ class View:
 def in_words(identifier: str) -> str:
     """Spell a status or a similar value of the JSON as people read it."""
     return identifier.replace("needs_human", "needs_you").replace("_", " ")
-
-
-def seconds(text: str | None) -> float | None:
-    """Convert a time from JSON to seconds since 1970."""
-    try:
-        return datetime.fromisoformat(text or "").timestamp()
-    except ValueError:
-        return None
 
 
 def key_of(row: replies.Session) -> str:

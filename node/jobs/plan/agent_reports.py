@@ -11,16 +11,6 @@ from node.jobs.plan.document import DOCUMENT_BYTES_MAX, Document, read_document_
 from node.jobs.plan.errors import PlanError, Problem, quoted
 from node.jobs.plan.fields import TEXT_CHARS_MAX, Fields
 
-__all__ = [
-    "DOCUMENT_BYTES_MAX",
-    "DoneReport",
-    "Finding",
-    "Verdict",
-    "parse_done_untrusted",
-    "parse_pass_untrusted",
-    "parse_verdict_untrusted",
-]
-
 REASONS_CHARS_MAX = 4096
 """Characters that are kept of a summary, a finding or a verifier's reasons."""
 _LINE = re.compile(r"\D{0,8}(\d{1,8})(?!\d)", re.ASCII)

@@ -233,7 +233,7 @@ async def list_changes(git: Git, back: Path, before: str, after: str) -> list[di
     ]
 
 
-def line_count(text: bytes) -> int | None:
+def line_count(text: bytes | str) -> int | None:
     """Read a number of git's numstat; None for a binary file."""
     return int(text) if text.isdigit() else None
 

@@ -136,7 +136,7 @@ def in_order(rows: Sequence[replies.Session]) -> list[replies.Session]:
     """
 
     def place(row: replies.Session) -> tuple[str, int, bool, float]:
-        since_s = _seconds(row.get("since")) or 0
+        since_s = seconds(row.get("since")) or 0
         rank = STATUSES.index(row["status"] if row["status"] in STATUSES else "unknown")
         return row.get("shared_by", ""), rank, row["stale"], since_s if row["status"] == "needs_you" else -since_s
 
@@ -259,7 +259,7 @@ def subagent_line(subagent: replies.Subagent) -> str:
 
 
 def _cells(row: replies.Session, address: str, now_s: float) -> dict[str, object]:
-    active_s, git = _seconds(row.get("last_active") or row.get("since")), row.get("git")
+    active_s, git = seconds(row.get("last_active") or row.get("since")), row.get("git")
     return {key.upper(): row.get(key) for key in ("status", "project", "title", "agent", "model")} | {
         "MACHINE": machine(row),
         "SESSION": address,
@@ -304,7 +304,7 @@ def _flags(row: replies.Session, without: Sequence[str] = ()) -> str:
 
 def _news(row: replies.Session, now_s: float) -> str:
     """Return the one text that says most about a session now."""
-    resets_s = _seconds((row["limit"] or {}).get("resets_at"))
+    resets_s = seconds((row["limit"] or {}).get("resets_at"))
     if row["status"] == "limited" and resets_s and resets_s > now_s:
         return f"its quota is reset in {age(resets_s - now_s)}"
     words = f'"{row["last_words"]}"' if row.get("last_words") else ""
@@ -325,7 +325,8 @@ def _running_subagents(row: replies.Session) -> list[str]:
     return [*map(subagent_line, wanted[:SUBAGENTS_MAX]), *([f"└ {counted(more, 'more sub-agent')}"] if more else [])]
 
 
-def _seconds(text: str | None) -> float | None:
+def seconds(text: str | None) -> float | None:
+    """Convert a time from JSON to seconds since 1970."""
     try:
         return datetime.fromisoformat(text or "").timestamp()
     except ValueError:

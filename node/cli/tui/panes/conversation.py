@@ -13,6 +13,7 @@ from typing import Any, Final, cast
 from mesh.base.errors import OurFault
 from mesh.base.ids import short_session
 from node.base import replies
+from node.cli.shared.sessions.fleet_table import seconds
 from node.cli.table import cut, local_time
 from node.cli.tui.client import NodeClient
 from node.cli.tui.inspector import figures
@@ -22,7 +23,7 @@ from node.cli.tui.messages import ShowPane
 from node.cli.tui.panes.line_view import BOLD, CYAN, DIM, RED, YELLOW, Line, LineView
 from node.cli.tui.panes.markdown import markdown_lines
 from node.cli.tui.panes.pane import Pane
-from node.cli.tui.tree import name_of, seconds, status_words
+from node.cli.tui.tree import name_of, status_words
 
 READ_S_MIN = 1.0
 """Shortest time between two readings of the conversation."""
