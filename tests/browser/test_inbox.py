@@ -61,6 +61,9 @@ def test_a_request_that_has_just_come_cannot_be_allowed(page: Page, machines: li
     hook = session(machines[1]).prompt(command="make new")
     press_allow(page, "make new")
     page.browser.keys(f"y{ENTER} ")
+    for _ in range(3):  # Steady tapping, as on "Read on", never becomes a yes.
+        page.browser.evaluate("void (performance.now = (at => () => at)(performance.now() + 500))")
+        press_allow(page, "make new")
     assert posts(page) == 0
     page.browser.evaluate(THAW)
     page.click(".request button", "Allow")

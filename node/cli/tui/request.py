@@ -28,8 +28,7 @@ def asker(item: replies.InboxItem) -> str:
     """Say who asks and where, as far as the title does not."""
     title = item_title(item)
     if item.get("task") and not item.get("agent") and title != item["what"]:
-        agent, comma, rest = item["what"].partition(",")  # Only this sentence has the requester and the gate's reason.
-        return f"{title_of(agent)}{comma}{rest}"
+        return str(item["what"])  # It names the requester, and has the gate's reason.
     agent = title_of(item.get("agent") or "")
     subagent = item.get("subagent") and f'(sub-agent "{item["subagent"]}")'
     folder = item.get("cwd") and f"in {item['cwd']}"

@@ -394,9 +394,8 @@ def _item(state: FleetState, item: replies.InboxItem) -> Entry:
     kind = "to approve" if item["kind"] == "gate" else item["kind"]
     key, place = f"item/{item['node']}/{item['id']}", f"{kind} · {state.machine_name(item)}"
     name = _BEFORE_GOAL.sub("", first_line(item.get("summary") or item["what"]))
-    # A narrow list shows only the start, so the event goes before its agent.
-    agents = "|".join(re.escape(agent.title) for agent in all_agents())
-    name = re.sub(rf"^((?:{agents}) in \S+) (?:has stopped: |has |was )?(.+)", r"\2 (\1)", name)
+    for agent in all_agents():  # A narrow list shows only the start, which must tell two events apart.
+        name = name.removeprefix(f"{agent.title} in {item.get('project')} ")
     return Entry(key, "item", name, "needs_you", item, f"group/{NEEDS_YOU}/", aside=place)
 
 

@@ -17,7 +17,7 @@ from node.inbox.items.call_text import EDIT_TOOLS, PLAN_ACTION, PLAN_TOOL
 
 _WHOLE_CHARS = 40
 _PARSED_CHARS = 2_000
-_NAMED = 3
+_NAMED = 5
 _ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|({PLAN_ACTION})|(asks \w+ questions?))")
 """Items of tasks and of older machines name their tool only in this sentence."""
 _PATCHED = re.compile(r"^\s{0,80}\*\*\* (Add|Update|Delete|Move) (?:File|to): (.+)", re.MULTILINE)
@@ -55,7 +55,7 @@ def item_title(row: replies.InboxItem) -> str:
     if tool in EDIT_TOOLS or tool == "Read":
         return _file_title(tool if tool in ("Read", "Write") else "Edit", text)
     server, _, name = tool.removeprefix("mcp__").rpartition("__")
-    return _BY_TOOL.get(tool, f"Use {name} of {server}?" if server else f"Use {tool}?")
+    return _BY_TOOL.get(tool, f"Use {server}: {name.replace('_', ' ')}?" if server else f"Use {tool}?")
 
 
 @lru_cache(256)
@@ -85,8 +85,7 @@ def _file_title(verb: str, text: str) -> str:
     elif patched := _PATCHED.findall(text):
         paths = [path for _, path in patched]
         changes = {change for change, _ in patched}
-        if "Delete" in changes:
-            verb = "Delete" if len(changes) == 1 else "Edit or delete"
+        verb = " or ".join(sorted(changes)).replace("Update", "Edit").capitalize()
     else:
         try:
             paths = [str(json.loads(text)["file_path"])]

@@ -84,9 +84,7 @@ def _withheld_notes(withheld: set[bytes]) -> list[DiffPart]:
     names = ", ".join(_line(path.decode(errors="replace")) for path in paths[:_WITHHELD_NAMED])
     if more := paths[_WITHHELD_NAMED:]:
         names += f" and {len(more)} more"
-    return [
-        DiffPart("note", f"still in git's history, where a push publishes them; now ignored, so not shown: {names}")
-    ]
+    return [DiffPart("note", f"now ignored, so not shown: {names}. Still in git's history, which a push publishes.")]
 
 
 def _folder_and_start(tasks: TaskContext, watcher: Watcher, agent: str, session: str) -> tuple[str, str, int]:

@@ -9,7 +9,7 @@ const buttons = () => [...document.querySelectorAll("[data-guard]")];
 
 export const isArmed = (name) => document.visibilityState === "visible" && performance.now() >= (armedAt.get(name) ?? Infinity);
 
-function disarm(names) {
+export function disarm(names) {
   for (const name of names) armedAt.set(name, performance.now() + INERT_MS);
   if (!names.length) return;
   redraw();

@@ -48,7 +48,7 @@ function call(part, /** @type {Session} */ row, isWaiting) {
   const subject = isFile ? inProject(part.text, row) : part.text;
   const isPlan = toolName(part.tool) === "Plan";
   const brief = part.brief ?? (isPlan ? subject.split("\n")[0].replace(/^#+ /, "") : subject);
-  const line = [dot(word || (part.ok || row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h("code.line", cut(brief, 300)), word && badge(word)];
+  const line = [part.ok ? h("span.opener", { "aria-hidden": true }) : dot(word || (row.stale ? "" : "working")), h("b", toolName(part.tool)), isFile ? pathLine(subject) : h(toolName(part.tool) === "Question" ? "span" : "code.line", cut(brief, 300)), word && badge(word)];
   return [
     h("details.call", h("summary", line), isPlan ? markdown(subject) : h("pre", subject),
       part.diff && h("pre", fileDiff(part.diff, subject)), (part.ok || part.plain == null) && part.result && unwrapped(part.result)),

@@ -4,7 +4,7 @@ import { path, post } from "../api.js";
 import { pathLine } from "../calls.js";
 import { h } from "../dom.js";
 import { age, counted, cut, duration, link, sessionLink, sessionTitle, shortId, taskTitle } from "../format.js";
-import { isArmed } from "../guard.js";
+import { disarm, isArmed } from "../guard.js";
 import { agentName, away, drafts, machineName, may, now, redraw, redrawNow, state, waitingCount } from "../state.js";
 import { action, badge, button, dot, draft, empty, field, heading, lazy, loading, meta, paged, problem, unheard } from "../widgets.js";
 import { readyRows } from "./ready.js";
@@ -36,11 +36,11 @@ function send(/** @type {InboxItem} */ item, body, done, box) {
   }, { body, done, box });
 }
 
-/** A button that says yes, and so is inert while `unready`, and for a moment after it has moved. */
+/** A button that says yes, and so is inert while `unready`, and for a moment after it has moved or was pressed too early. */
 function guardedButton(/** @type {InboxItem} */ item, key, label, act, { unready, ...props } = {}) {
   const name = `${item.id} ${item.digest} ${key}`;
   const inert = () => isOff(item) || Boolean(unready) || !isArmed(name);
-  return button(label, () => inert() || act(), { key, "data-guard": name, "aria-disabled": String(inert()), ...props });
+  return button(label, () => (inert() ? disarm([name]) : act()), { key, "data-guard": name, "aria-disabled": String(inert()), ...props });
 }
 
 const possible = (/** @type {InboxItem} */ item, name) => item.actions.find((one) => one.do === name && !one.refused);
@@ -145,7 +145,8 @@ function unreadText(/** @type {InboxItem} */ item) {
 
 /** The buttons for a no. Its words come from the conversation's message box, or else from one that opens in the request. */
 function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
-  const takesWords = deny.needs === "text" && !possible(item, "answer");
+  // A call that was put off has its answer already, so no words would reach its agent.
+  const takesWords = deny.needs === "text" && item.mode !== "pass" && !possible(item, "answer");
   const box = sharedBox || `reason ${item.id}`;
   const reason = takesWords && draft(box).trim();
   function refuse() {
@@ -158,12 +159,11 @@ function denial(/** @type {InboxItem} */ item, deny, sharedBox) {
     redrawNow();
     around.querySelector("textarea").focus();
   }
-  const offersChange = takesWords && !reason && isPlan(item);
   const label = reason ? `${isPlan(item) ? "Send back" : "Deny"} with message` : deny.label;
   return [
     takesWords && !sharedBox && drafts.has(box) && field("textarea.reason", box, { placeholder: "What should happen instead?", "aria-label": "Your message" }),
-    offersChange && button("Change…", write, { class: "change" }),
-    button(label, refuse, { class: offersChange && "quiet", "aria-disabled": String(isOff(item)), "data-answer": "N" }),
+    takesWords && !reason && isPlan(item) && button("Change…", write, { class: "change" }),
+    button(label, refuse, { "aria-disabled": String(isOff(item)), "data-answer": "N" }),
     takesWords && !sharedBox && !isPlan(item) && !drafts.has(box) && button("Say why not…", write, { class: "quiet" }),
   ];
 }
@@ -186,7 +186,7 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
   const secret = answering.error?.reason === "needs_yes";
   return [
     !yes && h("p.hint", whyNot(item)),
-    yes && item.modes && item.actions.filter((one) => one.lacks === "edits").map((one) => h("p.hint", whyNot(item, one))),
+    yes && !unread && !draft(box) && item.modes && item.actions.filter((one) => one.lacks === "edits").map((one) => h("p.hint", whyNot(item, one))),
     h("div.tools.answers",
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
@@ -194,7 +194,7 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
       yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", "data-answer": "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && denial(item, deny, box),
-      further.map((one) => guardedButton(item, one.label, isPlan(item) ? one.label.replace("Allow", "Approve") : one.label, () => perform(one),
+      !(unread && isPlan(item)) && further.map((one) => guardedButton(item, one.label, isPlan(item) ? one.label.replace("Allow", "Approve") : one.label, () => perform(one),
         { class: one.send.mode === "accept-edits" ? "edits" : "quiet", unready: unread }))),
     problem(secret ? { message: answering.error.message } : answering.error),
     secret && h("div", guardedButton(item, "secret", "Send it anyway", () => send(item, { ...answering.sent.body, secret: true }, answering.sent.done, answering.sent.box))),
@@ -209,7 +209,7 @@ function outcome({ result, busy, error, sent }) {
 // A title may be an agent's word, so it is quoted behind a label.
 function source(/** @type {InboxItem} */ item) {
   const task = item.task && state.tasks.find((one) => one.task === item.task);
-  if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`);
+  if (item.task && item.mode !== "screen") return h("p.source.line", h("a", { href: link("tasks", item.task) }, `Task ${item.task.slice(0, 12)}`), task && ` “${cut(taskTitle(task), 200)}”`, task?.project && ` in ${task.project}`);
   // A dialog at an agent's start has no session yet; its item has the terminal's id as its task.
   const [label, key, id] = item.session ? ["Session", "session", item.session] : ["Terminal", "terminal", item.task];
   const row = id && state.sessions.find((one) => one.node === item.node && one[key] === id);
@@ -217,17 +217,12 @@ function source(/** @type {InboxItem} */ item) {
   return name && h("p.source.line", row ? h("a", { href: sessionLink(row) }, name) : name, (row?.title || row?.terminal_name) && ` “${sessionTitle(row)}”`);
 }
 
-/** The item of a task names its agent, its project and its requester only in its sentence. */
-function asker(/** @type {InboxItem} */ item) {
-  const [, agent = item.agent, work = ""] = /^(\w+)(, working on [^,]+,)/.exec(item.what) ?? [];
-  return agent && agentName({ agent }) + work;
-}
-
 /** One request. All of its text stands above its buttons, and none is folded. It scrolls by itself only if it is docked below its conversation. */
 export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item, overAt }, level = "h3", isDocked = false, box = null) {
   const answering = answerAction(item);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
+  const requester = state.peers.find((peer) => peer.node === item.requester);
   // A text that takes its final form gets a new box, whose end has not been in sight.
   const content = text(item);
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
@@ -240,7 +235,7 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
     item.agent_reason && h("p", h("span.dim", "The agent says: "), item.agent_reason),
     item.plain_why && h("p.why", !item.why && h("span.dim", "The task reports: "), item.plain_why),
     item.advice && advice(item),
-    h("p.where", !isDocked && asker(item), " on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
+    h("p.where", !isDocked && agentName(item), requester && ` for ${machineName(requester)}`, " on ", h("b", machineName(item)), item.cwd && [" in ", isDocked ? pathLine(item.cwd) : h("code", item.cwd)],
       lines > LONG_LINES && [" · ", h("b", counted(lines, "line"))], !item.complete && [" · ", h("b", "not shown in full")], left && item.mode === "pass" && ` · ${left} left`),
     controls(item, answering, box),
     over && h("p.outcome", { role: "status" }, outcome(answering)));

@@ -75,7 +75,7 @@ export function stopButtons(/** @type {Session} */ row) {
 export function stopAllButton() {
   const tasks = may("manage") ? "are cancelled, also other people's on your machines." : `go on, because this phone may not cancel them. ${noResume()}`;
   const commands = may("manage") ? "end" : "go on";
-  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, their running commands ${commands}, and no task starts. Delegated agents ${tasks}`, { class: "danger", "data-key": "E" }, NOW);
+  return control("Stop all", path("stop"), `Stop all agents? Sessions pause, their running commands ${commands}, and no task starts. Delegated agents ${tasks}`, { class: "toggle", "data-key": "E" }, NOW);
 }
 
 export const resumeAllButton = () =>

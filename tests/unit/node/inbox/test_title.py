@@ -16,14 +16,14 @@ LONG = "some/folder/" * 4
         ("Bash", {"command": "git push", "description": "List files"}, "Run git push?"),
         ("Bash", {"command": "# harmless\ngit push"}, "Run git push?"),
         ("Bash", {"command": f"ls {LONG}; git push -f"}, "Run ls … and git push …?"),
-        ("Bash", {"command": f"ls {LONG}; pwd; id; rm x"}, "Run 4 commands?"),
+        ("Bash", {"command": f"ls {LONG}; pwd; id; w; df; rm x"}, "Run 6 commands?"),
         ("Bash", {"command": f"date > {LONG}x"}, "Run date, and write to a file?"),
         ("Bash", {"command": f"ls {LONG}; $NEXT"}, "Run this command?"),
         ("Write", {"file_path": "/a/b.py", "content": "*** Delete File: c"}, "Write b.py?"),
-        ("apply_patch", {"command": "*** Update File: a\n+x\n*** Delete File: b"}, "Edit or delete a and b?"),
+        ("apply_patch", {"command": "*** Update File: a\n+x\n*** Delete File: b"}, "Delete or edit a and b?"),
         ("Read", {"file_path": "/a/.env"}, "Read .env?"),
         ("ExitPlanMode", {"plan": "Nothing"}, "Approve this plan?"),
-        ("mcp__github__create_issue", {}, "Use create_issue of github?"),
+        ("mcp__github__create_issue", {}, "Use github: create issue?"),
     ],
 )
 def test_title(tool: str, given: dict[str, str], title: str) -> None:
