@@ -172,7 +172,12 @@ async def test_tree_mode_with_the_inspector():
         app.client.answers["session.turns"] = turns("add a limit")
         await press(app, "enter", B, "t")
         await shows(
-            app, "Claude Code, claude-opus-4-5", "working 5m", "branch     fix", "2 changed", "checkout   /home/ana/shop"
+            app,
+            "Claude Code, claude-opus-4-5",
+            "working 5m",
+            "branch     fix",
+            "2 changed",
+            "checkout   /home/ana/shop",
         )
         await press(app, "l", "l")
         await shows(app, "started by outer")
