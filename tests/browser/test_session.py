@@ -71,6 +71,10 @@ def test_a_plan_hides_nothing_and_only_its_own_button_sends_it_back(page: Page, 
     too_wide = "[...document.querySelectorAll('.asked, .asked *')].some(box => box.scrollWidth > box.clientWidth + 1)"
     assert not page.browser.evaluate(too_wide)
     assert not page.has('.docked button[aria-disabled="false"]', "Approve")
+    spot = page.browser.evaluate("arguments[0].getBoundingClientRect().bottom", page.find(".docked button", "Read on"))
+    page.browser.evaluate("document.querySelector('.docked .asked').scrollBy(0, 1e4)")
+    page.find('.docked button[aria-disabled="false"]', "Approve")
+    assert page.browser.evaluate("document.querySelector('.docked .answers').getBoundingClientRect().top") > spot
     page.click(".docked button", "Change…")
     page.browser.keys("later")
     page.find(".say", "waits for the turn's end")

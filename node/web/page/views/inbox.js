@@ -190,7 +190,7 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
     h("div.tools.answers",
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
-      yes && unread && button("Read on ↓", () => unread.scrollBy(0, 0.85 * unread.clientHeight), { "data-answer": "y" }),
+      yes && unread && h("span.no-yes", "Read first"),
       yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", "data-answer": "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && denial(item, deny, box),
@@ -222,12 +222,15 @@ export function request(/** @type {{item: InboxItem, overAt?: number}} */ { item
   const answering = answerAction(item);
   const lines = item.command.split("\n").length;
   const over = overAt !== undefined;
+  const unread = isDocked && unreadText(item);
+  // It stands in the header, where no yes can appear under the finger that taps it.
+  const readOn = unread && button("Read on ↓", () => unread.scrollBy(0, 0.85 * unread.clientHeight), { "data-answer": "y" });
   const requester = state.peers.find((peer) => peer.node === item.requester);
   // A text that takes its final form gets a new box, whose end has not been in sight.
   const content = text(item);
   const left = item.until && duration((Date.parse(item.until) - now()) / 1000);
   return h("article.request", { key: item.id, class: over && "over", tabindex: -1, "data-row": true },
-    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.title), h("span.dim.number", age(item.since))),
+    h("header", dot(item.actionable ? "needs_you" : ""), h(level, item.title), readOn || h("span.dim.number", age(item.since))),
     !isDocked && source(item),
     item.subagent && h("p.source", `Asked by the sub-agent “${item.subagent}”`),
     h("div.asked", isDocked && { key: `${item.digest} ${Boolean(drawnTexts.get(item))}`, "data-digest": item.digest, tabindex: 0, role: "group", "aria-label": "The request", onscroll: redraw }, content),
