@@ -169,15 +169,6 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("on", "off"),
         details="A running session still lists the tools after you turn them off, but its calls fail.",
     ),
-    *(
-        Setting(f"must_ask.{right}", "machines", [], f"Machines that got a no, so that {effect}.", high=256, stops=True)
-        for right, effect in (
-            ("runs", "each of their tasks needs approval"),
-            ("terminals", "each of their terminals needs approval"),
-            ("updates", "each of their updates needs approval"),
-            ("approvals", "an empty answer_from leaves them out"),
-        )
-    ),
     Setting(
         "tasks.slots",
         "number",
@@ -804,6 +795,15 @@ SETTINGS: tuple[Setting, ...] = (
         choices=("debug", "info", "warning", "error"),
     ),
     Setting("log.bytes_max", "number", 32 << 20, "Total size of all log files, in bytes.", 1 << 20, _GIB),
+    *(
+        Setting(f"must_ask.{right}", "machines", [], f"Machines that got a no, so that {effect}.", high=256, stops=True)
+        for right, effect in (
+            ("runs", "each of their tasks needs approval"),
+            ("terminals", "each of their terminals needs approval"),
+            ("updates", "each of their updates needs approval"),
+            ("approvals", "an empty answer_from leaves them out"),
+        )
+    ),
 )
 _BY_KEY = {setting.key: setting for setting in SETTINGS}
 

@@ -366,10 +366,9 @@ async def test_every_setting_on_the_form_round_trips_with_comments_kept(tmp_path
             await host.press("ctrl+s")
             await host.told("saved and applied")
     after = {row["key"]: row["value"] for row in read_form(home, {}).rows}
+    with_ids = {setting.key for setting in SETTINGS if setting.kind == "machines"}
     assert [
-        key
-        for key in after
-        if after[key] == before[key] or (after[key] != wanted[key] and not key.endswith("answer_from"))
+        key for key in after if after[key] == before[key] or (after[key] != wanted[key] and key not in with_ids)
     ] == []
     assert [comment for comment in comments if comment not in home.config_file.read_text()] == []
 

@@ -81,7 +81,6 @@ class Demo:
     def __init__(self, environment: DemoEnvironment, say: Callable[[str], None]) -> None:
         self._env = environment
         self._say = say
-        self._began_s = time.monotonic()
         self._token = self._grant = ""
         self._serve = ""
         self._repository = environment.folder / "shop"

@@ -397,11 +397,10 @@ def test_no_phone_agent_or_colleague_gives_a_new_machine_its_right(scene: Scene)
 
 
 def test_a_phone_that_has_logged_out_reads_nothing(scene: Scene):
-    scene.pair("old")
-    assert "mini" in str(scene.send("old", "/api/peers"))
-    scene.send("old", "/api/logout", {})
-    assert "mini" not in str(scene.send("old", "/api/peers"))
-    del scene.phones["old"]
+    assert "mini" in str(scene.send("home-none", "/api/peers"))
+    scene.send("home-none", "/api/logout", {})
+    assert "mini" not in str(scene.send("home-none", "/api/peers"))
+    scene.pair("home-none")
     scene.check()
 
 
