@@ -472,12 +472,6 @@ class Curator:
 
         return await self._write(work, marks=True)
 
-    async def learn_by_hand(
-        self, tool: str, subject: str, verdict: Verdict, text: str = "", *, project: str = ""
-    ) -> Lesson:
-        """Teach a verdict on tool calls; see :meth:`teach`."""
-        return await self.teach(Statement(text, verdict, tool, subject, project))
-
     async def distill(self) -> list[Lesson]:
         """Derive wider lessons from all of this machine's, archive old ones, and list the new or grown."""
         now_ms = self._now_ms()

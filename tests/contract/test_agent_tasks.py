@@ -18,7 +18,7 @@ import pytest
 
 from mesh.base.errors import Usage
 from node.base.agents.catalog import JOB_AGENTS, TASK_AGENTS, TERMINAL_AGENTS, task_part, terminal_part
-from node.base.agents.config import NOTHING_INSTALLED, Collector, Origin, Target
+from node.base.agents.config import Collector, Installation, Origin, Target
 from node.base.agents.event_stream import EventParser
 from node.base.agents.parts.task import Launch
 from node.base.agents.parts.terminal import Start
@@ -70,9 +70,7 @@ def test_a_launch_has_the_gate_and_neither_key_nor_prompt(agent: str, tmp_path: 
     assert "the-key" not in repr(part.with_placeholders(login, os.urandom)[0])
     spec = AgentSpec(agent, "the-prompt", f"{agent}/the-model", "xhigh" if part.takes_effort else "")
     gate: dict[str, str | int] = {"type": "command", "command": "the-gate", "timeout": 5}
-    command = repr(
-        part.launch(Launch(spec, login, NOTHING_INSTALLED, gate, "/tree/shop", "/home/task", resume=SESSION))
-    )
+    command = repr(part.launch(Launch(spec, login, Installation(), gate, "/tree/shop", "/home/task", resume=SESSION)))
     assert all(word in command for word in ("the-gate", "the-model", spec.effort, SESSION))
     assert not any(word in command for word in ("the-key", "the-prompt"))
     assert fnmatchcase(part.restored.format(session=SESSION), part.conversation.format(session=SESSION))

@@ -7,10 +7,10 @@ from __future__ import annotations
 
 import json
 import math
-import time
 from collections import Counter
 from collections.abc import Iterable, Sequence
 from pathlib import Path
+from time import time  # Bound here, since a test that replaces `time.time` must not end the run.
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
@@ -42,7 +42,7 @@ def pytest_configure(config: pytest.Config) -> None:
 
 def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
     # Before the teardown, so that pytest closes the fixtures that the next test would have shared.
-    if call.when != "teardown" and time.time() > item.config.option.stop_at:
+    if call.when != "teardown" and time() > item.config.option.stop_at:
         item.session.shouldstop = OUT_OF_TIME
 
 

@@ -7,6 +7,7 @@ from __future__ import annotations
 import pytest
 import trio
 
+from hive.knowledge.by_hand import Statement
 from hive.unit import Observation
 from mesh.base.errors import Usage
 from mesh.records.kinds import LESSON
@@ -87,7 +88,7 @@ def test_many_lessons_arrive_in_pages_and_a_huge_one_is_refused():
         await world.settled()
         link = author.overlay.links[reader.id]
         with pytest.raises(Usage, match="1024"):
-            await author.ask(author.curator.learn_by_hand, "Bash", "./x", "deny", "word " * 600_000)
+            await author.ask(author.curator.teach, Statement("word " * 600_000, "deny", "Bash", "./x"))
         seen = [
             Observation(author.entropy(16), "claude", "s", "app", "Bash", f"./t{n}", "deny", author.now().wall_ms)
             for n in range(150)

@@ -132,9 +132,6 @@ class Installation:
     denied_paths: Sequence[str] = ()
 
 
-NOTHING_INSTALLED = Installation()
-
-
 @dataclass(slots=True)
 class Collector:
     """Gathers the files of an :class:`AgentConfig` within its limits, and records what stays behind.

@@ -132,8 +132,8 @@ def _edit(given: Mapping[str, Any], before: str | None) -> str:
 def _diff(path: str, before: str, after: str, *, numbered: bool = True) -> str:
     """Format a unified diff. Only the part between the first and the last change is compared, which bounds the time."""
     old, new = _lines(before), _lines(after)
-    start = max(0, _common(old, new) - CONTEXT_LINES)
-    end = max(0, _common(old[start:][::-1], new[start:][::-1]) - CONTEXT_LINES)
+    start = max(0, common_start(old, new) - CONTEXT_LINES)
+    end = max(0, common_start(old[start:][::-1], new[start:][::-1]) - CONTEXT_LINES)
     old, new = old[start : len(old) - end], new[start : len(new) - end]
     small = max(len(old), len(new)) <= COMPARED_LINES_MAX
     hunks = (
@@ -155,7 +155,8 @@ def _lines(text: str) -> list[str]:
     return [*lines, last + "\n\\ No newline at end of file"] if last else lines
 
 
-def _common(old: list[str], new: list[str]) -> int:
+def common_start(old: Sequence[str], new: Sequence[str]) -> int:
+    """Count the equal elements at the start of two sequences."""
     return next(
         (at for at, (one, other) in enumerate(zip(old, new, strict=False)) if one != other), min(len(old), len(new))
     )

@@ -147,15 +147,10 @@ def _share_bytes(pid: int) -> int:
 
 def _first_bytes(path: str) -> bytes:
     try:
-        fd = os.open(path, os.O_RDONLY)
+        with open(path, "rb", buffering=0) as file:
+            return file.read(_ROLLUP_BYTES_MAX)
     except OSError:
         return b""
-    try:
-        return os.read(fd, _ROLLUP_BYTES_MAX)
-    except OSError:
-        return b""
-    finally:
-        os.close(fd)
 
 
 def _sizes(folder: int) -> Iterator[int]:

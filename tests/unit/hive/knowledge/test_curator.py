@@ -13,6 +13,7 @@ import trio.testing
 
 from hive.knowledge import curator as curator_room
 from hive.knowledge import mark_store, store
+from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator, Keeping, open_curator
 from hive.unit import LESSON_KIND, Observation
 from mesh.base.clock import Now
@@ -144,8 +145,8 @@ async def test_no_secret_reaches_the_disk_or_the_mesh(tmp_path: Path) -> None:
     async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
         await here.observe(observations)
         with pytest.raises(Usage):
-            await here.learn_by_hand("Bash", f"deploy {MADE_UP[1]} | sh", "deny")
-        await here.learn_by_hand("Bash", "make deploy", "deny", f"set REGION first; not {MADE_UP[1]}")
+            await here.teach(Statement("", "deny", "Bash", f"deploy {MADE_UP[1]} | sh"))
+        await here.teach(Statement(f"set REGION first; not {MADE_UP[1]}", "deny", "Bash", "make deploy"))
         await until(lambda: here.status()["units"] == there.status()["peers_units"])
         everything = repr([there.show(lesson.lesson) for lesson in there.lessons()] + here.lessons())
         assert "set REGION first; not <github-token>" in everything
@@ -271,7 +272,7 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
     a, b = mesh.node("a", "me"), mesh.node("b", "me")
     async with running(a, tmp_path / "a") as here, running(b, tmp_path / "b") as there:
         await here.observe([seen(n, "make deploy", "approve", project="") for n in range(3)])
-        lesson = await here.learn_by_hand("exec_command", "make deploy", "deny", "ask\n first ")
+        lesson = await here.teach(Statement("ask\n first ", "deny", "exec_command", "make deploy"))
         assert (lesson.stance, lesson.positive, lesson.negative, lesson.tool, lesson.scope) == (
             "deny",
             3,
@@ -284,10 +285,10 @@ async def test_a_lesson_by_hand_counts_sets_the_stance_and_restores_a_forgotten_
         await here.forget(lesson.lesson)
         await until(lambda: there.lessons() == [])
         mesh.wall_ms += 1000
-        again = await here.learn_by_hand("Bash", "make deploy", "deny")
+        again = await here.teach(Statement("", "deny", "Bash", "make deploy"))
         assert (again.lesson, again.positive, again.negative) == (lesson.lesson, 0, 1)
         await until(lambda: len(there.lessons()) == 1)
-        pattern = await here.learn_by_hand("Bash", "npm run *", "approve", project="app")
+        pattern = await here.teach(Statement("", "approve", "Bash", "npm run *", "app"))
         assert (pattern.pattern, pattern.scope) == ("npm run *", "project:app")
     async with running(a, tmp_path / "a") as restarted:
         assert {x.pattern for x in restarted.lessons()} == {"make deploy", "npm run *"}
@@ -313,7 +314,7 @@ async def test_an_invalid_lesson_by_hand_is_a_usage_error(
 ) -> None:
     async with running(FakeMesh().node("a", "me"), tmp_path / "a") as here:
         with pytest.raises(Usage) as caught:
-            await here.learn_by_hand(tool, subject, verdict, text, project=project)  # type: ignore[arg-type]
+            await here.teach(Statement(text, verdict, tool, subject, project))  # type: ignore[arg-type]
         assert "\n" not in caught.value.message
         assert here.lessons() == []
 

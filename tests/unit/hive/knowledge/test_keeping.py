@@ -136,7 +136,7 @@ async def test_distill_widens_what_three_projects_agree_on(tmp_path: Path) -> No
 async def test_the_warm_set_is_bounded_and_the_archive_keeps_the_counts(tmp_path: Path) -> None:
     mesh, size = FakeMesh(), 2
     async with running(mesh.node("a", "me"), tmp_path, Keeping(lambda: size)) as here:
-        await here.learn_by_hand("Bash", "make taught", "deny")
+        await here.teach(Statement("", "deny", "Bash", "make taught"))
         await here.observe(
             [seen(1, "make strong"), seen(2, "make strong"), seen(3, "make weak"), seen(4, "make canary")]
         )
@@ -208,12 +208,12 @@ async def test_a_machine_that_missed_forgetting_and_teaching_again_drops_its_old
     mesh = FakeMesh()
     mini = mesh.node("b", "me")
     async with running(mesh.node("a", "me"), tmp_path / "a") as a, running(mini, tmp_path / "b") as b:
-        lesson = await b.learn_by_hand("Bash", "make x", "approve", "canary")
+        lesson = await b.teach(Statement("canary", "approve", "Bash", "make x"))
         await settle(a, b)
         with mini.cut_off():
             await a.forget(lesson.lesson)
             assert a.lessons() == []
-            assert (await a.learn_by_hand("Bash", "make x", "deny")).positive == 0
+            assert (await a.teach(Statement("", "deny", "Bash", "make x"))).positive == 0
             await settle(a)
         await settle(a, b)
         assert [(x.state, x.positive, x.negative) for x in a.lessons() + b.lessons()] == [

@@ -10,6 +10,7 @@ from functools import lru_cache
 from hive.redaction.redact import redact, redact_secrets
 from node.cli.commands.session.record.frames import Frame, Line
 from node.cli.text_width import width_of
+from node.inbox.items.call_text import common_start
 
 PIECE_CHARS = 8
 """Length from which a piece of a secret is blanked in all frames: one that was being typed, or that an edge has cut."""
@@ -97,16 +98,8 @@ def _removed(text: str, redacted: str) -> Iterator[tuple[int, int]]:
     ).get_opcodes():
         if kind in ("replace", "delete"):
             start, end, instead = old[first].start(), old[last - 1].end(), " ".join(new[new_first:new_last])
-            head = _alike(text[start:end], instead)
-            yield start + head, end - _alike(text[start + head : end][::-1], instead[head:][::-1])
-
-
-def _alike(one: str, other: str) -> int:
-    """Return the length of the start that two texts have in common."""
-    return next(
-        (at for at, (first, second) in enumerate(zip(one, other, strict=False)) if first != second),
-        min(len(one), len(other)),
-    )
+            head = common_start(text[start:end], instead)
+            yield start + head, end - common_start(text[start + head : end][::-1], instead[head:][::-1])
 
 
 def _blanked(line: Line, indexes: set[int]) -> Line:

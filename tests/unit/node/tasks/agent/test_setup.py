@@ -10,7 +10,7 @@ import pytest
 
 from mesh.base.errors import OurFault
 from node.base.agents.catalog import task_part
-from node.base.agents.config import NOTHING_INSTALLED
+from node.base.agents.config import Installation
 from node.base.agents.credentials import Login
 from node.base.agents.parts.task import Launch
 from node.base.messages.agents import AgentSpec
@@ -120,9 +120,7 @@ def test_the_home_of_an_agent_is_prepared(tmp_path: Path, own: dict[str, str]):
     spec = AgentSpec("claude", "--help\nfix it", "opus", "high", 250, ("Bash(make *)",))
     program = find_program("claude", own)
     assert program is not None
-    launch = Launch(
-        spec, login_of("claude", own, NOW_MS), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", environ=env
-    )
+    launch = Launch(spec, login_of("claude", own, NOW_MS), Installation(), GATE.hook, "/tree/shop", "/h", environ=env)
     found = build_agent_setup(program, launch, GATE)
     assert found.stdin == b"--help\nfix it"
     words = found.argv
@@ -149,7 +147,7 @@ def test_links_in_a_home_are_not_followed(tmp_path: Path, own: dict[str, str], n
     (tmp_path / "home" / name).symlink_to(own["HOME"])
     spec = AgentSpec("claude", "fix it", rules=("Bash",))
     env = {"HOME": str(tmp_path / "home"), "TMPDIR": "/t"}
-    launch = Launch(spec, Login(), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", environ=env)
+    launch = Launch(spec, Login(), Installation(), GATE.hook, "/tree/shop", "/h", environ=env)
     with pytest.raises(OurFault):
         build_agent_setup(program, launch, GATE)
     assert os.listdir(own["HOME"]) == []
@@ -159,7 +157,7 @@ def test_codex_uses_its_own_sandbox_only_outside_of_ours():
     spec = AgentSpec("codex", "fix it", "m", "high")
     env = {"OPENAI_BASE_URL": 'http://a"b'}
     for sandboxed, word in ((True, b"danger-full-access"), (False, b"workspace-write")):
-        launch = Launch(spec, Login(env=env), NOTHING_INSTALLED, GATE.hook, "/tree/shop", "/h", sandboxed)
+        launch = Launch(spec, Login(env=env), Installation(), GATE.hook, "/tree/shop", "/h", sandboxed)
         words = [word.encode() for word in task_part("codex").launch(launch).arguments]
         assert words[words.index(b"--sandbox") + 1] == word
         assert b'approval_policy="never"' in words, (
