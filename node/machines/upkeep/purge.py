@@ -76,7 +76,7 @@ _FOLDERS_OF_NODE = {
     "mail": r"[a-z2-7]+\.txt",
     "put": r"[0-9a-f]{8}",
     EXPORTS_FOLDER: r"[0-9a-f-]+\.(export|offer|backup)|\.hivemesh-\w+\.tmp",
-    "index": rf".+({_DATABASE}|\.(head|vectors)(\.\d+\.new)?)",
+    "index": rf".+({_DATABASE}|\.(head|outside|vectors)(\.\d+\.new)?)",
     "index-models": r"\.?(tokenizer\.json|(model_quantized|cross_encoder)\.onnx)(\.\d+\.new)?",
     "index-private": r".+\.(ledger|follow|branch|ignores|approvals|lock|incoming|on-host|pem)(\.\d+\.new)?",
 }
