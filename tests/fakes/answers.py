@@ -286,6 +286,7 @@ MANY: dict[str, Any] = {
     "share.list": [{**SHARE, "state": "suspended"}],
     "unshare": {"ended": [SHARE], "machines": SHARING},
     "expel.plan": {
+        "node": "a" * 26,
         "name": HOSTILE,
         "owner": "ana",
         "keys": ["k7q2"],

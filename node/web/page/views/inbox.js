@@ -130,6 +130,7 @@ function advice(/** @type {InboxItem} */ { form, advice: { advice: word, because
 }
 
 function whyNot(/** @type {InboxItem} */ item, { lacks, refused } = item.actions[0] ?? {}) {
+  if (!lacks && item.subagent && item.mode === "there") return `Only its own dialog can answer this sub-agent: ${refused ?? item.how}`;
   if (!lacks) return refused ?? item.how;
   const aim = { allow_asked: "To allow here what your own rules ask about", spend: "To raise limits from this phone", edits: "To accept edits from this phone" }[lacks] ?? "To answer from this phone";
   const alsoEdits = item.wakes && lacks === "say" && !may("edits") ? " --edits yes" : "";

@@ -427,6 +427,8 @@ def test_an_answer_is_bound_to_the_digest_of_what_the_inbox_showed(tmp_path):
 
 def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
     notes = {"compare": True, "in_words": True, "once": True}
+    for name in ("PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV"):
+        monkeypatch.delenv(name, raising=False)
     monkeypatch.chdir(tmp_path)
     with FakeDaemon(find_home(str(tmp_path), {}), MANY) as daemon:
         for words, verb, args in [
@@ -478,6 +480,7 @@ def test_words_become_the_arguments_the_node_checks(tmp_path, monkeypatch):
                     "detach": True,
                     "yes": False,
                     "timeout": "2h",
+                    "shell": [f"PATH={os.environ['PATH']}"],
                     **notes,
                 },
             ),
