@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import trio
 from hypothesis import strategies as st
 
 from mesh.base.codec import encode
@@ -105,6 +106,10 @@ class Nowhere:
 
 
 def take_on_link(data: bytes) -> None:
+    trio.run(_take_on_link, data)
+
+
+async def _take_on_link(data: bytes) -> None:
     link = Link(Nowhere(), SESSION, lambda: NOW)  # type: ignore[arg-type]
     try:
         for payload in chunks_of(data):

@@ -38,6 +38,7 @@ class EndedTask:
     """A task that has ended, with an answer after its first line and one after its end."""
 
     tracker = Mock(install_end=Mock(return_value=4))
+    context = Mock(folder_of=Mock(return_value=Path("/nonexistent")))
 
     def answers(self, key: object) -> tuple[AnswerRecord, ...]:
         return tuple(AnswerRecord(bytes([at]) * 16, False, "cyd", f"after {at}", "make", 1, at) for at in (4, 8))
