@@ -190,3 +190,8 @@ def write_fault(
 ) -> OurFault:
     """Build the error for a file or folder that cannot be written."""
     return OurFault(f"{place} cannot be written: {error.strerror}", hint=hint)
+
+
+def explained(error: MeshError) -> str:
+    """Format an error with its hint as one line."""
+    return f"{error.message}; {error.hint}" if error.hint else error.message

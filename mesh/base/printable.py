@@ -51,3 +51,8 @@ def _blank(c: str) -> str:
 
 def _is_unmistakable(c: str) -> bool:
     return c == " " or (unicodedata.category(c)[0] not in "CZ" and unicodedata.combining(c) == 0)
+
+
+def counted(count: int, one: str) -> str:
+    """Format a number with its noun: ``1 machine``, ``3 machines``."""
+    return f"{count} {one}" if count == 1 else f"{count} {one}s"

@@ -8,6 +8,7 @@ import os
 import sys
 
 from mesh.base.errors import OurFault, Refused
+from mesh.base.printable import counted as counted
 from mesh.base.printable import escaped
 from node.base.home.paths import find_home
 
@@ -50,11 +51,6 @@ def _discard(stream: IO[str]) -> None:
         os.close(null)
     except OSError:
         return
-
-
-def counted(count: int, one: str) -> str:
-    """Format a number with its noun: ``1 machine``, ``3 machines``."""
-    return f"{count} {one}" if count == 1 else f"{count} {one}s"
 
 
 def columns_of(stream: IO[str]) -> int | None:

@@ -7,7 +7,7 @@ from collections.abc import Mapping, Sequence
 from itertools import accumulate, takewhile, zip_longest
 from typing import NamedTuple
 
-from node.cli.console import Console, shown
+from node.cli.console import Console, age, shown
 from node.cli.text_width import width_of
 
 GAP = "  "
@@ -236,3 +236,10 @@ def _plain(value: object) -> str:
     if isinstance(value, list):
         return ", ".join(shown(one) for one in value)
     return shown(str(value).lower() if isinstance(value, bool) else value)
+
+
+def time_ago(text: str | None) -> str:
+    """Format how long ago a time from JSON was."""
+    from datetime import UTC, datetime
+
+    return age((datetime.now(UTC) - datetime.fromisoformat(text)).total_seconds() if text else None)

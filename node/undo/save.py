@@ -34,8 +34,6 @@ from node.undo.only_copies import SECONDS_MAX, GitPart, OnlyCopies, find_only_co
 from node.undo.repository import SUBMODULE, tree_around
 from node.undo.store import MOVED, NAMES_MAX, STORE_BYTES_MAX, Copy, list_copies, make_room
 
-__all__ = ["TASK_MARK", "Limits", "NotSaved", "Saved", "TaskWork", "save_only_copies", "set_aside"]
-
 WHAT_CHARS_MAX = 200
 TASK_MARK = "uncollected"
 """HiveMesh's own file in a copy of a task's folder. It is restored with the work, but not listed as part of it."""
@@ -118,7 +116,6 @@ def save_only_copies(
     limits: Limits | None = None,
     link: bool = False,
     spared: str = "",
-    bytes_max: int | None = None,
     copy_id: str = "",
     stored: Mapping[tuple[str, int], str] | None = None,
     task: TaskWork | None = None,
@@ -133,7 +130,6 @@ def save_only_copies(
         limits: Bounds for a caller that cannot wait; without them a full store refuses nothing.
         link: Make hard links where possible. Only for a caller that deletes the originals next.
         spared: Id of a copy that must not make room for this one.
-        bytes_max: Size of the files, for a caller without ``limits``.
         copy_id: The id for the copy; by default a new one.
         stored: Files of the store that already have the content of a path with a mark, and are linked.
         task: Given if the files are those of a task's folder.
@@ -147,8 +143,6 @@ def save_only_copies(
         work = sum(status.st_size for path, status in found.files.items() if path not in found.bulk)
         # A quarter leaves time to copy it, and room for git's objects.
         found.trim(max(limits.bytes_max // 4, work if work <= limits.bytes_max else 0))
-    if bytes_max is not None:
-        found.trim(bytes_max)
     if not found:
         return Saved(None, found.left_out)
     kind = MOVED if link else ""

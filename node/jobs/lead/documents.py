@@ -10,7 +10,7 @@ from datetime import UTC, datetime
 from typing import Final, NamedTuple
 
 from mesh.base.errors import Usage
-from mesh.base.printable import escaped
+from mesh.base.printable import counted, escaped
 from node.jobs.lead.change import DOCUMENT_BYTES_MAX, members, plan_at, profile_of, with_statements, with_steps
 from node.jobs.lead.rights import grants_of
 from node.jobs.plan.plan import Plan, StepPlan
@@ -123,7 +123,7 @@ def title_of(job: Job, gate: Gate) -> str:
         )
     if gate.kind in _DOCUMENTS:
         return f"approve the {'specification' if gate.kind == 'spec' else 'approach'}: {goal}"
-    size = f"{_count(len(plan.steps), 'step')}{', ' + _count(len(plan.parts), 'part') if plan.parts else ''}"
+    size = f"{counted(len(plan.steps), 'step')}{', ' + counted(len(plan.parts), 'part') if plan.parts else ''}"
     return f"{warning}approve {f'part {gate.name}' if gate.name else 'the plan'} ({size}): {goal}"
 
 
@@ -265,7 +265,7 @@ def _report(job: Job) -> list[str]:
         f"{job.state}{f': {_line(job.reason)}' if job.reason else ''}",
     ]
     lines += [
-        f"{merged} of {_count(sum(not one.is_replaced for one in steps), 'step')} done, {job.tokens} tokens{cost}",
+        f"{merged} of {counted(sum(not one.is_replaced for one in steps), 'step')} done, {job.tokens} tokens{cost}",
         *_outside(job),
         "",
     ]
@@ -333,10 +333,6 @@ def _quote(text: str, chars_max: int = DOCUMENT_BYTES_MAX) -> list[str]:
 
 def _line(text: str, chars_max: int = 400) -> str:
     return escaped(brief(text, chars_max))
-
-
-def _count(number: int, noun: str) -> str:
-    return f"{number} {noun}{'s' * (number != 1)}"
 
 
 def _cut(lines: Sequence[str], command: str) -> str:

@@ -8,8 +8,8 @@ from msgspec.structs import replace
 
 from node.jobs.lead import change, decisions, final_review, gates, lead_turns, rights
 from node.jobs.plan.agent_reports import parse_verdict_untrusted
-from node.jobs.plan.checks import with_sizes
 from node.jobs.plan.errors import PlanError
+from node.jobs.plan.size import with_sizes
 from node.jobs.state.events import Ended, Failed
 from node.jobs.state.job import Pending
 from node.jobs.state.lead import Conversation, Gate, LeadTurn

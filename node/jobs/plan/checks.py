@@ -14,9 +14,7 @@ from node.jobs.plan.placeholders import KINDS, dotted_words
 from node.jobs.plan.plan import Part, Plan, StepPlan
 from node.jobs.plan.profile import Profile
 from node.jobs.plan.profile_keys import override
-from node.jobs.plan.size import FILES_MAX, judge_size, source_entries, with_sizes
-
-__all__ = ["check_graph", "check_plan", "find_problems", "judge_size", "with_sizes"]
+from node.jobs.plan.size import FILES_MAX, judge_size, source_entries
 
 STEPS_MAX = 200
 PARTS_MAX = 20

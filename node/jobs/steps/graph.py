@@ -7,9 +7,9 @@ from typing import Literal
 
 from msgspec.structs import replace
 
-from node.jobs.plan.checks import with_sizes
 from node.jobs.plan.patterns import is_exact, names
 from node.jobs.plan.plan import Plan, StepPlan
+from node.jobs.plan.size import with_sizes
 from node.jobs.state.actions import Record
 from node.jobs.state.job import STEP_ENDED, Job, Step
 from node.jobs.steps.turn import Turn

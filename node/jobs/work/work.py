@@ -10,7 +10,7 @@ from pathlib import Path
 import trio
 from msgspec import structs
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, explained
 from mesh.base.names import base32
 from node.base.config.model_endpoint import Endpoint
 from node.base.config.policy_rules import duration_text
@@ -221,5 +221,5 @@ def _sentence(fault: BaseException) -> str:
     while isinstance(fault, BaseExceptionGroup):
         fault = fault.exceptions[0]
     if isinstance(fault, MeshError):
-        return f"{fault.message}; {fault.hint}" if fault.hint else fault.message
+        return explained(fault)
     return f"a file of the task cannot be used: {getattr(fault, 'strerror', None) or fault}"

@@ -5,6 +5,8 @@ from __future__ import annotations
 from collections.abc import Mapping
 from typing import Any
 
+from mesh.base.printable import counted
+
 Row = Mapping[str, Any]
 
 LESSON, RULE = "lesson", "rule"
@@ -70,7 +72,7 @@ def evidence_of(row: Row) -> str:
         counts = {"seen": yes, "contradicted": no}
     if row.get("by_hand"):  # The statement itself is one of the counts.
         counts[list(counts)[1 if row["stance"] == "deny" else 0]] -= 1
-    parts = [f"{what} {_times(count)}" for what, count in counts.items() if count > 0]
+    parts = [f"{what} {counted(count, 'time')}" for what, count in counts.items() if count > 0]
     people = ", ".join(row["owners"])
     if row.get("by_hand"):
         return ", ".join(["written by hand", *parts]) + f" ({people})"
@@ -81,10 +83,10 @@ def use_of(row: Row) -> str:
     """Say how often this machine told a lesson, and whether its failure came again; empty if it was never told."""
     if not row.get("told"):
         return ""
-    told, again = f"told {_times(row['told'])}", row.get("failed_again")
+    told, again = f"told {counted(row['told'], 'time')}", row.get("failed_again")
     if again is None:
         return told
-    return f"{told}, failed again {_times(again)}" if again else f"{told}, no failure seen since"
+    return f"{told}, failed again {counted(again, 'time')}" if again else f"{told}, no failure seen since"
 
 
 def in_words(row: Row) -> dict[str, Any]:
@@ -102,7 +104,3 @@ def in_words(row: Row) -> dict[str, Any]:
         "use": use_of(row) or ("" if is_rule else "not told to an agent here yet"),
         "effect": effect,
     }
-
-
-def _times(count: int) -> str:
-    return "1 time" if count == 1 else f"{count} times"

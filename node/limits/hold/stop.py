@@ -14,7 +14,7 @@ from shlex import quote
 from typing import Any, Literal, Protocol, TypedDict, cast
 
 from mesh.base.errors import MeshError, Refused
-from mesh.base.printable import one_line
+from mesh.base.printable import counted, one_line
 from node.base import replies
 
 Row = Mapping[str, Any]
@@ -211,7 +211,7 @@ def _ended_meanwhile(held: Row, paused: Sequence[replies.Session]) -> list[Stopp
 def _summarize(stopped: Sequence[Stopped], machines: Sequence[Row]) -> str:
     """Count as paused only the sessions whose machine has confirmed it."""
     paused = [session for session in stopped if session.did == "paused"]
-    confirmed = f"{_sessions(sum(session.unconfirmed is None for session in paused))} paused"
+    confirmed = f"{counted(sum(session.unconfirmed is None for session in paused), 'session')} paused"
     if all(machine["state"] != "unheard" for machine in machines):
         return f"{confirmed}, and no task starts on any of your machines"
     parts = [confirmed]
@@ -314,11 +314,11 @@ async def resume_all(ask: Ask) -> Outcome:
     found = await ask("hold.off", {"sessions": True})
     summary = "tasks start again" if found["ended"] else "neither the fleet nor a session was on hold"
     if sessions := {one["session"] for one in found["ended"] if one["scope"] == "session"}:
-        summary = f"{_sessions(len(sessions))} resumed; one whose turn has ended waits for your message"
+        summary = f"{counted(len(sessions), 'session')} resumed; one whose turn has ended waits for your message"
     projects = sorted({one["project"] for one in found["holds"] if one["scope"] == "project"})
     warnings = [f"{one} stays on hold: hivemesh fleet release --project {quote(one)}" for one in projects]
     if others := {one["session"] for one in found["paused"]}:
-        warnings.append(f"still paused by a rule or by mail: {_sessions(len(others))}")
+        warnings.append(f"still paused by a rule or by mail: {counted(len(others), 'session')}")
     return Outcome([], warnings + _unheard(found["machines"]), summary)
 
 
@@ -456,7 +456,3 @@ def _label(row: replies.Session) -> str:
 
 def _task_label(task: replies.Task | replies.Session) -> str:
     return f"task {quote(str(task['task'])[:12])}"
-
-
-def _sessions(count: int) -> str:
-    return "1 session" if count == 1 else f"{count} sessions"

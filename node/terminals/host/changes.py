@@ -13,7 +13,8 @@ from mesh.base.crypto import digest
 from mesh.base.errors import MeshError, OurFault, Refused
 from node.base.config.task_environment import task_environment
 from node.base.storage.disk_budget import LARGE_BYTES
-from node.base.system.open_at import open_file, open_folder
+from node.base.system.files import opened_folder
+from node.base.system.open_at import open_file
 from node.base.system.remove import remove_parts
 from node.tasks.executor.job import JobSpec
 from node.tasks.executor.limits import count_threads
@@ -59,13 +60,11 @@ async def open_changes(context: TaskContext, task: Task) -> AsyncIterator[tuple[
             while await executor.wait_notification() is not None:
                 continue
         await executor.reap()
-        at = open_folder(own / COLLECT_FOLDER, 0)
         try:
-            result = open_file(at, "result")
+            with opened_folder(own / COLLECT_FOLDER) as at:
+                result = open_file(at, "result")
         except OSError:
             raise OurFault("the changes in the terminal's tree could not be collected", hint="try again") from None
-        finally:
-            os.close(at)
         try:
             yield result, read_result_head_untrusted(os.pread(result, HEAD_BYTES_MAX, 0), id_chars=len(task.spec.tree))
         finally:

@@ -18,7 +18,7 @@ from typing import TypeVar
 
 import trio
 
-from mesh.base.errors import MeshError, OurFault, Refused, Usage
+from mesh.base.errors import MeshError, OurFault, Refused, Usage, explained
 from mesh.base.names import NodeId, TaskId
 from mesh.base.printable import one_line, truncate
 from node.base.git.unpack import check_out
@@ -141,7 +141,7 @@ class TerminalHost:
                 raise refused
             await self._check(spec, sandboxed=spec.own_tree and self.terminals.context.sandbox != "none")
         except (Refused, Usage) as fault:
-            return _reason(fault), _sentence(fault)
+            return _reason(fault), explained(fault)
         return None
 
     def check_can_open(self, spec: TerminalSpec, *, sandboxed: bool = False) -> None:
@@ -222,7 +222,7 @@ class TerminalHost:
                 if not (task := await self._wait_for_brakes(task)).final:
                     await self._open(task)
             except MeshError as fault:
-                await self.queue.advance(task.key, CannotStart(_reason(fault), _sentence(fault)))
+                await self.queue.advance(task.key, CannotStart(_reason(fault), explained(fault)))
         if failure.error is not None and failure.is_unforeseen:
             await self.queue.advance(
                 task.key, CannotStart(OurFault.kind, f"{failure.error.message}; on its machine, {failure.error.hint}")
@@ -313,7 +313,7 @@ class TerminalHost:
         with contained(f"terminal {task.text_id}", but=(MeshError,)) as failure:
             await self._launch(task, setup)
         if failure.error is not None:
-            await self._advance(task, CannotStart(OurFault.kind, _sentence(failure.error)))
+            await self._advance(task, CannotStart(OurFault.kind, explained(failure.error)))
             raise failure.error
 
     async def _launch(self, task: Task, setup: SetupState | None) -> None:
@@ -341,7 +341,7 @@ class TerminalHost:
                 if isinstance(error, MeshError)
                 else OurFault(f"the terminal's folder is not as it was made: {error.strerror}")
             )
-            await self._advance(task, CannotStart(_reason(fault), _sentence(fault)))
+            await self._advance(task, CannotStart(_reason(fault), explained(fault)))
             raise fault from None
         if job.before is not None:
             await self._advance(task, Started())
@@ -597,7 +597,3 @@ def _in_use(session: str) -> Refused:
 
 def _reason(fault: MeshError) -> str:
     return fault.reason if isinstance(fault, Refused) else "usage" if isinstance(fault, Usage) else OurFault.kind
-
-
-def _sentence(fault: MeshError) -> str:
-    return f"{fault.message}; {fault.hint}" if fault.hint else fault.message

@@ -3,16 +3,15 @@
 from __future__ import annotations
 
 import argparse
-from datetime import UTC, datetime
 from typing import Any
 
 from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.client import call
-from node.cli.console import Console, age, counted, shown
+from node.cli.console import Console, counted, shown
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_report import first_line
-from node.cli.table import Column, machine, print_table
+from node.cli.table import Column, machine, print_table, time_ago
 
 _HEADS = (
     Column("TASK"),
@@ -39,11 +38,10 @@ def list_results(console: Console, *, with_copies: bool = True) -> list[dict[str
 
 def print_results(console: Console, results: list[dict[str, Any]]) -> None:
     """Print results, one on each line."""
-    now = datetime.now(UTC)
     rows = [
         (
             row["id"][:12],
-            age((now - datetime.fromisoformat(row["since"])).total_seconds()),
+            time_ago(row["since"]),
             machine(row),
             row["project"],
             row["files_changed"],

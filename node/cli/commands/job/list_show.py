@@ -22,8 +22,8 @@ from node.cli.commands.job.text import (
     summary,
     waiting_lines,
 )
-from node.cli.console import Console, age, counted, shown
-from node.cli.table import Column, local_time, print_table, table_lines
+from node.cli.console import Console, counted, shown
+from node.cli.table import Column, local_time, print_table, table_lines, time_ago
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -80,7 +80,7 @@ def _print_jobs(console: Console, jobs: list[replies.Job]) -> None:
 
 def _row(job: replies.Job) -> tuple[object, ...]:
     done = sum(step["state"] == "done" for step in job["steps"])
-    since = job["created"] and age(time.time() - datetime.fromisoformat(job["created"]).timestamp())
+    since = job["created"] and time_ago(job["created"])
     return (
         job["job"][:12],
         shown_state(job),
@@ -294,7 +294,7 @@ def _running(row: replies.Job | replies.Step) -> str:
     """Describe the task that runs now for a job or a step; an older machine tells none."""
     if not (now := row.get("running")):
         return ""
-    since = now["since"] and f" for {age(time.time() - datetime.fromisoformat(now['since']).timestamp())}"
+    since = now["since"] and f" for {time_ago(now['since'])}"
     who = f"{' by ' + now['agent'] if now['agent'] else ''}{' on ' + now['name'] if now['name'] else ''}"
     return f"{_RUNNING.get(now['what'], now['what'])}{who}{since or ''}, task {now['task'][:12]}"
 

@@ -3,15 +3,14 @@
 from __future__ import annotations
 
 import argparse
-import time
 from collections.abc import Mapping
-from datetime import datetime
 from typing import Any
 
 from mesh.base.errors import Refused
 from node.cli.client import call
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, shown
 from node.cli.folder import current_folder
+from node.cli.table import time_ago
 
 TAIL_LINES = 12
 """Lines of a failed command's output that are printed, the last; ``--json`` has more."""
@@ -62,7 +61,7 @@ def status_text(found: _Found) -> str:
     """Describe the state of a profile in one line."""
     facts = [f"copied from {found['copied_from']}"] if found["copied_from"] else []
     if found["verified_at"] and found["state"] != "detecting":
-        facts.append(f"verified {age(time.time() - datetime.fromisoformat(found['verified_at']).timestamp())} ago")
+        facts.append(f"verified {time_ago(found['verified_at'])} ago")
     return shown(f"{', '.join([found['state'], *facts])}: {found['why']}")
 
 

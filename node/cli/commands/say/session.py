@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import time
 from typing import Any
 
-from mesh.base.clock import parse_rfc3339_ms
 from mesh.base.errors import Refused, Usage
 from node.base.agents.registry import names_with
 from node.cli.client import call
-from node.cli.console import Console, age, shown
+from node.cli.console import Console, shown
 from node.cli.names.resolve import misfit, session_named
 from node.cli.names.targets import Target
-from node.cli.table import Column, print_table
+from node.cli.table import Column, print_table, time_ago
 from node.cli.unheard import warn_unheard
 
 WAIT_S = 60.0
@@ -97,7 +95,7 @@ def list_messages(console: Console, session: str | None) -> int:
         console.json(found["messages"])
         return 0
     rows = [
-        (one["message"], one["name"], one["session"][:13], one["project"], one["by"], _age(one["at"]), one["text"])
+        (one["message"], one["name"], one["session"][:13], one["project"], one["by"], time_ago(one["at"]), one["text"])
         for one in found["messages"]
     ]
     print_table(console, HEADS, rows, empty="" if found["unheard"] else "no message waits")
@@ -110,8 +108,3 @@ def drop_message(console: Console, message: str | None) -> int:
         raise Usage("say drop: the id of a message is missing", hint="hivemesh say list")
     found: Any = call(console.home, "session.say.drop", {"message": message}, timeout_s=WAIT_S)
     return console.show(found, lambda *_: console.text(shown(f"dropped {found['message']}: {found['text']}")))
-
-
-def _age(at: str) -> str:
-    at_ms = parse_rfc3339_ms(at)
-    return age(None if at_ms is None else time.time() - at_ms / 1000)

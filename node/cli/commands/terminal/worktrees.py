@@ -5,13 +5,11 @@ from __future__ import annotations
 import argparse
 import os
 import shlex
-import time
 from typing import Any
 
-from mesh.base.clock import parse_rfc3339_ms
 from node.cli.client import call
-from node.cli.console import Console, age, shown
-from node.cli.table import Column, print_table
+from node.cli.console import Console, shown
+from node.cli.table import Column, print_table, time_ago
 
 WAIT_S = 600.0
 """Seconds that the node has to reply; it runs git in each work tree."""
@@ -49,7 +47,7 @@ def _print_worktrees(console: Console, found: Any, arguments: argparse.Namespace
             row["terminal_name"],
             row["changed"],
             {True: "yes", False: "no"}.get(row["merged"]),
-            _age(row["last_used"]),
+            time_ago(row["last_used"]),
             _path(row["path"], console),
         )
         for row in found
@@ -73,8 +71,3 @@ def _print_worktrees(console: Console, found: Any, arguments: argparse.Namespace
 def _path(path: str, console: Console) -> str:
     home = os.path.expanduser("~")
     return "~" + path[len(home) :] if console.on_terminal and path.startswith(home + "/") else path
-
-
-def _age(at: str | None) -> str:
-    at_ms = parse_rfc3339_ms(at or "")
-    return age(None if at_ms is None else time.time() - at_ms / 1000)

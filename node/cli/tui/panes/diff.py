@@ -9,7 +9,7 @@ from contextlib import suppress
 from functools import partial
 from typing import Any, Final
 
-from mesh.base.errors import OurFault
+from mesh.base.errors import OurFault, explained
 from node.base import replies
 from node.base.system.packages import install_advice
 from node.cli.client import NodeError
@@ -19,7 +19,7 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.lines import diff_style
 from node.cli.tui.panes.line_view import BOLD, DIM, YELLOW, Line, LineView
-from node.cli.tui.panes.pane import Pane, explained
+from node.cli.tui.panes.pane import Pane
 from node.cli.tui.tree import name_of, task_name
 
 DIFF_BYTES_MAX = 1 << 20

@@ -15,7 +15,7 @@ from typing import Any
 
 from textual.app import SuspendNotSupported
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, explained
 from node.base import replies
 from node.cli.client import NodeError
 from node.cli.commands.job.accept_text import accept_warnings
@@ -39,7 +39,7 @@ from node.cli.tui.panes.job_lines import (
     step_lines,
 )
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
-from node.cli.tui.panes.pane import ListPane, explained
+from node.cli.tui.panes.pane import ListPane
 
 READ_S = 2.0
 """Time between two readings of the job."""

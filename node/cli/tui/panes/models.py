@@ -7,14 +7,14 @@ from collections.abc import Iterator
 from functools import partial
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Usage, explained
 from node.base.agents.roles import check_field
 from node.cli.folder import current_folder
 from node.cli.table import Column, table_lines
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import DIM, YELLOW, Line
-from node.cli.tui.panes.pane import ListPane, explained
+from node.cli.tui.panes.pane import ListPane
 
 SCOPES = ("everywhere", "this repository")
 _FIELDS = ("model", "effort", "fallback")

@@ -14,7 +14,7 @@ from textual.message import Message
 from textual.widget import Widget
 from textual.widgets import Static
 
-from mesh.base.errors import MeshError
+from mesh.base.errors import MeshError, explained
 from node.base.operations.unheard import unheard_note
 from node.cli.console import counted, shown
 from node.cli.tui import keys, lines
@@ -43,11 +43,6 @@ class Act(Message):
 
     do: str
     subject: dict[str, Any]
-
-
-def explained(error: MeshError) -> str:
-    """Format an error with its hint as one line."""
-    return f"{error.message}; {error.hint}" if error.hint else error.message
 
 
 def field_lines(fields: Iterable[tuple[str, object]]) -> list[Line]:

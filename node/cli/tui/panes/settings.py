@@ -9,7 +9,7 @@ from functools import partial
 from itertools import groupby
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Usage, explained
 from node.base.config.setting import check_value
 from node.base.config.settings import parse_setting, setting_of
 from node.base.config.settings_form import Form, read_form, value_text
@@ -18,7 +18,7 @@ from node.cli.console import counted
 from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import Command
 from node.cli.tui.panes.line_view import BOLD, DIM, RED, YELLOW, Line
-from node.cli.tui.panes.pane import ListPane, explained, field_lines
+from node.cli.tui.panes.pane import ListPane, field_lines
 
 READ_S = 2.0
 """Time between two readings of the file while nothing is being changed."""

@@ -9,7 +9,7 @@ import time
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from mesh.base.errors import MeshError, NotRunning
+from mesh.base.errors import MeshError, NotRunning, explained
 from node.base.messages.screen import (
     PASTE_PIECE_BYTES_MAX,
     SCREEN_MESSAGES,
@@ -73,7 +73,7 @@ class TerminalStream:
             except (NotRunning, NodeGone):
                 self._lose("the node is not running")
             except MeshError as error:
-                why = f"{error.message}; {error.hint}" if error.hint else error.message
+                why = explained(error)
                 if why == self.lost and isinstance(error, NodeError) and error.reason not in ("", "starting"):
                     pause_s = REFUSED_RETRY_S
                 self._lose(why)

@@ -11,6 +11,7 @@ from typing import Any, NamedTuple
 from hive.knowledge.by_hand import Statement
 from hive.unit import CLASSES
 from mesh.base.errors import Usage
+from node.base.agents.config import table
 from node.base.agents.pricing import PRICES, parse_prices_untrusted
 
 FILE_BYTES_MAX = 8 << 20
@@ -87,7 +88,7 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
             {
                 "id": f"{project[:24]} preference {number}".strip(),
                 "scope": scope,
-                "content": {**_table(one), "type": "pattern"},
+                "content": {**table(one), "type": "pattern"},
             }
             for number, one in named
         ]
@@ -100,7 +101,7 @@ def lessons_untrusted(data: bytes, project: str = "") -> list[OldLesson]:
         raise Usage(f"it has more than {UNITS_MAX} entries")
     if units and not any(isinstance(unit, dict) for unit in units):
         raise Usage("it is not a file of claudectl's lessons")
-    return [_lesson(number, _table(unit)) for number, unit in enumerate(units, 1)]
+    return [_lesson(number, table(unit)) for number, unit in enumerate(units, 1)]
 
 
 def _json(data: bytes) -> object:
@@ -110,16 +111,12 @@ def _json(data: bytes) -> object:
         return None
 
 
-def _table(value: object) -> Mapping[str, Any]:
-    return value if isinstance(value, dict) else {}
-
-
 def _text(table: Mapping[str, Any], key: str) -> str:
     return value[:4096].encode(errors="replace").decode() if isinstance(value := table.get(key), str) else ""
 
 
 def _lesson(number: int, unit: Mapping[str, Any]) -> OldLesson:
-    content, scope = _table(unit.get("content")), _table(unit.get("scope"))
+    content, scope = table(unit.get("content")), table(unit.get("scope"))
     kind, peer, class_ = _text(content, "type"), _text(unit, "source_peer")[:60], _text(unit, "category")
     project, language = (_text(scope, "value") if scope.get("type") == name else "" for name in ("project", "language"))
     origin = _text(unit, "id")[:40] or f"entry {number}"
