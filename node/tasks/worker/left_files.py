@@ -8,10 +8,12 @@ from __future__ import annotations
 
 import errno
 import os
+import shutil
 import stat
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
+from itertools import accumulate
 from pathlib import Path
 
 from trio.to_thread import run_sync
@@ -30,7 +32,7 @@ from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
-from node.tasks.worker.listed_paths import move_files, with_whole_folders
+from node.tasks.worker.listed_paths import delete_paths, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
@@ -41,6 +43,9 @@ from node.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_f
 from node.undo.loss import NotSaved
 from node.undo.output_copies import adopt
 from node.undo.store import KEPT_MS, list_copies
+
+ROOM_BYTES = 1 << 20
+"""Free space without which neither a copy nor the task's end can be stored."""
 
 
 async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) -> WorkerEvent:
@@ -64,6 +69,8 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
         if inside and is_kept(folder):  # The whole tree stays where it is.
             left = replace(left, tree=_summary(inside, shared))
             inside = {}
+        if not spec.agent and shutil.disk_usage(folder).free < ROOM_BYTES:
+            note += _some("deleted, since the disk was full", await run_sync(_make_room, folder, inside, outside))
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
         set_aside = partial(_set_aside, context, task, event)
@@ -139,6 +146,20 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
         }
 
     return written(inside), written(outside), unreadable
+
+
+def _make_room(folder: Path, inside: Found, outside: Found) -> list[str]:
+    """Delete the files that were written last, and so filled the disk, if that frees enough. Returns their names."""
+    found = {f"tree/{name}": state for name, state in inside.items()} | outside
+    names = sorted(found, key=lambda name: -found[name].st_ctime_ns)
+    for count, freed_bytes in enumerate(accumulate(found[name].st_size for name in names), 1):
+        if freed_bytes >= ROOM_BYTES:
+            delete_paths(folder, names[:count])
+            for name in names[:count]:
+                if outside.pop(name, None) is None:
+                    del inside[name.removeprefix("tree/")]
+            return names[:count]
+    return []
 
 
 def _started_ns(folder: Path) -> int:

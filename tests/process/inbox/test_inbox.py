@@ -134,7 +134,9 @@ def test_machines_that_leave_before_or_during_the_questions_of_join_are_not_name
             return True
 
         leave(early)
-        settle_answer_from(Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask=agree))
+        console = Mock(home=find_home(str(laptop.home), {}), environ=laptop.environ, yes=False, ask=agree)
+        console.is_typed.return_value = False
+        settle_answer_from(console)
         assert laptop.ask("config", "get", "sessions.answer_from")["value"] == [f"tower~{tower.id}"]
 
 

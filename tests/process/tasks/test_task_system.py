@@ -870,7 +870,7 @@ async def test_a_task_that_fills_the_disk_fails_alone(tmp_path: Path):
         with trio.fail_after(DEADLINE_S):
             async with laptop.up() as asks, mini.up():
                 script = (
-                    "echo before; dd if=/dev/zero of=fill bs=1M count=1000 2>/dev/null; echo after; "
+                    "echo before | tee early; dd if=/dev/zero of=fill bs=1M count=1000 2>/dev/null; echo after; "
                     "head -c 300000 /dev/zero; exit 9"
                 )
                 over = await asks.wait_final((await asks.start(RunRequest(mini.node, ["sh", "-c", script]))).task.key)
@@ -878,7 +878,8 @@ async def test_a_task_that_fills_the_disk_fails_alone(tmp_path: Path):
                 assert (over.state, over.exit_code, over.output_bytes) == ("failed", 9, 300_013)
                 assert out.startswith(b"before\n")
                 assert gaps
-                assert "the disk was full" in over.detail
+                assert "deleted, since the disk was full: fill." in over.detail
+                assert [file.read_text() for file in mini.folder.rglob("early")] == ["before\n"]
                 again = await asks.wait_final((await asks.start(RunRequest(mini.node, ["echo", "again"]))).task.key)
                 assert (again.state, (await output(asks, again.key))[0]) == ("done", b"again\n")
     finally:

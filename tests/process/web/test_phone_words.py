@@ -22,6 +22,8 @@ pytestmark = [needs("tmux", *AGENTS), pytest.mark.skipif(not shutil.which("bwrap
 @pytest.fixture(scope="module")
 def fleet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Scene]:
     with open_scene(tmp_path_factory.mktemp("words")) as scene:
+        scene.send("home-none", "/api/logout", {})  # The scene has as many phones as a machine takes.
+        del scene.phones["home-none"]
         scene.pair("home-writer", "say", "start")
         yield scene
 
