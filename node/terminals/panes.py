@@ -111,10 +111,5 @@ class Panes:
                     hint=f"hivemesh open {terminal.session}",
                 )
             return pane
-        if not terminal.alive:
-            raise Refused(
-                f"the program in {terminal.name} has ended",
-                reason="ended",
-                hint=f"hivemesh terminal restart {terminal.id[:12]}",
-            )
+        terminal.check_alive()
         return await self.own_pane(terminal.id)

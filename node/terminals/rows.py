@@ -110,10 +110,6 @@ def _row_of(terminal: Terminal, member: Member, fleet: Fleet) -> replies.Session
     return row | {"session": None, "waiting_for": terminal.dialog or None}
 
 
-def _action(do: str, label: str, needs: str | None, refused: str | None) -> replies.Action:
-    return {"do": do, "label": label, "needs": needs, "refused": refused}
-
-
 def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> Iterator[replies.Action]:
     host = None if "shared_by" in row else fleet.member(NodeId(unbase32(row["node"])))
     if host is None:
@@ -136,22 +132,22 @@ def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> I
         f"{naming_command(fleet.me)}"
     )
     if not row["task"]:
-        yield _action(
+        yield action(
             "open", "Open", None, lacks(SEE) if row["status"] != "ended" or terminal else "the session has ended"
         )
     if row["session"]:
-        yield _action("show", "Show the conversation", None, away)
+        yield action("show", "Show the conversation", None, away)
     if row["status"] == "needs_you" and not (terminal and terminal.dialog):
-        yield _action("allow", "Allow", "confirm", away or (None if row["task"] else unnamed))
-        yield _action("deny", "Deny", "text", away)
+        yield action("allow", "Allow", "confirm", away or (None if row["task"] else unnamed))
+        yield action("deny", "Deny", "text", away)
     if row["session"] and not row["task"] and row["agent"] in names_with("hook"):
         yield from _session_actions(row, terminal, away or unnamed, lacks)
     if row["session"] and row["status"] != "ended":
         yield _stop_or_resume(row)
         if row.get("stopping") and not row["task"]:  # Its pause may have let the command run on.
-            yield _action("stop", "Stop", None, None)
+            yield action("stop", "Stop", None, None)
     if row["session"] and not row["task"] and row["status"] != "ended":
-        yield _action("role", "Set the role", "text", away)
+        yield action("role", "Set the role", "text", away)
     if terminal is not None:
         yield from _terminal_actions(terminal, fleet.me.node, lacks)
 
@@ -159,23 +155,23 @@ def _actions(row: replies.Session, terminal: Terminal | None, fleet: Fleet) -> I
 def _stop_or_resume(row: replies.Session) -> replies.Action:
     """Neither needs the session's machine to be connected: it follows when it is back."""
     if row["task"]:
-        return _action("stop", "Stop", "confirm", None)
+        return action("stop", "Stop", "confirm", None)
     if "paused" in row["health"] or "stopped" in row["health"]:
         at_limit = "a spending limit holds it; allow more in the inbox" if "at_limit" in row["health"] else None
-        return _action("resume", "Resume", None, at_limit)
+        return action("resume", "Resume", None, at_limit)
     refused = None if row["agent"] in names_with("hook") else f"{row['agent']} has no hooks that could pause it"
-    return _action("stop", "Stop", None, refused)
+    return action("stop", "Stop", None, refused)
 
 
 def _session_actions(
     row: replies.Session, terminal: Terminal | None, unnamed: str | None, lacks: Callable[[str], str | None]
 ) -> Iterator[replies.Action]:
     if row["status"] != "ended":
-        yield _action("say", "Send a message", "text", unnamed)
+        yield action("say", "Send a message", "text", unnamed)
     if row["agent"] not in TERMINAL_AGENTS or not terminal_part(row["agent"]).can_move:
         return
     if row["status"] != "ended":
-        yield _action(
+        yield action(
             "compact",
             "Compact the conversation",
             "confirm",
@@ -183,14 +179,19 @@ def _session_actions(
             or (None if row["status"] == "your_turn" or row.get("background") else "its turn has not ended"),
         )
     sandboxed = "a conversation that began in a sandbox stays there" if terminal and terminal.sandboxed else None
-    yield _action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
+    yield action("move", "Move to another machine", "node", sandboxed or lacks(TYPE))
 
 
 def _terminal_actions(terminal: Terminal, me: NodeId, lacks: Callable[[str], str | None]) -> Iterator[replies.Action]:
     if terminal.own_tree and terminal.opener == me:
-        yield _action("diff", "Show the changes", None, lacks(SEE))
-    yield _action("rename", "Rename", "text", lacks(END))
-    yield _action("restart", "Restart", "confirm" if terminal.alive else None, lacks(TYPE))
+        yield action("diff", "Show the changes", None, lacks(SEE))
+    yield action("rename", "Rename", "text", lacks(END))
+    yield action("restart", "Restart", "confirm" if terminal.alive else None, lacks(TYPE))
     if terminal.alive:
-        yield _action("kill", "End", "confirm", lacks(END))
-    yield _action("rm", "Remove", "confirm", lacks(END))
+        yield action("kill", "End", "confirm", lacks(END))
+    yield action("rm", "Remove", "confirm", lacks(END))
+
+
+def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> replies.Action:
+    """Describe one action of a row."""
+    return {"do": do, "label": label, "needs": needs, "refused": refused}

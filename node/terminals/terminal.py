@@ -8,7 +8,7 @@ from collections.abc import Collection, Sequence
 from dataclasses import dataclass
 from itertools import count
 
-from mesh.base.errors import Usage
+from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId
 from mesh.base.printable import truncate
 from node.base.messages.terminals import NAME_BYTES_MAX, SHELL
@@ -72,6 +72,12 @@ class Terminal:
     def alive(self) -> bool:
         """True until its program has ended."""
         return self.state in ("starting", "running")
+
+    def check_alive(self) -> None:
+        """Refuse a terminal whose program has ended."""
+        if not self.alive:
+            hint = f"hivemesh terminal restart {self.id[:12]}"
+            raise Refused(f"the program in {self.name} has ended", reason="ended", hint=hint)
 
 
 def terminal_of(

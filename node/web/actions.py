@@ -14,6 +14,7 @@ from node.inbox.items.call_text import ACCEPT_EDITS
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words, is_unused
 from node.tasks.state.task import FINAL
+from node.terminals.rows import action
 from node.web.tokens import ALLOW_ASKED, EDITS, ORDINARY_ONLY, SPEND, START
 
 Row = Mapping[str, Any]
@@ -41,11 +42,6 @@ def answer_kind(sent: Row) -> str:
     if also or mode == ACCEPT_EDITS:
         return "edits" if sent["answer"] == "allow" else "always"
     return sent["answer"] if sent["answer"] in ("allow", "deny") else "answer"
-
-
-def action(do: str, label: str, needs: str | None = None, refused: str | None = None) -> replies.Action:
-    """Describe one action of a row."""
-    return {"do": do, "label": label, "needs": needs, "refused": refused}
 
 
 def answer_refusal(rights: Collection[str], item: replies.InboxItem, do: str, words: str = "") -> str | None:

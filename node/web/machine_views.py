@@ -13,7 +13,7 @@ from node.base import replies
 from node.base.operations.call import Call
 from node.machines.handlers import MachineHandlers
 from node.sessions.fleet.handlers import FleetHandlers
-from node.web.actions import action
+from node.terminals.rows import action
 
 MACHINES_DRAWN_MAX = 200
 """Other machines among which links are looked for; those of further ones are left out."""

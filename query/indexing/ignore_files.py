@@ -23,7 +23,6 @@ STEPS_MAX = 2_000_000
 """Comparisons that the patterns above a file may need at worst; with more the file is excluded."""
 
 IGNORE_FILE = ".queryignore"
-ATTRIBUTES_FILE = ".gitattributes"
 _ATTRIBUTES = {"linguist-generated": "generated", "export-ignore": "export_ignored", "query-ignore": "ignored"}
 _INCLUDE = "query-include"
 """Attribute that lifts the two which are meant for other programs."""

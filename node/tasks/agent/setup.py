@@ -35,6 +35,7 @@ from node.tasks.state.agent_spec import limit_budget
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import Task
 
+UNINSTALLED = ("no_agent", "the agent is no longer installed")
 HEAD_BYTES = 8192
 """Number of bytes of a program that are read to find its interpreter, or the program that a shim starts."""
 VERSION_MANAGERS = ("mise", "volta-shim")
@@ -433,10 +434,7 @@ def prepare_agent(
     spec = limit_budget(task.spec.agent, task.caps)
     program, login = program_of(context, spec.agent), login_here(context, spec.agent, spec.login)
     if program is None or login.why_not:
-        reason, sentence = lack_of(context, spec.agent, login=spec.login) or (
-            "no_agent",
-            "the agent is no longer installed",
-        )
+        reason, sentence = lack_of(context, spec.agent, login=spec.login) or UNINSTALLED
         raise Refused(sentence, reason=reason)
     _check_place(context, task, spec.agent, cwd)
     trees = [] if context.has_mounts else link_earlier_trees(context, task)

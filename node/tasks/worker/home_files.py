@@ -18,6 +18,8 @@ from node.undo.loss import Loss
 from node.undo.only_copies import OnlyCopies, find_only_copies
 
 _OF_TOOLS = (
+    # Loaded now, since a task must be able to end after the node's files were replaced.
+    *(pattern for name in TASK_AGENTS for pattern in task_part(name).own_files),
     *(f"home/{name}" for name in (GATE, QUESTIONS, ".*_history", ".lesshst", ".viminfo", ".zcomp*")),
     *(f"home/{name}" for name in (".cache", ".npm", ".cargo", ".rustup", ".config/go", "go/pkg", "Library")),
     *(f"home/{name}" for name in (".bun/install", ".bundle/cache", ".cabal/packages", ".composer/cache", ".gem/ruby")),
@@ -41,8 +43,7 @@ def find_home_files(folder: Path, kept: Iterable[str] = (), *, with_conversation
     Raises:
         NotSaved: The search took too long.
     """
-    own = [pattern for name in TASK_AGENTS for pattern in task_part(name).own_files]
-    patterns = (*_OF_TOOLS, *own, *(f"home/{name[2:]}" for name in kept if name.startswith("~/")))
+    patterns = (*_OF_TOOLS, *(f"home/{name[2:]}" for name in kept if name.startswith("~/")))
     is_of_tool = re.compile("|".join(map(translate, patterns))).match
     of_agents = tuple(f"home/{get_agent(name).folder}/" for name in TASK_AGENTS)
 

@@ -21,7 +21,7 @@ from node.base.messages.agent_config import ConfigFile
 from node.hooks.command import hooks_of
 from node.hooks.gate.compiled import compile_rules, read_compiled
 from node.tasks.agent.config import install_config, write_home
-from node.tasks.agent.setup import AgentSetup, has_credential_proxy, lack_of, login_here, program_of
+from node.tasks.agent.setup import UNINSTALLED, AgentSetup, has_credential_proxy, lack_of, login_here, program_of
 from node.tasks.agent.task_gate import (
     PYTHON,
     hook_modules,
@@ -68,10 +68,7 @@ def prepare_sandboxed_agent(
         task_part(spec.agent),
     )
     if program is None or login.why_not:
-        reason, sentence = lack_of(context, spec.agent, login=spec.login) or (
-            "no_agent",
-            "the agent is no longer installed",
-        )
+        reason, sentence = lack_of(context, spec.agent, login=spec.login) or UNINSTALLED
         raise Refused(sentence, reason=reason)
     config = install_config(context, task, login, cwd, [str(tree)], home)
     installed, login = config.installation, replace(login, model=config.model)

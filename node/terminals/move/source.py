@@ -260,9 +260,9 @@ class Source:
         if body.turn_status not in _IN_TURN:
             return "" if 0 <= self.context.tasks.now_ms() - (body.since_ms or 0) < SETTLE_MS else None
         helpers = [one.title or one.kind or one.id for one in body.subagents if one.status in _IN_TURN]
-        text = "waiting for the end of the session's turn" + f" and of its sub-agents: {_listed(helpers)}" * bool(
-            helpers
-        )
+        text = "waiting for the end of the session's turn"
+        if helpers:
+            text += f" and of its sub-agents: {first_few(helpers, LISTED_MAX, escaped_exactly)}"
         return text + "; it needs an answer in hivemesh inbox" * (body.status == "needs_you")
 
     async def _end_agent(self, order: Release, tell: Tell) -> None:
@@ -405,7 +405,7 @@ class Source:
         own = await trio.to_thread.run_sync(lambda: [one for one in names if not is_tool_folder(str(top / one))])
         found = {"ignored files": own, "stashes": os.fsdecode(stashes).split()}
         return written + [
-            f"{kind} that stay behind in {escaped_exactly(str(top))}: {_listed(names)}"
+            f"{kind} that stay behind in {escaped_exactly(str(top))}: {first_few(names, LISTED_MAX, escaped_exactly)}"
             for kind, names in found.items()
             if names
         ]
@@ -466,11 +466,8 @@ def _notes(snapshot: Snapshot | None, record: Record) -> list[str]:
     if snapshot is None:
         return [f"{os.fsdecode(record.folder)} is in no git repository, so only the conversation is sent"]
     names = [one.path for one in snapshot.untracked]
-    return [*([f"untracked files that are sent: {_listed(names)}"] if names else []), *snapshot.notes]
-
-
-def _listed(names: list[str]) -> str:
-    return first_few(names, LISTED_MAX, escaped_exactly)
+    sent = [f"untracked files that are sent: {first_few(names, LISTED_MAX, escaped_exactly)}"] if names else []
+    return [*sent, *snapshot.notes]
 
 
 def _pieces(path: Path) -> Iterator[bytes]:

@@ -89,12 +89,7 @@ class ReachServer:
 
     def _check(self, id_: str, peer: NodeId) -> Terminal:
         terminal = self.panes.check(TYPE, id_, peer)
-        if not terminal.alive:
-            raise Refused(
-                f"the program in {terminal.name} has ended",
-                reason="ended",
-                hint=f"hivemesh terminal restart {terminal.id[:12]}",
-            )
+        terminal.check_alive()
         if terminal.state == "starting":
             raise Refused(f"{terminal.name} is still starting", reason="starting", hint="try again in a moment")
         return terminal

@@ -15,7 +15,7 @@ from query.access.grant_store import Register
 from query.access.grants import AccessAttempt, Denied, Permit
 from query.access.messages import GrantBody, RevocationBody
 from query.access.token import SCOPE_QUERY, open_untrusted
-from query.indexing.ignore_files import ATTRIBUTES_FILE, IGNORE_FILE, Exclusions, parse_pattern_untrusted
+from query.indexing.ignore_files import IGNORE_FILE, Exclusions, parse_pattern_untrusted
 from query.indexing.indexer import index_repository
 from query.indexing.never_indexed import is_denied, path_text_untrusted
 from query.indexing.secret_scan import secret_ranges
@@ -69,7 +69,7 @@ def take_patterns(data: bytes) -> None:
     text = data.decode(errors="replace")
     for line in text.split("\n"):
         parse_pattern_untrusted(line)
-    exclusions = Exclusions({IGNORE_FILE: text, f"a/{ATTRIBUTES_FILE}": text})
+    exclusions = Exclusions({IGNORE_FILE: text, "a/.gitattributes": text})
     for path in ("a", "a/b.py", "docs/guide.md", text[:40].strip("/") or "x"):
         assert exclusions.reason(path) in (None, "ignored", "generated", "export_ignored", "bad_ignore_file")
 

@@ -399,7 +399,7 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     options = ("--allow", "Bash") if agent == "claude" else ()
     said = laptop.run("delegate", "mini", "--agent", agent, *options, "DO sh write.sh", cwd=top).err
     task = laptop.ask("tasks")[0]
-    assert "left on mini: lib/words.py (5B);" in said
+    assert "left on mini: lib/words.py (5B), until 20" in said
     [copy] = task["output_set_aside"]
     kept = ["home/.claude/plans/p.md", "home/notes.md", "tmp/try.py", "tree/lib/.env"]
     assert sorted(one["path"] for one in copy["paths"]) == kept
