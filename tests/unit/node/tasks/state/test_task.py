@@ -8,7 +8,6 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from mesh.base.errors import OurFault, Refused, Unreachable
 from mesh.base.names import NodeId, TaskId
 from mesh.base.printable import truncate
 from node.base.messages.tasks import STATES, Hop, TaskSpec
@@ -18,7 +17,6 @@ from node.tasks.state.task import (
     Key,
     Task,
     exit_code_of,
-    fault_of,
     folder_name,
     report_of,
     spec_digest,
@@ -74,26 +72,23 @@ def test_a_truncated_text_fits_and_is_a_prefix(text: str, limit: int):
 
 
 @pytest.mark.parametrize(
-    ("state", "code", "reason", "exit_code", "fault"),
+    ("state", "code", "reason", "exit_code"),
     [
-        ("done", 0, "", 0, None),
-        ("failed", 7, "exit", 7, None),
-        ("failed", 125, "exit", 125, None),
-        ("failed", 127, "not_found", 127, None),
-        ("timed_out", 124, "timeout", 124, None),
-        ("cancelled", 130, "cancelled", 130, None),
-        ("failed", None, "unreachable", 125, Unreachable),
-        ("failed", None, "checkout", 125, OurFault),
-        ("refused", None, "policy", 125, Refused),
-        ("lost", None, "interrupted", 125, OurFault),
+        ("done", 0, "", 0),
+        ("failed", 7, "exit", 7),
+        ("failed", 125, "exit", 125),
+        ("failed", 127, "not_found", 127),
+        ("timed_out", 124, "timeout", 124),
+        ("cancelled", 130, "cancelled", 130),
+        ("failed", None, "unreachable", 125),
+        ("failed", None, "checkout", 125),
+        ("refused", None, "policy", 125),
+        ("lost", None, "interrupted", 125),
     ],
 )
-def test_the_exit_code_is_that_of_the_command_or_125(
-    state: str, code: int | None, reason: str, exit_code: int, fault: type | None
-):
+def test_the_exit_code_is_that_of_the_command_or_125(state: str, code: int | None, reason: str, exit_code: int):
     task = with_end(TASK, state, 5, exit_code=code, reason=reason, detail="why")
     assert exit_code_of(task) == exit_code
-    assert (None if fault is None else fault) == (None if fault_of(task) is None else type(fault_of(task)))
 
 
 def test_a_report_contains_the_tasks_state():
