@@ -1,1 +1,1 @@
-"""What the hook does around a call: it reads what the call discards, and tells :mod:`node.undo` what to save."""
+"""The hook's part in undo: it reads what a call discards, and tells :mod:`node.undo` what to save."""
