@@ -39,7 +39,7 @@ TOPS_MAX = 20
 
 def name_served(console: Console, paths: Collection[str]) -> None:
     """Name the top folders and top files that a link will serve."""
-    folders = Counter(path.partition("/")[0] for path in paths if "/" in path)
+    folders = Counter(path.partition("/")[0] for path in sorted(paths) if "/" in path)
     console.note(f"The link can quote from {counted(len(paths), 'file')}:")
     top_files = sorted(path for path in paths if "/" not in path)
     for names in filter(None, ([f"{name}/ ({count})" for name, count in folders.most_common()], top_files)):
