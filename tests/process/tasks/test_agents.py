@@ -394,6 +394,8 @@ def test_files_that_the_result_lacks_are_kept_and_named_and_a_secret_stays(scene
     (top / ".gitignore").write_text("lib/\nnode_modules/\na.txt\n")
     files = "a.txt lib/words.py lib/.env node_modules/x.js ~/notes.md $TMPDIR/try.py ~/.claude/plans/p.md"
     script = f"mkdir -p lib node_modules ~/.claude/plans; echo $((6 * 7))th | tee {files} >/dev/null"
+    if agent == "claude":  # It leaves such a file if it ends while it tests whether it can watch files.
+        script += "; cd /tmp; mkdir -p claude-0/fswatch-probe-1; echo x > claude-0/fswatch-probe-1/probe"
     (top / "write.sh").write_text(script)
     (top / "more.sh").write_text("cd ~/.claude; cat plans/p.md; mkdir -p tasks/x; truncate -s 65M tasks/x/1.json")
     options = ("--allow", "Bash") if agent == "claude" else ()

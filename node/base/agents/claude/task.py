@@ -50,7 +50,7 @@ class _Task(JobPart):
     asks_permissions = True
     conversation = "projects/*/{session}.jsonl"
     restored = "projects/kept/{session}.jsonl"
-    own_files = ("home/.claude.json*", "tmp/claude-*/started", "tmp/claude-*-cwd")
+    own_files = ("home/.claude.json*", "tmp/claude-*/started", "tmp/claude-*-cwd", "tmp/claude-*/fswatch-probe-*")
     review_models = ("opus", "sonnet")
 
     def login(self, source: LoginSource) -> Login:
