@@ -56,7 +56,8 @@ def test_clean_builds_leave_one_copy_which_only_a_permitted_person_frees(fleet: 
     [figures] = mini.ask("self", "disk", "mini")["machines"]
     assert figures["used_bytes"] == pytest.approx(int(shell(mini.home, "du -sB1").split()[0]), rel=0.1)
     assert "saved from workspaces" in laptop.run("self", "disk").out
-    assert "of a budget of" in mini.run("status").out
+    is_disk_short = figures["limit_bytes"] < figures["budget_bytes"]  # That depends on the machine of the test.
+    assert ("that the disk has room for" if is_disk_short else "of a budget of") in mini.run("status").out
 
     free = ("self", "disk", "mini", "--free", "output", "--project", "built")
     mini.ask("config", "set", "terminals.allow", "ask")
