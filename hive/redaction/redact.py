@@ -243,10 +243,10 @@ def _drop_mail(text: str) -> str:
     at = 0
     for domain in _DOMAIN.finditer(text):
         before = text[max(at, domain.start() - _LOCAL_CHARS_MAX) : domain.start()]
-        kept = before[: len(before) - _local_chars(before)]
-        if len(kept) == len(before) or before[len(kept) :] == "git":
+        local = before[len(before) - _local_chars(before) :].lstrip("+-")  # The sign of a diff's line stays.
+        if local in ("", "git"):
             continue
-        pieces += [text[at : domain.start() - len(before) + len(kept)], "<email>"]
+        pieces += [text[at : domain.start() - len(local)], "<email>"]
         at = domain.end()
     return "".join([*pieces, text[at:]])
 

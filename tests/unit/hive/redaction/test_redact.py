@@ -73,6 +73,7 @@ TRACES = [
     ("ls ~alice/src", "alice", "ls ~/src"),
     ("cat /root/notes", "root", "cat ~/notes"),
     ("mail alice@example.com now", "alice", "mail <email> now"),
+    ("+alice+list@example.com", "alice", "+<email>"),
     ("ping 8.8.8.8", "8.8.8.8", "ping <ip-address>"),
     ("ping 2001:4860:4860::8888", "4860", "ping <ip-address>"),
 ]
@@ -92,6 +93,7 @@ UNTOUCHED = [
     "git show 0123456789abcdef0123456789abcdef01234567",
     "docker login --password-stdin registry.dev",
     "mytool --token *",
+    "-@app.route('/')\n+@bp.route('/')",
     "diff src/pages/home/index.js components/Users/List.tsx lib/index.js",
 ]
 
