@@ -160,8 +160,9 @@ class ReportHandler:
         evidence = {id_: self.node.get(WATCHER).evidence(body.agent, id_) for id_, body in sessions.items()}
         planning = {id_ for id_, known in evidence.items() if known and known.seen.has_plan}
         holds = self.node.get(BUDGETS).holds
+        in_turn = {state.body.session for state in self.node.get(WATCHER).listed() if state.turn_unfinished}
         sources = ItemSources(
-            sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds
+            sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds, in_turn
         )
         items = items_of(sorted(rows, key=lambda row: (not row.number, row.number, row.at_ms)), sources)
         return [

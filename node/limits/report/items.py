@@ -76,6 +76,7 @@ class ItemSources:
         applied_in: Returns the work tree in which a task's changes are applied, or None.
         planning: The sessions whose last turn has only proposed a plan.
         holds: Tells whether a limit line still holds any work back.
+        in_turn: The sessions whose transcripts end in an unfinished turn.
     """
 
     sessions: Mapping[str, SessionBody]
@@ -85,6 +86,7 @@ class ItemSources:
     applied_in: Callable[[Task], str | None]
     planning: Collection[str] = ()
     holds: Callable[[str], bool] = lambda line: True
+    in_turn: Collection[str] = ()
 
 
 def items_of(rows: Sequence[Entry], sources: ItemSources) -> list[ReportItem]:
@@ -195,6 +197,7 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
         if row.event in ("session.paused", "session.stopped", "session.resumed")
     }
     restarted = {row.fields.get("session") for row in rows if row.event == "session.restarted"}
+    last_alive = {row.fields.get("session"): row.fields.get("status") for row in own if row.event == "session.status"}
     for session, row in {
         _text(row.fields, "session"): row for row in own if row.fields.get("session") not in restarted
     }.items():
@@ -213,7 +216,8 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
             and was_used
             and braked.get(session, "session.resumed") == "session.resumed"
         ):
-            yield _session_item(row, sources, "", "")
+            is_cut = status == "ended" and session in sources.in_turn and last_alive.get(session) != "your_turn"
+            yield _session_item(row, sources, "it was ended during a turn" if is_cut else "", "")
 
 
 def _of_brakes(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportItem]:

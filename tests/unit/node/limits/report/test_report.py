@@ -70,6 +70,16 @@ def test_sessions_and_brakes_say_why_they_stopped():
     ]
 
 
+def test_a_session_that_was_ended_at_its_prompt_is_not_done():
+    statuses = {"at a prompt": "needs_you", "interrupted before": "your_turn", "finished": "working"}
+    rows = []
+    for session, last in statuses.items():
+        rows += [Entry(1, "session.status", {"session": session, "status": word}) for word in ("working", last)]
+        rows.append(Entry(2, "session.ended", {"session": session, "status": "ended"}))
+    sources = ItemSources({}, lambda _: None, str, str, str, in_turn={"at a prompt", "interrupted before"})
+    assert [item.session for item in items_of(rows, sources) if item.why] == ["at a prompt"]
+
+
 def test_a_held_session_is_told_once_and_only_by_its_machine():
     held = [Entry(1, "hold.on", {"session": "a"}), Entry(2, "session.paused", {"session": "a", "source": "hold"})]
     sources = ItemSources({}, lambda _: None, str, str, str)
