@@ -38,13 +38,18 @@ from node.tasks.feature import TASKS
 from node.tasks.space.survey import find_task
 from node.tasks.state.result import HEAD_BYTES_MAX, read_result_head_untrusted
 from node.tasks.state.task import WORKED, Task
-from node.tasks.worker.left_work import untaken_result
+from node.tasks.worker.left_work import stored_result
 from node.tasks.worker.uncollected import is_kept
 from node.tasks.worker.workspace.output import find_output
 from node.tasks.worker.workspace.send_files import FileSender
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.terminals.host.changes import open_changes
+
+
+def _undelivered_and_newest_first(entry: tuple[Task, str]) -> tuple[bool, int]:
+    task, _ = entry
+    return bool(task.fetched_ms) and not task.left, -task.created_ms
 
 
 class UnclaimedWork:
@@ -84,14 +89,15 @@ class UnclaimedWork:
 
     async def _here(self, going: Collection[bytes]) -> UnclaimedList:
         context = self._context
-        folders = await run_sync(lambda: list(filter(untaken_result, context.folder.iterdir())))
+        folders = await run_sync(lambda: list(filter(stored_result, context.folder.iterdir())))
         with_result = [task for folder in folders if (task := find_task(context, str(folder)))]
         kinds = {task.key: (task, "output") for task in context.store.recent(0) if self._has_output(task)}
-        kinds |= {task.key: (task, "result") for task in with_result}
+        # A delivered result may have been lost with its requester before anybody applied it.
+        kinds |= {task.key: (task, "delivered result" if task.fetched_ms else "result") for task in with_result}
         kinds |= {task.key: (task, "unfinished run") for task in context.store.live(WORKED) if task.started_ms}
         kinds |= {task.key: (task, "terminal's copy") for task in context.store.terminals(WORKED) if task.spec.tree}
         lines = {}
-        for task, kind in sorted(kinds.values(), key=lambda entry: -entry[0].created_ms):
+        for task, kind in sorted(kinds.values(), key=_undelivered_and_newest_first):
             requester = context.directory.member(self._node.replica.members_now.current(task.key.requester))
             is_gone = requester is None or (requester.mine and (not requester.is_in or requester.node in going))
             is_gone |= context.me in going or not context.directory.me.is_in
@@ -105,10 +111,7 @@ class UnclaimedWork:
         return UnclaimedList(tuple(lines)[:LISTED_MAX], tuple(lines.values())[:LISTED_MAX], len(lines))
 
     def _has_output(self, task: Task) -> bool:
-        has_artifacts = task.spec.artifacts and task.result_bytes and not task.fetched_ms
-        return bool(
-            has_artifacts or (task.left and task.left.tree.largest) or is_kept(self._context.folder_of(task.key))
-        )
+        return bool(task.left and task.left.tree.largest) or is_kept(self._context.folder_of(task.key))
 
     async def copy(self, call: Call) -> replies.CopiedWork:
         """Write all that a task or terminal has here into a new folder."""

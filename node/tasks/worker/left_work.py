@@ -37,8 +37,13 @@ def has_files(folder: Path, name: str, inode: int = 0) -> bool:
 
 def untaken_result(folder: Path, inode: int = 0) -> ResultHeader | None:
     """Return the header of a result with files that was neither fetched from this machine nor imported on it."""
+    return None if os.path.lexists(folder / FETCHED) else stored_result(folder, inode)
+
+
+def stored_result(folder: Path, inode: int = 0) -> ResultHeader | None:
+    """Return the header of a task's result, if that has files."""
     with suppress(OSError), opened_folder(folder, inode) as at:
-        data = b"" if os.path.lexists(folder / FETCHED) else read_file(at, "result", HEAD_BYTES_MAX)
+        data = read_file(at, "result", HEAD_BYTES_MAX)
         for id_chars in (40, 64):
             with suppress(BadResult):
                 head = read_result_head_untrusted(data, id_chars=id_chars)

@@ -22,6 +22,8 @@ def test_a_worker_that_left_gives_out_commits_artifacts_and_a_sandboxed_copy(tmp
         laptop.run("diff", terminal, cwd=shop, code=2)
         enter(mini, terminal, "echo typed > a.txt; echo $((6 * 7))=")
         wait_for(mini, terminal, "42=")
+        laptop.run("run", "mini", "--", "sh", "-c", "echo sent > b.txt", cwd=shop)
+        delivered = laptop.ask("task", "list")[0]["task"]
         script = (
             "touch waits; while [ -e waits ]; do sleep 0.1; done; mkdir out ckpt; echo two | tee a.txt out/b ckpt/c; "
             "git -c user.name=a -c user.email=a@b commit -qam second"
@@ -40,7 +42,9 @@ def test_a_worker_that_left_gives_out_commits_artifacts_and_a_sandboxed_copy(tmp
             assert f"apply {name[:12]} --into" in mini.run("apply", name, code=2).err
 
         mini.run("machine", "leave", "--yes")
-        assert {row["task"] for row in mini.ask("task", "list", "--unclaimed")["tasks"]} == {task, terminal}
+        assert [row["task"] for row in mini.ask("task", "list", "--unclaimed")["tasks"]] == [task, terminal, delivered]
+        mini.run("apply", delivered, "--into", "delivered")
+        assert (mini.user / "delivered/b.txt").read_text() == "sent\n"
         assert mini.fault("apply", task, "--into", "run", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
         mini.run("apply", task, "--into", "run")
         mini.run("apply", terminal, "--into", "run", code=2)
