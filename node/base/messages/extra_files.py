@@ -19,6 +19,8 @@ EXTRA_BYTES_MAX = 1 << 30
 """Size of the files of ``--with`` together; more is refused before any is read."""
 EXTRA_FILES_MAX = 100_000
 """Number of those files; more are refused."""
+NEWER_BYTES_MAX = 4_096
+"""Bytes of the paths that keep their order in time; the newest files come first."""
 NAMED_MAX = 3
 """Files that a note names; further ones are only counted."""
 INSIDE, BESIDE = "tree", "beside"
@@ -40,6 +42,8 @@ class ExtraFiles:
         is_plain_folder: The tree itself comes from a folder without git.
         lasting: Positions of the paths that the clone's answer sends. In a kept workspace, a task's changes to them
             stay until another version is sent. Version 0.4.0 ignores this, and says that it takes the changes away.
+        newer: Files of the tree that were written after those that may be built from them, each path with a final
+            NUL. Versions before 0.7.0 ignore this.
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
@@ -49,6 +53,7 @@ class ExtraFiles:
     lasting: Annotated[tuple[Annotated[int, Range(0, EXTRA_PATHS_MAX - 1)], ...], Count(EXTRA_PATHS_MAX)] = field(
         default=(), metadata=LATER
     )
+    newer: Annotated[bytes, Size(0, NEWER_BYTES_MAX)] = field(default=b"", metadata=LATER)
 
     @property
     def names(self) -> list[str]:

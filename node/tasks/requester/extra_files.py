@@ -30,6 +30,7 @@ from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import store_files
 from node.tasks.requester.ignored_here import has_secret_name
+from node.tasks.requester.newer_sources import find_newer_sources
 from node.tasks.requester.sent_files import SentFiles
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents
@@ -162,7 +163,8 @@ async def prepare_extra_files(
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
                 extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
-        return extra, list(listing.files), list(_notes(extra, listing, withheld))
+        newer, time_notes = await find_newer_sources(git, folder / "sent", tree, listing)
+        return replace(extra, newer=newer), list(listing.files), [*_notes(extra, listing, withheld), *time_notes]
 
 
 async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) -> list[str]:

@@ -12,6 +12,7 @@ import logging
 import os
 import re
 import stat
+import time
 from collections.abc import Collection, Iterable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from itertools import groupby
@@ -90,6 +91,8 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
     await run_sync(_place, folder, entries, changed, unpack_masks(task.spec.private_paths))
+    if extra.newer:
+        await run_sync(_touch_newer, folder, extra, entries)
     spread_siblings(context.for_task(task.spec), task)
     return patterns
 
@@ -326,6 +329,17 @@ def _place(folder: Path, entries: Entries, changed: Collection[str], masks: Mapp
     finally:
         (folder / EXTRA / "new").write_text(json.dumps(placed))
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
+
+
+def _touch_newer(folder: Path, extra: ExtraFiles, entries: Entries) -> None:
+    """Make the sources newer than the placed files that are so at home, or ``make`` would test an old build."""
+    placed_ns = max((found.st_mtime_ns for found in find_states(folder, entries).values()), default=0)
+    now_ns = max(time.time_ns(), placed_ns + 1)
+    with opened_folder(folder / INSIDE) as top:
+        for path in extra.newer.split(b"\0")[:-1]:
+            with suppress(OSError), inner_place(top, path) as (at, name):
+                if os.lstat(name, dir_fd=at).st_mtime_ns <= placed_ns:
+                    os.utime(name, ns=(now_ns, now_ns), dir_fd=at, follow_symlinks=False)
 
 
 def _set_mode(at: int, path: str, entry: str, masks: Mapping[str, int]) -> None:

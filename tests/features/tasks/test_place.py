@@ -121,6 +121,21 @@ def test_a_sent_folder_is_asked_about_only_if_it_has_more_at_home(fleet: Fleet, 
         assert there(fleet, top / name, "ls") == (125, "")
 
 
+@pytest.mark.skipif(not shutil.which("make"), reason="needs make")
+def test_make_builds_again_what_is_out_of_date_at_home_and_nothing_else(fleet: Fleet):
+    top = fleet.project("stale", {}, "*.out app.db")
+    write(top, {"Makefile": "all: a.out b.out; cat $^\n%.out: %.in; cp $< $@\n", "a.in": "good\n", "b.in": "same\n"})
+    options = ("--warm", "--with", "a.out", "--with", "b.out", "--with", "app.db")
+    here(top, "make")
+    for text in ("bad", "worse"):
+        built_ns = max(path.stat().st_mtime_ns for path in top.glob("*.out"))
+        until("the clock ticks", lambda: write(top, {"a.in": text}) or (top / "a.in").stat().st_mtime_ns > built_ns)  # noqa: B023
+        write(top, {"app.db": text})
+        first, again = there(fleet, top, "make", *options), there(fleet, top, "make", *options)
+        assert first == again == here(top, "make") == (0, f"cp a.in a.out\ncat a.out b.out\n{text}same\n")
+        assert there(fleet, top, "make", *options) == here(top, "make")
+
+
 def test_a_build_folder_that_ignores_itself_is_kept_and_never_offered(fleet: Fleet, person: Person):
     top = fleet.project("meson", {})
     make = "mkdir -p b/meson-private; echo '*' >b/.gitignore; pwd >b/build.ninja"
