@@ -126,9 +126,12 @@ class ReportHandler:
         used = node.get(SPEND).ledger.since(request.since_ms or 0)
         if used and (lacks := [*(f"{model} has no price" for model in used.unpriced), *filter(None, [used.trouble])]):
             notes.append(f"more may have been spent: {'; '.join(lacks)}")
+        waits = await node.get(INBOX).handlers.inbox(call)
+        # Codex ends its turn while a call waits for an answer.
+        asking = {wait["session"] for wait in waits if wait["kind"] == "permission"}
         return {
-            "waits": await node.get(INBOX).handlers.inbox(call),
-            **done_and_stopped(items),
+            "waits": waits,
+            **done_and_stopped([(machine, item) for machine, item in items if item.why or item.session not in asking]),
             "spent_usd": used.micro / 1_000_000 if used else None,
             "unpriced": sorted(used.unpriced) if used else [],
             "checked": checked,
