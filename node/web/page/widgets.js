@@ -51,7 +51,8 @@ export function diffLines(text, paint = (line, marked) => marked) {
   return lines.length > 2000 ? text : withChangesMarked(lines).map((line, at) => h("span.block", { class: colour(lines[at], at) }, paint(lines[at], line), "\n"));
 }
 
-export const changedLines = (/** @type {GitState} */ { added, removed }) => h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`));
+export const changedLines = (/** @type {GitState} */ { added, removed, untracked }) =>
+  h("span.number", h("span.toned.green", `+${added} `), h("span.toned.red", `−${removed}`), untracked > 0 && `, ${untracked} new`);
 
 /** A line of short facts; empty ones are left out. */
 export const meta = (...parts) => h("span.meta", parts.map((part) => part && h("span", part)));

@@ -99,7 +99,7 @@ export function sessionDetail(listedRow, id, part, searching) {
   const started = action("start session").result;
   const requests = listed().filter(({ item }) => belongsTo(item, row));
   const said = () => (row.task ? [h("p.hint", h("a", { href: link("tasks", row.task) }, "Show the task and its output")), conversation(row, Date.parse(part))]
-    : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("The agent is starting")
+    : row.session ? conversation(row, Date.parse(part)) : row.agent !== "shell" && row.status !== "ended" ? empty("No conversation yet", "The agent is starting, or waits for a first prompt in its terminal.")
     : empty("A terminal without an agent", "To see it: ", h("code", `hivemesh terminal attach ${id.slice(0, 12)}`)));
   const talk = () => [
     said(),

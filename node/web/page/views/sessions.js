@@ -42,7 +42,8 @@ function says(/** @type {Session & {item?: InboxItem}} */ row) {
 }
 
 function sessionRow(/** @type {Session & {item?: InboxItem}} */ row, chosen) {
-  const alarms = healthOf(row).filter((word) => !NO_ALARM.includes(word)).slice(0, 2);
+  // Two badges for one cause would leave no room for the title.
+  const alarms = healthOf(row).filter((word) => !NO_ALARM.includes(word) && !(word === "paused" && row.health.includes("at_limit"))).slice(0, 2);
   const href = row.item && !row.session ? link("inbox", row.item.id) : sessionLink(row);
   return h("li", { key: `${row.node} ${sessionId(row)}` },
     h("a.row.session", { href, "data-row": true, "aria-current": chosen && "true", class: row.stale && "stale" },
