@@ -129,7 +129,7 @@ def test_make_builds_again_what_is_out_of_date_at_home_and_nothing_else(fleet: F
     here(top, "make")
     for text in ("bad", "worse"):
         built_ns = max(path.stat().st_mtime_ns for path in top.glob("*.out"))
-        until("the clock ticks", lambda: write(top, {"a.in": text}) or (top / "a.in").stat().st_mtime_ns > built_ns)  # noqa: B023
+        until("the clock ticks", lambda: write(top, {"a.in": text}) or (top / "a.in").stat().st_mtime_ns > built_ns)
         write(top, {"app.db": text})
         first, again = there(fleet, top, "make", *options), there(fleet, top, "make", *options)
         assert first == again == here(top, "make") == (0, f"cp a.in a.out\ncat a.out b.out\n{text}same\n")

@@ -45,7 +45,7 @@ def test_a_session_has_its_status_and_cost_takes_a_message_and_stops_at_its_limi
         assert "$0.00" not in node.run("spend").out
 
         node.run("rule", "add", f"limit tokens={spent['tokens'] + 1} per=session then=stop")
-        # Copilot CLI writes its log after 0.1 s without an event. A real model's reply takes longer, but not this one's.
+        # Copilot CLI writes its log after 0.1 s without an event. A real model's reply takes longer than that.
         reply_time = ["HOLD second"] if name == "copilot" else []
         window.prompt("Once more.", "DO true", *reply_time, "DO touch second", "SAY over")
         window.until("it is at its limit", lambda: "at_limit" in reaches()["health"])
