@@ -78,7 +78,8 @@ began=$sent branch= view=$repo
 
 fail() { printf 'hivemesh-result 1\nfault %s\n\n' "$1"; exit 0; }
 
-# Deletes what a git command leaves when a signal stops it, because a file exceeds the size limit of a result.
+# Deletes what a git command leaves when a signal stops it, because a file exceeds the size limit of a result. On a full
+# disk, only this makes room for the file's name.
 clean='rm -f "$GIT_INDEX_FILE.lock" "$repo"/objects/??/tmp_obj_* "$repo"/objects/pack/tmp_*'
 
 # Add all changed files to the index. Git adds none if it cannot convert or store one of them. Then it gets them in groups, and those of a
@@ -99,7 +100,7 @@ add_changes() {
         git add -A -- "$@" && exit
         for one do
             '"$clean"'
-            git add -A -- "$one" || printf "%s\n" "$one" >>"$names"
+            git add -A -- "$one" || { '"$clean"'; printf "%s\n" "$one" >>"$names"; } || exit 255
         done
         '"$clean" sh "$repo" "$scratch/left" <"$scratch/names" 2>/dev/null || fail changes
 }
@@ -113,7 +114,7 @@ leave_out() {
         split(substr($0, 1, tab - 1), field, " ")
         if (field[1] + 0 > most) print substr(field[2], 2) " " field[4] substr($0, tab)
     }' >"$scratch/large"
-    cut -f 2- "$scratch/large" >>"$scratch/left"
+    cut -f 2- "$scratch/large" >>"$scratch/left" || fail room
     git update-index --index-info <"$scratch/large" || fail changes
     make_tip
 }
@@ -258,7 +259,13 @@ commit() { git commit-tree "$files" "$@" -m 'what the run left uncommitted'; }
 
 # Add the files that match a pattern; with $since, only those that were written after that file. Exits as "git add".
 add_artifact() {
-    [ -f "$since" ] || { git -C "$start" add -f --ignore-errors -- ":(glob)$1"; return; }
+    if [ ! -f "$since" ]; then
+        git -C "$start" add -f --ignore-errors -- ":(glob)$1"
+        code=$?
+        # Git exits with 128 both if nothing matches and if the disk is full.
+        [ "$code" -ne 128 ] || [ -z "$(git -C "$start" ls-files -o -- ":(glob)$1")" ] || code=2
+        return "$code"
+    fi
     (cd "$start" && git ls-files -z -o -c -- ":(glob)$1" | xargs -0 -n 200 sh -c '
         for one do set -- "$@" "./$one"; shift; done
         [ $# -eq 0 ] || find "$@" -prune ! -type d -cnewer "$0" -print0' "$since") >"$scratch/new"
@@ -281,7 +288,7 @@ collect_artifacts() {
         case $? in
         1) left="${left}left files\n" ;;
         128) left="${left}unmatched $number\n" ;;
-        *) eval "$clean"; printf 'artifact %s\n' "$one" >>"$scratch/left" ;;
+        *) eval "$clean"; printf 'artifact %s\n' "$one" >>"$scratch/left" || fail room ;;
         esac
     done
     [ ! -f "$scratch/artifacts" ] || artifacts=$(git write-tree) || fail artifacts
@@ -305,9 +312,10 @@ pack() {
 set -- 100000000 1000000 0
 until pack; do
     [ -n "$sent" ] && [ $# -gt 0 ] || fail size
+    rm -f "$scratch/pack"
     if [ -n "$artifacts" ]; then
         artifacts=
-        echo 'all artifacts' >>"$scratch/left"
+        echo 'all artifacts' >>"$scratch/left" || fail room
     else
         leave_out "$1"
         shift

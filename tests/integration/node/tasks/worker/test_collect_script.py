@@ -6,6 +6,7 @@ import os
 import resource
 import shutil
 import subprocess
+import sys
 import time
 from collections.abc import Callable
 from pathlib import Path
@@ -245,6 +246,21 @@ def test_a_file_over_the_size_limit_is_left_out_and_named(left: Left):
         note_of(head, ()) == "files that cannot be read, or belong to another repository, were left out of the result"
     )
     assert not list((left.folder / "repo").glob("objects/*/tmp_*"))
+
+
+@pytest.mark.skipif(os.geteuid() != 0 or sys.platform != "linux", reason="needs root on Linux")
+def test_a_file_for_which_the_disk_has_no_room_is_left_out_and_named(tmp_path: Path, request: pytest.FixtureRequest):
+    subprocess.run(["mount", "-t", "tmpfs", "-o", "size=4m", "none", tmp_path], check=True)
+    request.addfinalizer(lambda: subprocess.run(["umount", tmp_path], check=True))
+    left = request.getfixturevalue("left")
+    write(left.tree, {"new.txt": "n\n"})
+    (left.tree / "large").write_bytes(os.urandom(2_500_000))
+    head = collect(left)
+    assert files(left, head.tip) == [".gitignore", "a.txt", "b.txt", "new.txt"]
+    assert (head.left, left_out(left)) == ({"files"}, ["large"])
+    (left.tree / "large").rename(left.tree / "large.log")
+    head = collect(left, "large.log")
+    assert (head.unmatched, head.left, left_out(left)) == ((), {"files"}, ["artifact large.log"])
 
 
 def test_a_result_that_is_too_large_as_a_whole_brings_at_least_the_commits(left: Left):
