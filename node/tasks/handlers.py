@@ -281,7 +281,7 @@ class TaskHandlers:
             raise Refused(
                 "this machine was expelled from its mesh, so no other machine accepts its tasks",
                 reason="expelled",
-                hint="to join again with a new invite: hivemesh join -",
+                hint="to join again with a new invite: hivemesh join --leave-current -",
             )
 
     def used_agents(self) -> Iterator[tuple[int, str, str]]:

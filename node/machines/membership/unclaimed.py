@@ -128,7 +128,7 @@ class UnclaimedWork:
                 with suppress(Refused):  # Without its sandbox, its files are still copied below.
                     async with open_changes(self._context, task) as (result, _):
                         has_changes = await self._check_out(task, result, target)
-            elif (self._context.folder_of(task.key) / "result").exists():
+            elif stored_result(self._context.folder_of(task.key), task.inode):  # Else its tree is copied below.
                 with self._context.opened(task) as at, os.fdopen(open_file(at, "result"), "rb") as file:
                     has_changes = await self._check_out(task, file.fileno(), target)
             await run_sync(self._copy_output, task, target)

@@ -157,7 +157,13 @@ def _apply_report(task: Task, event: WorkerReported) -> Transition:
 
 def _with_note(detail: str, note: str) -> str:
     """Append the note about a result to the detail that the worker reported."""
-    return truncate(f"{detail.rstrip('. ')}. {note}" if detail and note else detail or note, DETAIL_BYTES_MAX)
+    return _bounded(f"{detail.rstrip('. ')}. {note}" if detail and note else detail or note)
+
+
+def _bounded(detail: str) -> str:
+    if truncate(detail, DETAIL_BYTES_MAX) == detail:
+        return detail
+    return truncate(detail, DETAIL_BYTES_MAX - 3) + "..."
 
 
 def _merge_hops(own: tuple[Hop, ...], theirs: tuple[Hop, ...]) -> tuple[Hop, ...]:
@@ -336,7 +342,7 @@ def _finish(task: Task, event: Exited | ExecutorLost, now_ms: int) -> Transition
         event.ended_ms,
         exit_code=event.code,
         reason=reason,
-        detail=truncate(f"{detail}{event.note}".strip(), 400),
+        detail=_bounded(f"{detail}{event.note}".strip()),
     )
     started_ms = event.started_ms if began else None
     over = dataclasses.replace(

@@ -136,6 +136,10 @@ def test_make_builds_again_what_is_out_of_date_at_home_and_nothing_else(fleet: F
         assert there(fleet, top, "make", *options) == here(top, "make")
 
 
+def test_a_detached_run_outside_a_repository_says_that_it_sent_nothing(fleet: Fleet, person: Person):
+    assert "`--with .` sends it" in fleet.laptop.run("run", "mini", "-d", "--", "true").err
+
+
 def test_a_build_folder_that_ignores_itself_is_kept_and_never_offered(fleet: Fleet, person: Person):
     top = fleet.project("meson", {})
     make = "mkdir -p b/meson-private; echo '*' >b/.gitignore; pwd >b/build.ninja"

@@ -5,6 +5,7 @@ from __future__ import annotations
 import shutil
 from pathlib import Path
 
+from tests.fakes.trees import write
 from tests.process.nodes import git, repository, until
 from tests.process.terminals import ask, enter, needs_tmux, open_terminal_network, wait_for
 
@@ -45,6 +46,11 @@ def test_a_worker_that_left_gives_out_commits_artifacts_and_a_sandboxed_copy(tmp
         assert [row["task"] for row in mini.ask("task", "list", "--unclaimed")["tasks"]] == [task, terminal, delivered]
         mini.run("apply", delivered, "--into", "delivered")
         assert (mini.user / "delivered/b.txt").read_text() == "sent\n"
+        [folder] = mini.home.glob(f"tasks/{delivered[:12]}*")
+        (folder / "result").write_bytes(b"")  # As a full disk leaves it, beside its tree.
+        write(folder / "tree", {"b.txt": "not collected\n"})
+        mini.run("apply", delivered, "--into", "uncollected")
+        assert (mini.user / "uncollected/b.txt").read_text() == "not collected\n"
         assert mini.fault("apply", task, "--into", "run", code=5, CLAUDECODE="1")["reason"] == "agent_caller"
         mini.run("apply", task, "--into", "run")
         mini.run("apply", terminal, "--into", "run", code=2)

@@ -12,7 +12,7 @@ from node.cli.client import call, stream
 from node.cli.commands.run.follow import end, follow, note_arguments
 from node.cli.console import Console, shown
 from node.cli.folder import current_folder
-from node.cli.shared.tasks.status_line import LiveLine
+from node.cli.shared.tasks.status_line import NO_FILES, LiveLine
 from node.cli.tree_questions import (
     add_setup_options,
     agrees_to_as_me,
@@ -402,6 +402,8 @@ def begin(console: Console, operation: replies.Contract[replies.Task], args: dic
 def _end_or_detach(task: replies.Task, console: Console, args: dict[str, object]) -> int:
     if not args["detach"]:
         return end(task, console, tree=args.get("tree"))
+    if args.get("tree") and not task["tree"] and console.is_typed():
+        console.note(NO_FILES)
     return console.show(task, lambda *_: console.line(shown(task["task"])))
 
 

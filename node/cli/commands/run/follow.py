@@ -16,7 +16,7 @@ from node.base.operations.protocol import FINAL, NOTE, STARTS_WITHOUT
 from node.cli.client import Conversation, NodeGone, stream
 from node.cli.commands.run.install_output import InstallOutput
 from node.cli.console import Console, OutputLost, columns_of, counted, dollars, shown, size
-from node.cli.shared.tasks.status_line import LiveLine, status_text
+from node.cli.shared.tasks.status_line import NO_FILES, LiveLine, status_text
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -644,11 +644,10 @@ def end(task: replies.Task, console: Console, *, tree: object = None) -> int:
         task = {**task, "detail": detail.strip() or None}
     _print_result(task, console)
     if tree and not task.get("tree") and task.get("state") in ("done", "failed"):
-        unsent = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
         if code:
-            task = {**task, "hint": unsent}
+            task = {**task, "hint": NO_FILES}
         else:
-            console.note(unsent)
+            console.note(NO_FILES)
     if code:
         own = task.get("state") in ("done", "failed") and task.get("exit_code") is not None
         why = task.get("detail") or task.get("reason")

@@ -16,7 +16,7 @@ from node.cli.commands.run.parts_view import PartsView, exit_of_part, exit_of_ru
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.shared.tasks import task_report
 from node.cli.shared.tasks.left_output import output_lines
-from node.cli.shared.tasks.status_line import LiveLine, elapsed
+from node.cli.shared.tasks.status_line import NO_FILES, LiveLine, elapsed
 from node.cli.table import Column, table_lines
 from node.cli.text_width import width_of
 
@@ -199,7 +199,7 @@ def _notes(part: Mapping[str, Any], tree: object) -> Iterator[str]:
         yield f"{shown(part['name'])}: {shown(cause)}"
     yield from output_lines(task)
     if tree and not task["tree"]:
-        yield "no files were sent, because this directory is not in a git repository; `--with .` sends it"
+        yield NO_FILES
 
 
 def _took_s(task: replies.Task) -> float:

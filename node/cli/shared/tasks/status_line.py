@@ -55,6 +55,7 @@ def status_text(event: Mapping[str, object], name: str, install_line: str = "") 
 
 UNKNOWN_COLUMNS = 80
 """Width of the line if the terminal does not report its own."""
+NO_FILES = "no files were sent, because this directory is not in a git repository; `--with .` sends it"
 UNHEARD_S = 10
 """Seconds for which a worker must be unreachable before it is shown."""
 
