@@ -210,7 +210,8 @@ class JobHandlers:
         origin = here.origin_of(id_)
         is_moved = origin is not None and await JobBranch(here.ports.context, id_, origin.base).moved()
         row = here.json(id_)
-        return row | {"base": row["base"] | {"moved": is_moved}}
+        # An update may have taken the branch in while git was asked.
+        return row | {"base": row["base"] | {"moved": is_moved and here.origin_of(id_) == origin}}
 
     async def follow(self, call: Call) -> replies.Job:
         """Send a job at each change, until it has ended or, without ``through``, nothing goes on without a person."""
