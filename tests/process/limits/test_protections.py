@@ -212,8 +212,14 @@ def check_one_yes_frees_all(cells: Cells) -> None:
     answer(laptop, item, "allow")
     for way in (*DELEGATED, "job"):
         assert until("the call that waited has an answer", cells.agents[way].effect) == "ran"
-    until("nothing waits", lambda: not any("limit" in one["what"] for one in ask(laptop, "inbox", covered=True)))
+
+    def about_limits() -> list[str]:
+        return [one["what"] for one in ask(laptop, "inbox", covered=True) if "limit" in one["what"]]
+
+    # No hook can wake a puppet, so each of the four in a terminal asks to go on.
+    until("only those ask", lambda: ["no longer holds" in what for what in about_limits()] == [True] * 4)
     cells.check_free()
+    until("nothing waits", lambda: not about_limits())
 
 
 def test_an_agent_that_is_the_command_of_a_task_escapes_and_is_named(site: Site):
