@@ -7,7 +7,7 @@ from collections import deque
 from collections.abc import Mapping, Sequence
 from datetime import UTC, datetime
 from itertools import zip_longest
-from typing import Any
+from typing import Any, TypedDict
 
 from mesh.base.errors import EXIT_OF_RUN_FAULT
 from node.base import replies
@@ -20,6 +20,16 @@ from node.cli.table import Column, table_lines
 from node.cli.text_width import width_of
 
 _HEADS = (Column("MACHINE", 0, 12), "STATE", "EXIT", Column("TOOK", 1), Column("RESULT", 2), "TASK")
+
+
+class Part(TypedDict, total=False):
+    """A part of a run, as ``--json`` prints it; ``name`` and ``task`` are None until a machine has taken it."""
+
+    name: str | Any
+    shard: str
+    task: replies.Task | Any
+    detail: str | None
+    exit_code: int
 
 
 class PartsView:
@@ -35,7 +45,7 @@ class PartsView:
     """
 
     def __init__(self, console: Console, *, is_plain: bool = False, fails_fast: bool = False) -> None:
-        self.parts: list[dict[str, Any]] = []
+        self.parts: list[Part] = []
         self._console = console
         self._is_plain = is_plain
         self._fails_fast = fails_fast
@@ -146,7 +156,7 @@ class PartsView:
                 self._print_end(part, None)
         return code
 
-    def _print_end(self, part: Mapping[str, Any], tree: object) -> None:
+    def _print_end(self, part: Part, tree: object) -> None:
         task: replies.Task | None = part["task"]
         if task is None:
             self._console.warn(f"hivemesh: not started on {_label(part)}: {shown(part['detail'])}")
@@ -162,7 +172,7 @@ class PartsView:
             )
 
 
-def _label(part: Mapping[str, Any]) -> str:
+def _label(part: Part) -> str:
     return shown(f"{part['name']} {part['shard']}" if part["shard"] else part["name"])
 
 
@@ -171,7 +181,7 @@ def exit_of_part(task: replies.Task | None) -> int:
     return exit_of_task(task) if task is not None and task["state"] in FINAL else EXIT_OF_RUN_FAULT
 
 
-def exit_of_run(parts: Sequence[Mapping[str, Any]], *, fails_fast: bool) -> int:
+def exit_of_run(parts: Sequence[Part], *, fails_fast: bool) -> int:
     """Return the highest exit code of some parts; with ``fails_fast``, of those that a red one has not stopped."""
     ended = [part for part in parts if part["task"] and part["task"]["state"] in FINAL - {"cancelled"}]
     counted = ended if fails_fast and any(part["exit_code"] for part in ended) else parts
@@ -183,13 +193,13 @@ def state_of(task: replies.Task) -> str:
     return str({"refused": "not started", "timed_out": "timed out"}.get(task["state"], task["state"]))
 
 
-def is_missing(part: Mapping[str, Any]) -> bool:
+def is_missing(part: Part) -> bool:
     """Check whether a part's command has not come to its own end."""
     task = part["task"]
     return task is None or task["state"] not in ("done", "failed") or task["exit_code"] is None
 
 
-def _row(part: Mapping[str, Any]) -> tuple[object, ...]:
+def _row(part: Part) -> tuple[object, ...]:
     task = part["task"]
     if task is None:
         return _label(part), "not started", part["exit_code"], None, None, None

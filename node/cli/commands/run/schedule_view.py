@@ -12,7 +12,7 @@ from typing import Any
 
 from node.base import replies
 from node.base.operations.protocol import FINAL, NOTE
-from node.cli.commands.run.parts_view import PartsView, exit_of_part, exit_of_run, is_missing, state_of
+from node.cli.commands.run.parts_view import Part, PartsView, exit_of_part, exit_of_run, is_missing, state_of
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.shared.tasks import task_report
 from node.cli.shared.tasks.left_output import output_lines
@@ -137,7 +137,7 @@ class ScheduleView(PartsView):
             machines.append({"name": name, "parts": len(tasks), "failed": failed, "busy_s": busy_s, "detail": detail})
         return machines
 
-    def _print_part(self, part: Mapping[str, Any]) -> None:
+    def _print_part(self, part: Part) -> None:
         """Print a line for a part that is red or has a result."""
         task = part["task"]
         where = f"part {part['shard']} on {shown(part['name'])}"
@@ -148,7 +148,7 @@ class ScheduleView(PartsView):
             has_code = task["state"] == "failed" and task["exit_code"] is not None
             outcome = f"exit code {task['exit_code']}" if has_code else state_of(task)
             self._console.warn(f"{where}: {outcome}; hivemesh logs {named}")
-        elif any(value for field, value in (task["result"] or {}).items() if field != "artifacts"):
+        elif task["result"] and any(value for field, value in task["result"].items() if field != "artifacts"):
             command = "diff" if task["result"]["files_changed"] else "task show"
             self._console.note(f"{where}: {task_report.result(task['result'])}; hivemesh {command} {named}")
 
@@ -160,7 +160,7 @@ class ScheduleView(PartsView):
         for task in with_artifacts:
             options = [word for pattern in task["artifact_patterns"] for word in ("--artifact", pattern)]
             self._console.note(shown(f"  hivemesh apply {task['task'][:12]} {shlex.join(options)}"))
-        writers = Counter(path for task in with_artifacts for path in task["result"]["artifacts"])
+        writers = Counter(path for task in with_artifacts if task["result"] for path in task["result"]["artifacts"])
         if shared := [path for path, count in writers.items() if count > 1]:
             more = f" and {len(shared) - 1:,} more" if len(shared) > 1 else ""
             self._console.warn(
@@ -187,7 +187,7 @@ class ScheduleView(PartsView):
             )
 
 
-def _notes(part: Mapping[str, Any], tree: object) -> Iterator[str]:
+def _notes(part: Part, tree: object) -> Iterator[str]:
     """List the notes of a part's end. Most are the same for all parts of a machine."""
     task = part["task"]
     yield from map(shown, task.get("notes") or ())
