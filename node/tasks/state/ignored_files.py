@@ -119,7 +119,7 @@ class _Search:
 
     def add(self, root: str) -> None:
         """Add one of git's entries."""
-        if is_tool_file(root) or is_of_editor(root):
+        if is_tool_file(root) or is_of_editor(root) or not TOOL_FOLDERS.isdisjoint(root.split("/")[:-1]):
             return
         if any(self._is_environment(f"{self._top}/{folder}") for folder in parents(root.removesuffix("/"))):
             return

@@ -140,6 +140,13 @@ def test_a_detached_run_outside_a_repository_says_that_it_sent_nothing(fleet: Fl
     assert "`--with .` sends it" in fleet.laptop.run("run", "mini", "-d", "--", "true").err
 
 
+def test_the_files_in_a_tools_folder_are_not_named_one_by_one(fleet: Fleet):
+    top = fleet.project("tox", {".tox/CACHEDIR.TAG": "Signature"})
+    write(top, {".tox/keep": ""})
+    git(fleet.laptop, top, "add", ".tox/keep")
+    assert ".tox" not in fleet.sh(top).err
+
+
 def test_a_build_folder_that_ignores_itself_is_kept_and_never_offered(fleet: Fleet, person: Person):
     top = fleet.project("meson", {})
     make = "mkdir -p b/meson-private; echo '*' >b/.gitignore; pwd >b/build.ninja"
