@@ -14,7 +14,7 @@ from mesh.base.codec import Struct
 from mesh.base.names import base32
 from mesh.base.ports import Incoming, Member
 from mesh.records.kinds import LAST_LOOK
-from node.base.agents.transcript import one_line
+from node.base.agents.transcript import Kind, one_line
 from node.base.features import Node
 from node.base.messages.report import (
     ITEMS_MAX,
@@ -42,6 +42,7 @@ from node.limits.report.remote import ask_machine
 from node.limits.report.view import done_and_stopped
 from node.limits.spend.feature import SPEND
 from node.sessions.feature import FLEET, WATCHER
+from node.sessions.status.status_rules import is_mid_turn
 from node.tasks.feature import TASKS
 from node.tasks.state.task import REQUESTED, Task
 from node.terminals.feature import COPIES, TERMINALS
@@ -163,7 +164,8 @@ class ReportHandler:
         evidence = {id_: self.node.get(WATCHER).evidence(body.agent, id_) for id_, body in sessions.items()}
         planning = {id_ for id_, known in evidence.items() if known and known.seen.has_plan}
         holds = self.node.get(BUDGETS).holds
-        in_turn = {state.body.session for state in self.node.get(WATCHER).listed() if state.turn_unfinished}
+        seen = {id_: known.seen for id_, known in evidence.items() if known}
+        in_turn = {id_ for id_ in seen if is_mid_turn(seen[id_]) or seen[id_].event == Kind.INTERRUPTED}
         sources = ItemSources(
             sessions, self._task, redact, tasks.machine_name, tasks.results.applied_in, planning, holds, in_turn
         )

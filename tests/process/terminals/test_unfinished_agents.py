@@ -106,3 +106,20 @@ def test_move_names_what_would_end_with_the_agent_and_needs_a_yes(pair: list[Mac
     assert "sleep 301 " in laptop.agents.processes().values()
     moved = laptop.node.run("move", session, "mini", "--yes").err
     assert all(name in " ".join(moved.split()) for name in (*names, "build.log")), moved
+
+
+def test_the_report_calls_only_a_finished_session_done(pair: list[Machine], agent: str):
+    laptop = pair[0]
+
+    def reported(section: str) -> set[str]:
+        return {row["session"] for row in laptop.node.ask("fleet", "report", "--since", "1h")[section]}
+
+    laptop.agents.headless(agent, laptop.shop(), f"DO true\nSAY finished{agent}")
+    _, terminal, cut = begin(laptop, agent, "DO true", f"HOLD never-{agent}")
+    until("it waits for its model", lambda: f"never-{agent}" in laptop.agents.models.holding)
+    until("it works", lambda: laptop.row(cut).get("status") == "working")
+    laptop.node.run("terminal", "kill", terminal, "--yes")
+    until("it has ended", lambda: laptop.row(cut).get("status") == "ended")
+    until("it is listed as stopped", lambda: cut in reported("stopped"))
+    [finished] = [row for row in ask(laptop.node, "fleet", all=True) if row["last_words"] == f"finished{agent}"]
+    assert reported("done") & {cut, finished["session"]} == {finished["session"]}
