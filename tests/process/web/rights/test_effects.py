@@ -230,8 +230,14 @@ def test_the_consent_to_spend_wakes_no_agent(scene: Scene, agent: str):
         scene.settings = scene.read_settings()
         terminal = scene.open(agent, "Look.\nDO ls\nDO ls -a\nDO ls -l", "mini")
         scene.wait("it has stopped", lambda: row_of(scene.laptop, terminal).get("cut_short"))
-        assert first_to_answer(scene, "home", scene.item(raises_limit=True), {"answer": "allow"}) == "spend"
-        item = scene.item(says=True, session=scene.session(terminal))
+        session = scene.session(terminal)
+
+        def own_limits() -> list[Any]:  # The session of an earlier test may have reached the limit too.
+            return [item for item in scene.items(raises_limit=True) if session[:8] in item["what"]]
+
+        [limit] = scene.wait("its limit asks", own_limits)
+        assert first_to_answer(scene, "home", limit, {"answer": "allow"}) == "spend"
+        item = scene.item(says=True, session=session)
         assert "error" in scene.answer("home-spend", item, {"answer": "allow"})
         assert not scene.heard(GO_ON_AFTER_LIMIT)
         assert first_to_answer(scene, "relay", item, {"answer": "allow"}) == "say"
