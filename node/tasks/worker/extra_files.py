@@ -338,7 +338,9 @@ def _touch_newer(folder: Path, extra: ExtraFiles, entries: Entries) -> None:
     with opened_folder(folder / INSIDE) as top:
         for path in extra.newer.split(b"\0")[:-1]:
             with suppress(OSError), inner_place(top, path) as (at, name):
-                if os.lstat(name, dir_fd=at).st_mtime_ns <= placed_ns:
+                found = os.lstat(name, dir_fd=at)
+                # A touched link would cost the workspace, and a touched .gitignore its cleaning.
+                if stat.S_ISREG(found.st_mode) and not name.startswith(b".git") and found.st_mtime_ns <= placed_ns:
                     os.utime(name, ns=(now_ns, now_ns), dir_fd=at, follow_symlinks=False)
 
 
