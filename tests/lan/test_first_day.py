@@ -4,15 +4,14 @@ from __future__ import annotations
 
 import io
 import re
-import tomllib
 import zipfile
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import suppress
 from importlib.metadata import distribution
-from pathlib import Path
 
 import pytest
 
+from node.base.config.settings import load_settings
 from tests.fakes.agents import needs
 from tests.fakes.registry import open_registry
 from tests.manual.machines import Machine, Machines, open_machines
@@ -56,8 +55,6 @@ def answer_promotion(windows: Sequence[Window], line: str) -> None:
 def set_up(machine: Machine, line: str) -> Window:
     window = begin(machine, "hivemesh")
     answer(window, r"at every (login|boot).* force push.* Set this machine up\?", line)
-    if line != "n":
-        answer(window, r"go to the provider.* Let your agents learn\?", "n")
     find(window, re.escape(FULL_SCREEN))
     return window
 
@@ -105,10 +102,8 @@ def rights(machine: Machine) -> list[str]:
 def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machines) -> None:
     window = begin(machines["laptop"], "hivemesh", "dashboard")
     answer(window, r"force push.* Set this machine up\?", "y")
-    answer(window, r"lessons.* go to the provider.* Let your agents learn\?", "y")
     find(window, r"http://127\.0\.0\.1:9876/#code=")
-    stored = tomllib.loads(Path(machines["laptop"].home.config_dir, "config.toml").read_text())
-    assert stored["hive"] == {"read_sessions": True}
+    assert not load_settings(machines["laptop"].home).hive_read_sessions
 
 
 def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(machines: Machines) -> None:

@@ -5,7 +5,6 @@ from __future__ import annotations
 import argparse
 import os
 import time
-from collections.abc import Sequence
 
 from mesh.base.errors import Usage
 from node.base.agents.abilities import abilities_of
@@ -16,7 +15,6 @@ from node.base.home.lock import lock_holder, make_home
 from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.commands.init.folder_role import ask_role, bind_folder
-from node.cli.commands.init.learning_question import LESSONS, MEMORY, ask_learning
 from node.cli.commands.init.trusted_plugins import settle_trusted
 from node.cli.commands.init.weekly_cap import ask_cap, cap_line, set_cap
 from node.cli.commands.rule.everywhere import change_everywhere, print_local, print_reach
@@ -312,15 +310,18 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
     if arguments.answer_from is None:
         settle_answer_from(console)
     if has_hooks:
-        offer_learning(console)
+        _offer_memory(console)
     if has_hooks and (bound := ask_role(console)):
         _print(console, bound)
 
 
-def offer_learning(console: Console, keys: Sequence[str] = (MEMORY, LESSONS)) -> None:
-    """Ask about shared memory and about lessons from sessions, and store the answers."""
-    for key, value in ask_learning(console, _settings(console), keys).items():
-        _set(console, key, value, is_shown=not console.is_typed())
+def _offer_memory(console: Console) -> None:
+    """Ask about shared memory, unless the person has decided, and store the answer."""
+    if "hive.memory" in _settings(console).stated or console.yes:
+        return
+    console.warn("Claude Code keeps a memory of each project. Agents trust it, even if wrong.")
+    is_shared = console.ask("Share this memory with your other machines that say yes too?")
+    _set(console, "hive.memory", "mine" if is_shared else "off", is_shown=not console.is_typed())
 
 
 def _offer_model(console: Console) -> None:

@@ -7,8 +7,7 @@ import copy
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
 from node.base.system.processes import DARWIN
-from node.cli.commands.init.command import install_hooks, offer_learning, summarise_hooks
-from node.cli.commands.init.learning_question import LESSONS
+from node.cli.commands.init.command import install_hooks, summarise_hooks
 from node.cli.commands.self.service import find_service, install_service, warn_without_service
 from node.cli.console import Console, shown
 from node.cli.shared.agents.further_logins import describe_login
@@ -56,11 +55,6 @@ def offer_setup(console: Console) -> str:
             install_service(agreed)
     except MeshError as error:
         problems.append(_warn(console, f"HiveMesh does not start at login: {error.message}"))
-    try:
-        if any(one.is_installed() for one in plugins_of(console, settings)) and console.is_typed():
-            offer_learning(console, [LESSONS])
-    except MeshError as error:
-        problems.append(_warn(console, f"your answer was not stored: {error.message}; again: hivemesh init"))
     for login in further_logins(console.home, settings, console.environ):
         problems.append(_warn(console, f"{describe_login(login)}; to fix: {ADD_LOGINS}"))
     return shown(". ".join(problems))
