@@ -2,8 +2,10 @@
 
 from __future__ import annotations
 
+import json
 import os
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
@@ -215,3 +217,28 @@ def test_no_rerun_excuses_a_problem():
     report = report_of(Result(passed=1, failed=["a"], problems=["a worker crashed"]))
     report.add_rerun(Result(passed=1, tests_left={"a": 0}))
     assert report.is_red
+
+
+def test_only_a_time_out_of_a_promise_can_be_run_again(tmp_path: Path):
+    source = """
+from tests.process.nodes import until
+
+def test_loss():
+    assert "the only copy" in []
+
+def test_slow():
+    until("the node answers", lambda: False, 0)
+"""
+    for file in (PROMISES[0], "test_other.py"):
+        (tmp_path / file).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / file).write_text(source)
+    options = ["-p", "tests.queue.plugin", "--events", "events", "--rootdir", "."]
+    ended = subprocess.run(
+        [sys.executable, "-P", "-m", "pytest", *options], cwd=tmp_path, capture_output=True, text=True, check=False
+    )
+    result = Result()
+    for line in (tmp_path / "events").read_text().splitlines():
+        result.add(json.loads(line), 0)
+    assert len(result.failed) == 4, ended.stdout
+    assert result.problems == [f"{PROMISES[0]}::test_loss saw a broken promise"]
+    assert report_of(result).files_to_rerun() == []

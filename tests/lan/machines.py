@@ -11,6 +11,7 @@ from pathlib import Path
 
 from tests.fakes.screens import Screen, choose, digits_of
 from tests.lan.lab import Lab
+from tests.queue.time_out import TimedOut
 
 NEAR_S = 45.0
 """Two rounds of announcements at the longest pause, and a dial."""
@@ -71,7 +72,8 @@ def until(what: str, condition: Callable[[], bool], time_s: float = NEAR_S) -> N
     """Wait for something that happens in other processes."""
     until = time.monotonic() + time_s
     while not condition():
-        assert time.monotonic() < until, f"not within {time_s:.0f} s: {what}"
+        if time.monotonic() >= until:
+            raise TimedOut(f"not within {time_s:.0f} s: {what}")
         time.sleep(0.25)
 
 

@@ -103,7 +103,7 @@ def test_the_dashboard_as_the_first_command_sets_the_machine_up(machines: Machin
     window = begin(machines["laptop"], "hivemesh", "dashboard")
     answer(window, r"force push.* Set this machine up\?", "y")
     find(window, r"http://127\.0\.0\.1:9876/#code=")
-    assert not load_settings(machines["laptop"].home).hive_read_sessions
+    assert not load_settings(machines["laptop"].home, {}).hive_read_sessions
 
 
 def test_from_nothing_to_a_prompt_answered_tests_run_and_a_terminal_entered(machines: Machines) -> None:

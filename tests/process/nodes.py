@@ -30,6 +30,7 @@ from tests.fakes.commands import PYTHONPATH
 from tests.fakes.files import at_rest
 from tests.fakes.ports import free_port
 from tests.process import preloaded
+from tests.queue.time_out import TimedOut
 
 ROOT = Path(__file__).parents[2]
 PROGRAM = (sys.executable, "-m", "node.cli.entry")
@@ -79,7 +80,8 @@ def until(what: str, true: Callable[[], Any], time_s: float = NEAR_S) -> Any:
     token = _is_waiting.set(True)
     try:
         while not (found := true()):
-            assert time.monotonic() < begun_s + time_s, f"not within {time_s:.0f} s: {what}"
+            if time.monotonic() >= begun_s + time_s:
+                raise TimedOut(f"not within {time_s:.0f} s: {what}")
             pause(begun_s)
     finally:
         _is_waiting.reset(token)

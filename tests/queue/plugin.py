@@ -8,14 +8,16 @@ from __future__ import annotations
 import json
 import math
 from collections import Counter
-from collections.abc import Iterable, Sequence
+from collections.abc import Generator, Iterable, Sequence
 from pathlib import Path
 from time import time  # Bound here, since a test that replaces `time.time` must not end the run.
 
 import pytest
 from xdist.scheduler import LoadFileScheduling
 
+from tests.queue.order import PROMISES
 from tests.queue.result import file_of
+from tests.queue.time_out import is_time_out
 
 SPREAD = (
     "tests/manual/test_manual.py",
@@ -28,6 +30,7 @@ SPREAD = (
 """Long files of independent tests. All workers take part in them, in spite of ``--dist loadfile``."""
 TRACEBACK_CHARS_MAX = 3000
 OUT_OF_TIME = "no time is left for further tests"
+_TIMED_OUT = "timed out"
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:
@@ -40,10 +43,17 @@ def pytest_configure(config: pytest.Config) -> None:
         config.pluginmanager.register(_Events(config))
 
 
-def pytest_runtest_makereport(item: pytest.Item, call: pytest.CallInfo[None]) -> None:
+@pytest.hookimpl(wrapper=True)
+def pytest_runtest_makereport(
+    item: pytest.Item, call: pytest.CallInfo[None]
+) -> Generator[None, pytest.TestReport, pytest.TestReport]:
     # Before the teardown, so that pytest closes the fixtures that the next test would have shared.
     if call.when != "teardown" and time() > item.config.option.stop_at:
         item.session.shouldstop = OUT_OF_TIME
+    report = yield
+    if call.excinfo is not None and is_time_out(call.excinfo.value):
+        report.user_properties.append((_TIMED_OUT, True))
+    return report
 
 
 class _Scheduling(LoadFileScheduling):
@@ -87,6 +97,9 @@ class _Events:
         # The checks for leaked secrets and tracebacks run when a file's nodes end. What they find is never luck.
         if report.failed and report.when == "teardown":
             record(self._config, "problem", text=f"the teardown of {report.nodeid} failed")
+        # A race that loses work or passes a right shows once, and passes the second time.
+        elif report.failed and file_of(report.nodeid) in PROMISES and _TIMED_OUT not in dict(report.user_properties):
+            record(self._config, "problem", text=f"{report.nodeid} saw a broken promise")
 
     def pytest_runtest_logfinish(self, nodeid: str) -> None:
         record(self._config, "ended", test=nodeid)

@@ -24,6 +24,8 @@ from pathlib import Path
 from typing import Any, NamedTuple
 from unittest.mock import patch
 
+from tests.queue.time_out import TimedOut
+
 DISK_BYTES = 4_000_000_000
 WAIT_S = 120
 """Reached only if something is wrong, however busy the machine is."""
@@ -61,7 +63,8 @@ def until(what: str, is_true: Callable[[], object]) -> None:
     begun_s = time.monotonic()
     while not is_true():
         waited_s = time.monotonic() - begun_s
-        assert waited_s < WAIT_S, f"not within {WAIT_S} s: {what}"
+        if waited_s >= WAIT_S:
+            raise TimedOut(f"not within {WAIT_S} s: {what}")
         time.sleep(min(0.03 + waited_s / 4, 0.5))
 
 
