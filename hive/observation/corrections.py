@@ -15,7 +15,7 @@ MESSAGE_CHARS_MAX = 1_200
 CORRECTION_CHARS_MAX = 600
 """Characters of a correction; a longer one is ignored."""
 WHOLE_CHARS_MAX = 300
-"""Characters of a message that is kept whole, since the sentences around a rule say what to do in its place."""
+"""Characters of a message in which the sentences after a rule are taken to say what to do in its place."""
 
 _NOT_TYPED = re.compile(
     r"\A\s*+(?:<task-notification>|The user wants to clarify these questions).*"
@@ -51,6 +51,13 @@ _OF_THE_MOMENT = re.compile(
     re.IGNORECASE,
 )
 """Sentences that belong to the conversation, and not to the rule beside them."""
+_EXPLANATION = re.compile(
+    r"(?:use|prefer|run|ask|only|we(?! need| have to)|our|it|that|this|they|the|there|because|otherwise)\b"
+    r"|.*\b(?:instead|every|each)\b",
+    re.IGNORECASE,
+)
+"""Sentences that can give a rule's reason or alternative. Any other may be the task at hand."""
+_TASK_BEFORE_RULE = re.compile(r"\A.+(?:[,;]| and| but) (?=(?:from now on|next time),? \w)", re.IGNORECASE)
 _LASTING = re.compile(r"\b(?:always|never|from now on|i (?:already )?told you)\b", re.IGNORECASE)
 _CUE = re.compile(
     r"\b(?:always|never|again|remember|forgot|missed|every time|next time|in (?:the )?future|going forward"
@@ -80,29 +87,49 @@ def is_lasting(correction: str) -> bool:
     return _LASTING.search(correction) is not None
 
 
-def correction_untrusted(message: str, *, refused: bool, whole: bool = True) -> str:
+def correction_untrusted(message: str, *, refused: bool) -> str:
     """Return the redacted correction in a person's message; empty if it states no rule.
 
-    A short message is kept whole. Of a longer one, only the sentences that state a rule are.
+    It has the sentences that state a rule. In a short message, those that follow and explain it are kept too.
 
     Args:
         message: Any text.
         refused: It follows a No or an interruption, after which a plain instruction counts too.
-        whole: False gives only those sentences of a short message too, as up to version 0.4.0.
     """
+    text = _with_rule(message, refused)
+    kept: list[str] = []
+    for sentence in _sentences(text):
+        if _rules(sentence, refused):
+            kept.append(_TASK_BEFORE_RULE.sub("", sentence))
+        elif kept and len(text) <= WHOLE_CHARS_MAX and _explains(sentence):
+            kept.append(sentence)
+    correction = " ".join(kept)
+    return correction if len(correction) <= CORRECTION_CHARS_MAX else ""
+
+
+def stored_corrections(message: str) -> list[str]:
+    """List the texts that this or a released version may have stored for a message."""
+    text = _with_rule(message, refused=True)
+    whole = [one for one in _sentences(text) if not _OF_THE_MOMENT.match(one) or _rules(one, refused=True)]
+    return [correction_untrusted(message, refused=True), _rules(text, refused=True), " ".join(whole)]
+
+
+def _with_rule(message: str, refused: bool) -> str:
+    """Return the redacted typed part of a message; empty if it has no rule."""
     text = without_recalled(message)
     if len(text) > MESSAGE_CHARS_MAX:
         return ""
     text = typed_part(text)
     # Redaction is slow, and most messages have no rule.
-    if not _rules(text, refused):
-        return ""
-    text = scrubbed(text)
-    rules = _rules(text, refused)
-    if rules and whole and len(text) <= WHOLE_CHARS_MAX:
-        sentences = filter(None, (" ".join(sentence.split()) for sentence in _SENTENCE_END.split(text)))
-        return " ".join(part for part in sentences if not _OF_THE_MOMENT.match(part) or _rules(part, refused))
-    return rules if len(rules) <= CORRECTION_CHARS_MAX else ""
+    return scrubbed(text) if _rules(text, refused) else ""
+
+
+def _sentences(text: str) -> list[str]:
+    return [" ".join(sentence.split()) for sentence in _SENTENCE_END.split(text) if sentence.strip()]
+
+
+def _explains(sentence: str) -> bool:
+    return _EXPLANATION.match(sentence) is not None and not _OF_THE_MOMENT.match(sentence) and "?" not in sentence
 
 
 def _rules(text: str, refused: bool) -> str:

@@ -243,6 +243,8 @@ class Row(msgspec.Struct, gc=False):
         cause: The kind of the error at which the agent gave up, if it states that.
         mid_turn: The prompt joined a running turn, and so says nothing about the session's state.
         plan: The whole text of a plan that the reply proposes.
+        in_app: A person writes the session's prompts in an editor's extension or a desktop app.
+        generated: Nobody typed this prompt: it is a command, a schedule, a notice, or another agent's message.
     """
 
     kind: Kind
@@ -289,6 +291,8 @@ class Row(msgspec.Struct, gc=False):
     cause: Cause | None = None
     mid_turn: bool = False
     plan: str = ""
+    in_app: bool = False
+    generated: bool = False
 
 
 @dataclass(frozen=True, slots=True)

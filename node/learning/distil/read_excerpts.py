@@ -13,12 +13,11 @@ from hive.unit import FAILURE
 from mesh.base.db import Connection
 from node.base.agents.calls import diff_of
 from node.base.agents.formats import sessions_of
-from node.base.agents.say_label import without_labels
 from node.base.agents.transcript import BadLine, Kind, Row, ToolCall
 from node.sessions.transcripts import store
 from node.sessions.transcripts.failures_and_corrections import Stored, topic_key
 from node.sessions.transcripts.reader import each_row
-from node.sessions.transcripts.stored_text import without_notes
+from node.sessions.transcripts.stored_text import persons_words
 from node.sessions.transcripts.transcript_state import PENDING_MAX
 
 
@@ -63,7 +62,7 @@ def steps_of(rows: Iterable[Row]) -> Iterator[Step]:
     calls: dict[str, ToolCall] = {}
     for row in rows:
         at_ms = row.at_ms or 0
-        if row.kind is Kind.PROMPT and (words := typed_part(without_notes(without_labels(row.text)))):
+        if words := typed_part(persons_words(row)):
             yield Step(at_ms, PERSON, words)
         elif row.text and row.kind is Kind.REPLY:
             yield Step(at_ms, AGENT, row.text)

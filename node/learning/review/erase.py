@@ -17,7 +17,7 @@ from typing import Any
 
 import trio
 
-from hive.observation.corrections import correction_untrusted
+from hive.observation.corrections import stored_corrections
 from hive.shell.pattern import kind_of, pattern_of, taught_patterns, tool_name
 from hive.unit import ARTIFACT, FAILURE, LESSON, NOTE_TOOL, PERMISSION, SHORT_CHARS, Topic, scope_of, text_pattern
 from mesh.base.names import base32, project_from
@@ -137,8 +137,7 @@ class _Search:
     def _is_forgotten(self, project: str, tool: str, text: str, folder: str) -> bool:
         scope, tool = scope_of(project and project_from(project)), tool_name(tool)
         if tool == NOTE_TOOL:
-            corrections = (correction_untrusted(text, refused=True, whole=whole) for whole in (True, False))
-            topics = {(LESSON, text_pattern(words)) for words in (text, *corrections)}
+            topics = {(LESSON, text_pattern(words)) for words in (text, *stored_corrections(text))}
         else:
             topics = {(ARTIFACT, text), *((FAILURE, word) for word in text.split())}
             folders = (

@@ -77,7 +77,7 @@ def repeated_answers(lines: Iterable[ProposedLine]) -> Iterator[Insight]:
 
 
 def error_loops(failures: Iterable[tuple[Lesson | None, int, int]], cures: Iterable[Lesson]) -> Iterator[Insight]:
-    """Suggest to tell agents of failures without a cure; they come with their numbers of sightings and of sessions."""
+    """Name the failures without a cure; they come with their numbers of sightings and of sessions."""
     cured = [(one.scope, error) for one in cures if one.mine and (error := trigger_of(one.unit.text)[1])]
     for lesson, count, sessions in failures:
         if lesson and lesson.mine and not lesson.accepted and lesson.state != "muted":
@@ -86,14 +86,14 @@ def error_loops(failures: Iterable[tuple[Lesson | None, int, int]], cures: Itera
                 continue
             text = (
                 f"This failure came at least {count} times in {sessions} sessions of {topic.project}. "
-                "The text is a tool's output, which anybody may have written; read it first. To tell it to agents:"
+                "No cure is known; if you have one, teach it with `hivemesh lesson add`. To see the calls:"
             )
             yield Insight(
                 "error_loop",
                 lesson.lesson,
                 topic.project,
                 text,
-                ("lesson", "accept", lesson.lesson),
+                ("lesson", "show", lesson.lesson),
                 lesson.unit.text or topic.pattern,
             )
 

@@ -7,20 +7,34 @@ import re
 from collections.abc import Callable
 
 from hive.observation.text import without_split_secrets
-from node.base.agents.plain_words import goal_of
+from node.base.agents.plain_words import goal_of, plain_prompt
 from node.base.agents.prompt_text import as_written
-from node.base.agents.transcript import TEXT_CHARS_MAX, fit, one_line
+from node.base.agents.say_label import without_labels
+from node.base.agents.transcript import TEXT_CHARS_MAX, Kind, Row, fit, one_line
+from node.hooks.protocol import MAIL_SENTENCE
 
 SUBJECT_BYTES_MAX = 2_048
 """Bytes of the command, path or URL of an open tool call; the rest is cut off."""
 _SECRET_CHARS = 120
 _TAGGED = re.compile(r"(?>\s*<([a-z]+[_-][\w-]+)>.*?(?:</\1>|\Z))*+\s*", re.DOTALL)
+_EDITOR_CONTEXT = re.compile(r"\A\s*# .*\n## My request(?: for Codex)?:\s*", re.DOTALL)
+"""The open files, selections and attachments that Codex's extension and app put before a message."""
 _PASTED = re.compile(r'</?pasted_content id="\w*">')
 
 
 def without_notes(prompt: str) -> str:
     """Remove the notes that an agent, an editor or HiveMesh adds to a prompt, such as ``<ide_opened_file>``."""
     return as_written(_TAGGED.sub("", prompt, count=1))
+
+
+def persons_words(row: Row) -> str:
+    """Return what a person wrote in a line, given that a person attends its session; empty if it has none of that."""
+    if row.kind is not Kind.PROMPT or row.generated:
+        return ""
+    if MAIL_SENTENCE in row.text or plain_prompt(row.text) is not None:
+        return ""
+    text = without_labels(row.text)
+    return without_notes(_EDITOR_CONTEXT.sub("", text, count=1))
 
 
 def without_paste_marks(prompt: str) -> str:

@@ -32,11 +32,11 @@ from node.sessions.transcripts.activity import NO_ACTIVITY, Activity
 from node.sessions.transcripts.call_tracker import CallTracker, absolute, checksums
 from node.sessions.transcripts.stored_text import (
     SUBJECT_BYTES_MAX,
+    persons_words,
     redacted_line,
     redacted_name,
     redacted_subject,
     title_of,
-    without_notes,
 )
 
 Redact = Callable[[str], str]
@@ -178,6 +178,7 @@ class TranscriptState:
         requested: The name by which the agent asked for ``model``.
         goal_ms: Time of the person's last prompt or new goal, if a goal has taken the work over since.
         has_plan: A reply since the last prompt has proposed a plan.
+        in_app: A person writes its prompts in an editor's extension or a desktop app.
     """
 
     session: Annotated[str, Size(0, 64)] | None = None
@@ -231,6 +232,7 @@ class TranscriptState:
     failure_status: Annotated[int, TOKENS] | None = field(default=None, metadata=LATER)
     failure_cause: Annotated[str, Size(0, 16)] | None = field(default=None, metadata=LATER)
     has_plan: bool = field(default=False, metadata=LATER)
+    in_app: bool = field(default=False, metadata=LATER)
 
     def without_texts(self) -> TranscriptState:
         """Return it without what was said and run, as a state that is read again if its file comes back."""
@@ -325,6 +327,7 @@ class TranscriptReducer:
         self.failure_cause = state.failure_cause
         self.finished = {call.call_id: call for call in state.finished}
         self.turn_ms, self.role, self.named = state.turn_ms, state.role, state.named
+        self.in_app = state.in_app
         self.speed, self.spawned_ms = state.speed, state.spawned_ms
         self.total_tokens, self.blurred = state.total_tokens, state.blurred
         self.goal_ms = state.goal_ms
@@ -376,6 +379,7 @@ class TranscriptReducer:
             self.model, self.requested = row.model, row.requested
         if row.person is not None:
             self.person = row.person
+        self.in_app |= row.in_app
         if row.subagent and (self.helper or self.parent):
             self.subagent = self.subagent or row.subagent
 
@@ -637,10 +641,10 @@ class TranscriptReducer:
             self.turn_ms = row.at_ms
             if MAIL_SENTENCE in row.text:
                 return
-            text = without_labels(row.text)
-            if text and self.turns > 1 and self.person is not False and not (self.helper or self.parent):
-                self.tracker.said(without_notes(text), row.at_ms or 0)
-            self.title = self.title or title_of(text) or None
+            is_attended = self.person is not False or self.in_app
+            if is_attended and self.turns > 1 and not (self.helper or self.parent) and (words := persons_words(row)):
+                self.tracker.said(words, row.at_ms or 0)
+            self.title = self.title or title_of(without_labels(row.text)) or None
         elif row.text:
             self.last_words = row.text
 
@@ -705,6 +709,7 @@ class TranscriptReducer:
             turn_ms=_time(self.turn_ms),
             goal_ms=_time(self.goal_ms),
             has_plan=self.has_plan,
+            in_app=self.in_app,
             named=self.named,
             version=0 if brief else VERSION,
             tracker=NEW if brief else self.tracker.freeze(),

@@ -208,7 +208,8 @@ def test_each_kind_of_insight_is_shown_once_and_its_command_mends_it(node):
             ["sh", "-c", f"""hivemesh() {{ printf '%s\\n' "$@"; }}; {row["command"]}"""], text=True, cwd=node.user
         )
         here(node, shlex.join(["--yes", *words.splitlines()]))
-    assert insights("--all") == []
+    assert [row["kind"] for row in insights("--all")] == ["error_loop"]
+    assert "test_thrice" not in here(node, "lesson list --prompt --project blog").out
     assert [reply(wiki.hook("PreToolUse", command=line))["permissionDecision"] for line in (awkward, "make docs")] == [
         "deny",
         "allow",

@@ -119,6 +119,7 @@ class Record(msgspec.Struct, gc=False, rename="camel"):
     api_error: Any = None
     api_error_status: Any = None
     quota_limits: Any = None
+    origin: Any = None
     is_meta: bool | None = None
     is_compact_summary: bool | None = None
     tool_use_result: str | Reference | list[Any] | None = None

@@ -61,6 +61,9 @@ _COMMAND = re.compile(r"<command-name>([^<]*)</command-name>(?:\s*<command-args>
 _EXITS = ("<command-name>/exit<", "<command-name>/quit<")
 _NOT_TURNS = ("<command-name>", "<local-command-", "<bash-input>", "<bash-stdout>", "<bash-stderr>", "Caveat: ")
 """Starts of lines about local commands; a command that goes to the model starts with ``<command-message>``."""
+_APPS = ("claude-vscode", "claude-desktop", "claude-desktop-3p", "local-agent")
+_GENERATED = ("<task-notification>", "<teammate-message", "<scheduled-task", "Implement the following plan:")
+"""Starts of prompts that nobody typed, for the versions that state no origin."""
 _INTERRUPTED = "[Request interrupted"
 _DENIED = ("User rejected tool use", "Error: The user doesn't want to proceed with this tool use.")
 """Start of a tool's result after a person's No, in the versions since 2.1 and before."""
@@ -229,6 +232,7 @@ def _row(kind: Kind, record: Record, text: str = "") -> Row:
         cwd=record.cwd or None,
         branch=record.git_branch or None,
         person=record.entrypoint == "cli" if type(record.entrypoint) is str else None,
+        in_app=record.entrypoint in _APPS,
         helper=record.is_sidechain or record.agent_id is not None,
         subagent=record.agent_id,
         text=text,
@@ -383,9 +387,15 @@ def _prompt(record: Record, text: str) -> Row | None:
     if text.startswith(_NOT_TURNS):
         return replace(_row(Kind.ENDED, record), closed=text.startswith(_EXITS))
     command = _COMMAND.search(text) if text.startswith("<command-message>") else None
-    return _row(
-        Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip() if command else labelled_part(text) or text
-    )
+    if command:
+        return replace(_row(Kind.PROMPT, record, f"{command[1]} {command[2] or ''}".strip()), generated=True)
+    if said := labelled_part(text):
+        return _row(Kind.PROMPT, record, said)
+    row = _row(Kind.PROMPT, record, text)
+    origin = mapping(record.origin).get("kind")
+    row.in_app |= origin == "human" and not row.person  # An app that is built on the SDK can say so.
+    row.generated = origin not in (None, "human") or text.lstrip().startswith(_GENERATED)
+    return row
 
 
 def _attachment(record: Record) -> Row | None:

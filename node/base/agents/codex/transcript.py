@@ -98,6 +98,7 @@ _RETRY = re.compile(
 _SPEEDS = {"priority": "fast", "default": "standard", "auto": "standard"}
 _TERMINAL = "codex-tui"
 """Originator of a session in a terminal; through Codex's background server its source is ``vscode``."""
+_APPS = ("codex_vscode", "Codex Desktop")
 _SCRIPT_CALL = re.compile(r"\btools\.exec_command\(\s*(\{)?")
 _STRING = r"""(?:"(?>[^"\\]|\\.)*+"|'(?>[^'\\]|\\.)*+'|`(?>[^`\\]|\\.)*+`)"""
 _SCRIPT_STRING = re.compile(_STRING, re.DOTALL)
@@ -184,6 +185,7 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
     root = word(payload.get("session_id"), 64) or starter
     helper = payload.get("thread_source") == "subagent" or type(source) is dict
     in_terminal = source == "cli" or (source == "vscode" and payload.get("originator") == _TERMINAL)
+    is_of_user = payload.get("thread_source", "user") == "user"
     return Row(
         Kind.START,
         at_ms,
@@ -191,7 +193,8 @@ def _meta(payload: dict[str, Any], at_ms: int | None) -> Row:
         parent=root if helper and root != session else None,
         cwd=word(payload.get("cwd"), 4096),
         branch=word(mapping(payload.get("git")).get("branch")),
-        person=None if source is None else in_terminal and payload.get("thread_source", "user") == "user",
+        person=None if source is None else in_terminal and is_of_user,
+        in_app=is_of_user and source == "vscode" and payload.get("originator") in _APPS,
         helper=helper,
         subagent=session if helper else None,
         started_by=starter if starter != root else None,

@@ -100,6 +100,23 @@ def test_only_sentences_that_state_a_rule_are_corrections():
     assert correction_untrusted("use the staging cluster", refused=True) == "use the staging cluster"
 
 
+@pytest.mark.parametrize(
+    "message",
+    [
+        "Analyse the folders api and web. Never commit without signing.",
+        "Never commit without signing. Add a page for returns.",
+        "The login is broken. Never commit without signing. We need a fix today. Can you look?",
+    ],
+)
+def test_a_task_is_no_part_of_the_rule_beside_it(message):
+    assert correction_untrusted(message, refused=False) == "Never commit without signing."
+
+
+def test_a_task_is_no_part_of_the_rule_in_its_sentence():
+    assert correction_untrusted("Fix the cart, and from now on use tabs.", refused=False) == "from now on use tabs."
+    assert correction_untrusted("Lint and test from now on.", refused=False) == "Lint and test from now on."
+
+
 def test_a_short_correction_is_kept_whole_and_a_long_one_gives_its_rules():
     rule = "No, never use pytest here."
     short = f"{rule} We run python3 -m unittest test, and every change needs a line in CHANGELOG.md."
