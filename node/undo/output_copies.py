@@ -109,7 +109,7 @@ def adopt(
     sizes = manifest["sizes"] | {name: status.st_size for name, status in files.items()}
     names = sorted(manifest["files"], key=lambda name: -sizes.get(name, 0))
     about = {"what": what, "project": project, "path": path, "by": "hivemesh", "is_budgeted": True}
-    about |= {"series": series, "is_announced": True}
+    about |= {"series": series, "is_announced": True, "is_screened": True}
     replace_file(f"{folder}/manifest.json", dumps(manifest).encode(), durable=True)
     write_object(f"{folder}/about.json", about | {"files": names[:NAMES_MAX], "files_count": len(names)}, durable=True)
     id_ = merged[0][0].id if merged else new_id()

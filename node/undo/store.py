@@ -65,6 +65,7 @@ class Copy(NamedTuple):
         newest_bytes: If that holds only for some, the size of the others.
         series: Equal for the files that runs of one command have left in one place.
         is_announced: Only the node deletes it after its term, since it must tell the owner.
+        is_screened: It has no logins of a run, or its owner was told of them.
     """
 
     id: str
@@ -85,6 +86,7 @@ class Copy(NamedTuple):
     newest_bytes: int = 0
     series: str = ""
     is_announced: bool = False
+    is_screened: bool = False
 
     @property
     def size_bytes(self) -> int:

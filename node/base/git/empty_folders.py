@@ -18,7 +18,7 @@ _NONE_IGNORED = 1
 
 
 async def find_empty_folders(
-    git: Git, top: Path, untracked_folders: Collection[bytes], untracked_files: Collection[bytes]
+    git: Git, top: Path, untracked_folders: Collection[bytes], untracked_files: Collection[bytes], *, is_sparse: bool
 ) -> list[bytes]:
     """List the folders that git does not ignore and that have no file to send; of nested ones only the innermost.
 
@@ -27,6 +27,7 @@ async def find_empty_folders(
         top: Top of the work tree.
         untracked_folders: The outermost folders that are not ignored and have no tracked file.
         untracked_files: The files that are sent without being tracked.
+        is_sparse: As for :func:`find_ignored`.
     """
     with_files = folders_above(untracked_files)
     empty: list[bytes] = []
@@ -40,7 +41,8 @@ async def find_empty_folders(
         empty += without_files
         if searched > SEARCHED_MAX:
             break
-        ignored = await find_ignored(git, top, [folder for folder in subfolders if folder not in with_files])
+        unknown = [folder for folder in subfolders if folder not in with_files]
+        ignored = await find_ignored(git, top, unknown, is_sparse=is_sparse)
         level = [folder for folder in subfolders if folder not in ignored]
     return sorted(set(empty) - folders_above(empty))
 
@@ -78,14 +80,18 @@ def _read_level(top: Path, level: list[bytes], with_files: set[bytes]) -> tuple[
     return without_files, subfolders
 
 
-async def find_ignored(git: Git, top: Path, paths: list[bytes]) -> set[bytes]:
-    """Return those of some paths that git's rules ignore."""
+async def find_ignored(git: Git, top: Path, paths: list[bytes], *, is_sparse: bool = False) -> set[bytes]:
+    """Return those of some paths that git's rules ignore.
+
+    With ``is_sparse``, git also reads the rules that only its index has, which is slow for many paths.
+    """
     if not paths:
         return set()
     # After "./", a colon at the start of a name is no pathspec magic.
     feed = b"".join(b"./" + path + b"\0" for path in paths)
     try:
-        listed = await git.run(["check-ignore", "--no-index", "-z", "--stdin"], cwd=top, feed=feed)
+        options = () if is_sparse else ("--no-index",)
+        listed = await git.run(["check-ignore", *options, "-z", "--stdin"], cwd=top, feed=feed)
     except GitFailed as failed:
         if failed.code != _NONE_IGNORED:
             raise

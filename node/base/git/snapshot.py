@@ -319,6 +319,7 @@ class _Stage:
         self._unfiltered: list[bytes] = []
         self._listed = IndexListing()
         self._index_ns = 0
+        self._is_sparse = False
         self._changed: dict[bytes, bytes] = {}
         self._reread: Collection[bytes] = ()
         self._under_filter: Collection[bytes] = ()
@@ -348,7 +349,8 @@ class _Stage:
                 os.utime(index, ns=(written_ns, written_ns))
                 self._index_ns = repository.index.stat().st_ctime_ns
             self._others, has_gaps = await run_both(self._list_others, self._stage_changes)
-            if has_gaps:  # An entry that is gone now may have hidden what is in its place.
+            # An entry that is gone now may have hidden what is in its place, and only now are sparse rules known.
+            if has_gaps or self._is_sparse:
                 self._others = await self._list_others()
         links = self._listed.submodules
         if len(links) > SUBMODULES_MAX or (links and self._depth >= SUBMODULE_DEPTH_MAX):
@@ -371,8 +373,12 @@ class _Stage:
         Only with ``--directory`` does git list empty folders, but then not the files in untracked ones.
         """
         beside = (await self._run("ls-files", "-z", "-o", "--directory")).split(b"\0")[:-1]
-        ignored = await find_ignored(self._git, self._repository.top, [path.removesuffix(b"/") for path in beside])
-        self._ignored = {path for path in beside if path.removesuffix(b"/") in ignored}
+        if self._is_sparse:  # This pass over the tree also reads the rules that are not checked out.
+            unignored = await self._run("ls-files", "-z", "-o", "--directory", "--exclude-standard")
+            self._ignored = set(beside).difference(unignored.split(b"\0"))
+        else:
+            ignored = await find_ignored(self._git, self._repository.top, [path.removesuffix(b"/") for path in beside])
+            self._ignored = {path for path in beside if path.removesuffix(b"/") in ignored}
         outermost = [path for path in beside if path not in self._ignored]
         self._untracked_folders = [path[:-1] for path in outermost if path.endswith(b"/")]
         return sorted({*await self._list_inside(), *(path for path in outermost if not path.endswith(b"/"))})
@@ -381,7 +387,8 @@ class _Stage:
         if not self._untracked_folders:
             return []
         pathspecs = []
-        if len(self._untracked_folders) <= _PATHSPECS_MAX:
+        # With paths, git drops the rest of the index, and so the rules that are not checked out.
+        if len(self._untracked_folders) <= _PATHSPECS_MAX and not self._is_sparse:
             pathspecs = [f":(literal){os.fsdecode(folder)}" for folder in self._untracked_folders]
         listed = await self._run("ls-files", "-z", "-o", "--exclude-standard", *options, "--", *pathspecs)
         return listed.split(b"\0")[:-1]
@@ -410,6 +417,7 @@ class _Stage:
             for path, tag in listed.marked.items()
             if tag in (b"S", b"s") and not self._on_disk(path)
         }
+        self._is_sparse = any(os.path.basename(path) == b".gitignore" for path in absent)
         await self._leave_out_unfetched(absent)
         self._under_filter = await self._filtered(listed.files)
         unread = {
@@ -563,7 +571,9 @@ class _Stage:
     async def list_empty_folders(self) -> list[bytes]:
         """List the folders of this repository and its submodules that have no file to send."""
         outermost = [*self._untracked_folders, *self._absent]
-        folders = await find_empty_folders(self._git, self._repository.top, outermost, self._untracked)
+        folders = await find_empty_folders(
+            self._git, self._repository.top, outermost, self._untracked, is_sparse=self._is_sparse
+        )
         for path, stage in self._below.items():
             folders += [path + b"/" + folder for folder in await stage.list_empty_folders()]
         return folders

@@ -1,6 +1,7 @@
 """Environment values of tasks, held in memory until the task starts.
 
-The requester holds them until the task was accepted, the worker until it starts. They are never written to the
+The requester holds them until the task was accepted, the worker until it starts; its runner keeps the secret ones
+until the end, to search the files that stay. They are never written to the
 database, a log, a file or a command line. So a restart of the node loses them, and the task ends instead of running
 without them.
 """

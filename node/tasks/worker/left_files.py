@@ -1,7 +1,8 @@
 """Sets aside the files that a task wrote and its result lacks, before the task's folders are deleted.
 
 Those of the tree become one copy, from which ``apply --artifact`` fetches them; a kept workspace does that itself.
-Those outside the tree and those that look secret become another, which never leaves the worker.
+Those outside the tree and those that look secret become another, which never leaves the worker. A run's logins and
+the settings in its home are not saved.
 """
 
 from __future__ import annotations
@@ -32,11 +33,12 @@ from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
+from node.tasks.worker.kept_secrets import HOLDS_SECRET, files_with, in_copy_note, logins_and_settings
 from node.tasks.worker.listed_paths import delete_paths, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
-from node.tasks.worker.workspace.output import HOME_BYTES_MIN, Found, find_output, list_files, sizes_since
+from node.tasks.worker.workspace.output import Found, find_output, list_files, sizes_since
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace_parts import IGNORED_FILES, OTHER_FILES
 from node.undo.build_output import TOOL_FOLDERS, is_named_like_output, is_tool_file
@@ -48,8 +50,13 @@ ROOM_BYTES = 1 << 20
 """Free space without which neither a copy nor the task's end can be stored."""
 
 
-async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) -> WorkerEvent:
-    """Set aside the files of a task that has ended, and return the event of its end with their names."""
+async def keep_left_files(
+    context: TaskContext, task: Task, event: WorkerEvent, secrets: list[bytes] | None
+) -> WorkerEvent:
+    """Set aside the files of a task that has ended, and return the event of its end with their names.
+
+    ``secrets`` are the texts to look for in them; None if a restart of the node has lost these.
+    """
     folder, spec = context.folder_of(task.key), task.spec
     is_check = spec.agent is None and spec.step is not None and spec.step.drops_changes
     if is_check or spec.terminal or not has_started(folder, task.inode):
@@ -73,9 +80,14 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
             note += _some("deleted, since the disk was full", await run_sync(_make_room, folder, inside, outside))
         for name in await run_sync(secret_paths, list(inside)):
             outside[f"tree/{name}"] = inside.pop(name)
+        for name in () if spec.agent else logins_and_settings(sizes_since(outside)):
+            del outside[name]
+        in_tree = await run_sync(files_with, folder / "tree", sizes_since(inside), secrets or [])
+        beside = await run_sync(files_with, folder, sizes_since(outside), secrets or [])
         set_aside = partial(_set_aside, context, task, event)
         ignored = await run_sync(set_aside, inside, folder / IGNORED_FILES, shared)
         other = await run_sync(set_aside, outside, folder / OTHER_FILES, {"tree", "home", "tmp"})
+        note += _secrets_note(task, ignored, in_tree, secrets) + _secrets_note(task, other, beside, secrets)
         left = replace(left, home=_without(left.home, list(outside)))  # A workspace has named them as deleted.
     except (OSError, NotSaved) as error:
         why = error.strerror if isinstance(error, OSError) else error.why
@@ -99,6 +111,15 @@ async def keep_left_files(context: TaskContext, task: Task, event: WorkerEvent) 
     elif other:
         _tell(context, task, other)
     return replace(event, left=None if left == NOTHING_LEFT else left, note=note + event.note)
+
+
+def _secrets_note(task: Task, copy: OutputCopy | None, paths: list[str], secrets: list[bytes] | None) -> str:
+    if copy is None or not task.spec.env:
+        return ""
+    if secrets is None:
+        paths = [os.fsdecode(group.path) for group in copy.paths.largest]
+        return in_copy_note("the worker was restarted, so a value of --env may be in the saved", paths, [copy.id])
+    return in_copy_note(HOLDS_SECRET, paths, [copy.id])
 
 
 async def _ignored_roots(context: TaskContext, task: Task, folder: Path) -> set[str] | None:
@@ -198,9 +219,7 @@ def _set_aside(
             if copy.path == str(place):
                 id_ = copy.id
                 found = list_files(Path(copy.folder, "files"), lambda path, name: False)
-    # Nearly every tool leaves a small hidden file in the home.
-    is_of_tools = not spec.agent and all(name.startswith("home/.") for name in found)
-    if not found or (is_of_tools and sum(sizes_since(found).values()) < HOME_BYTES_MIN):
+    if not found:
         return None
     reason = "agent" if spec.agent else "outside"
     return OutputCopy(id_, reason, "", b"", _summary(found, shared), until_ms=context.now_ms() + KEPT_MS)

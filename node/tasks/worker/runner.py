@@ -61,6 +61,7 @@ from node.tasks.worker.collect_script import COLLECT_S_MAX
 from node.tasks.worker.extra_files import withdraw_extra_files
 from node.tasks.worker.git_state import restore_git_state
 from node.tasks.worker.job import build_job_spec
+from node.tasks.worker.kept_secrets import in_workspace_note, name_earlier_logins, secret_forms
 from node.tasks.worker.left_files import keep_left_files
 from node.tasks.worker.left_work import has_work
 from node.tasks.worker.place import home_paths, require_folder, zone_and_versions
@@ -144,6 +145,8 @@ class TaskRunner:
         self._executors: dict[Key, ExecutorHandle] = {}
         self._cancels: dict[Key, trio.Event] = {}
         self._setups: dict[Key, SetupState | None] = {}
+        self._secrets: dict[Key, list[bytes]] = {}
+        self._has_earlier_logins = True
         self.workspaces = Workspaces(context)
         self.packages = PackageSender(context)
         self._cleaning = TaskLocks()
@@ -171,6 +174,7 @@ class TaskRunner:
         with contained(what) as failure, self._context.sleep_inhibitor.held():
             await way(key)
         self.workspaces.release(key)
+        self._secrets.pop(key, None)
         if failure.error is None:
             return
         with contained(what):
@@ -224,6 +228,7 @@ class TaskRunner:
                 unpack(context, task)
             lessons = await self.lessons(task, folder / "tree") if self.lessons and task.spec.step is None else ""
             below = "\n\n".join(filter(None, (lessons, await context.notes.give(task))))
+            self._secrets[key] = secret_forms(context.env_values.get(key, task.spec.env) or {})
             job = build_job_spec(context, task, setup, below, granted=granted)
             job = dataclasses.replace(job, notice=self.workspaces.start_notice(task) + job.notice)
             record_notice_end(folder, len(job.notice))
@@ -516,7 +521,9 @@ class TaskRunner:
                 hint, _, remarks = notes.partition(NOTE)
                 notes = hint + NOTE + of_extra_files + remarks
             note = keep_uncollected(self._context, task, collected=bool(collected_bytes)) if is_collectable else ""
-            left = await self.workspaces.finish(task, exit_)
+            left = await self.workspaces.finish(task, exit_, self._secrets.get(task.key, []))
+            with_secrets = self.workspaces.files_with_secrets(task.key)
+            note += in_workspace_note(task, with_secrets, left, self._context.directory.me.unique_name)
             if ignored is not None:
                 ignored = dataclasses.replace(ignored, builds=self.workspaces.builds_of(task.key))
             note += note_for_old_requester(self._context, task, left) + notes
@@ -561,8 +568,18 @@ class TaskRunner:
             self._warned.add(task.key.requester)
             return warning
         if context.is_mine(task.key.requester) and task.spec.step is None and not task.agent_depth:
-            notes += context.space.take_news()
+            notes = await self._name_earlier_logins() + notes + context.space.take_news()
         return await failure_hint(context, task, exit_) + (notes and NOTE + notes)
+
+    async def _name_earlier_logins(self) -> str:
+        if not self._has_earlier_logins:
+            return ""
+        context = self._context
+        note = await trio.to_thread.run_sync(name_earlier_logins, str(context.undo_dir))
+        self._has_earlier_logins = bool(note)
+        if note:  # Nobody may read the end of this run.
+            context.tell_set_aside(note.rstrip(". "))
+        return note
 
     async def _settle(self, key: Key, event: WorkerEvent) -> None:
         """Record how a task ended, and free its disk space at the same time: on a full disk the record may have to wait
@@ -572,7 +589,7 @@ class TaskRunner:
             await self._context.notes.collect(task, self._context.folder_of(key))
         move_back(self._context, key)
         if task is not None:
-            event = await keep_left_files(self._context, task, event)
+            event = await keep_left_files(self._context, task, event, self._secrets.get(key))
             if isinstance(event, Exited) and event.left and (forecast := self._context.space.forecast):
                 event = dataclasses.replace(event, left=await forecast(task, event.left))
         async with trio.open_nursery() as nursery:

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import re
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterable
 from pathlib import Path
 
 import trio
@@ -51,15 +51,23 @@ async def _ignored(private: PrivateRepository, paths: set[bytes]) -> set[bytes]:
     if not paths:
         return set()
     asked = await trio.to_thread.run_sync(lambda: {path: _to_ask(private.tree.top, path) for path in paths})
+    matched = await _check(private, asked.values(), "--no-index")
+    if "core.sparsecheckout" in private.config:  # Only the index has the rules that are not checked out.
+        matched |= await _check(private, asked.values())
+    if not matched:
+        return set()
+    tracked = await private.paths("ls-files", "-z", "--cached", "--ignored", "--exclude-standard")
+    return {path for path in paths if asked[path] in matched}.difference(tracked)
+
+
+async def _check(private: PrivateRepository, paths: Iterable[bytes], *options: str) -> set[bytes]:
     try:
-        output = await private.run("check-ignore", "--no-index", "-z", "--stdin", feed=b"\0".join(asked.values()))
+        output = await private.run("check-ignore", *options, "-z", "--stdin", feed=b"\0".join(paths))
     except GitFailed as failed:
         if failed.code != 1:
             raise
         return set()
-    matched = set(output.split(b"\0"))
-    tracked = await private.paths("ls-files", "-z", "--cached", "--ignored", "--exclude-standard")
-    return {path for path in paths if asked[path] in matched}.difference(tracked)
+    return set(output.split(b"\0"))
 
 
 def _to_ask(top: str, path: bytes) -> bytes:

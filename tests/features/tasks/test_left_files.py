@@ -19,6 +19,9 @@ import trio
 from node.cli.console import Console
 from node.tasks.gc import sweep_old
 from node.tasks.space.keeper import SpaceKeeper
+from node.tasks.worker.workspace_parts import OTHER_FILES
+from node.undo.output_copies import adopt, update_about
+from node.undo.store import list_copies
 from tests.fakes.months import ShiftedClock
 from tests.features.fleet import open_network
 from tests.process.nodes import Node, git, repository, until
@@ -92,6 +95,49 @@ def test_a_run_keeps_its_work_but_no_cache_and_secrets_stay_on_the_worker(pair: 
     assert [left["path"] for left in committed["left"]["paths"]] == ["ckpt/café"]
     late = pair.run("mkdir ckpt; echo 2 > ckpt/last; sleep 600", "--timeout", "5s", code=124)
     assert pair.fetch(late, "ckpt/last") == "2\n"
+
+
+TOKEN = "s3cr3t-Value-0123"
+
+
+def files_with_token(node: Node) -> list[str]:
+    return sorted(path.name for path in node.home.rglob("*") if path.is_file() and TOKEN.encode() in path.read_bytes())
+
+
+@pytest.mark.parametrize("options", [(), ("--warm",)])
+def test_a_login_does_not_stay_and_a_kept_secret_is_named(pair: Pair, options: tuple[str, ...]):
+    pair.mini.ask("config", "set", "tasks.env", "NPM_TOKEN,MODE")
+    pair.laptop.environ |= {"NPM_TOKEN": TOKEN, "MODE": "production"}
+
+    def run(script: str) -> str:
+        words = ("run", "mini", *options, "--env", "NPM_TOKEN", "--env", "MODE", "--", "sh", "-ec", script)
+        return pair.laptop.run(*words, cwd=pair.top).err
+
+    said = run("mkdir -p ~/.config/a out; echo $NPM_TOKEN | tee ~/.npmrc ~/.config/a/b; echo $MODE | tee ~/n out/n")
+    assert ("home/n" in said, "--env" in said) == (True, False)
+    until("the login is gone", lambda: files_with_token(pair.mini) == [])
+
+    said = run("mkdir -p out; echo $NPM_TOKEN | tee out/app.js ~/log")
+    commands = re.findall(r" ((?:self disk|run mini) .*?)\.(?: |$)", said, re.MULTILINE)
+    assert len(commands) == 2
+    until("its folders are gone", lambda: not list(pair.mini.home.glob("tasks/*/home")))
+    assert files_with_token(pair.mini) == ["app.js", "log"]
+    for command in commands:
+        node = pair.laptop if command.startswith("run") else pair.mini
+        node.run("--yes", *shlex.split(command), cwd=pair.top)
+    until("they are gone", lambda: files_with_token(pair.mini) == [])
+
+
+def test_a_login_that_an_earlier_version_saved_is_named_once(pair: Pair, tmp_path: Path):
+    (login := tmp_path / "old/files/home/.npmrc").parent.mkdir(parents=True)
+    login.write_text(TOKEN)
+    store, place = str(pair.mini.home / "undo"), str(pair.mini.home / "tasks/old" / OTHER_FILES)
+    adopt(store, str(tmp_path / "old"), {"home/.npmrc": login.stat()}, path=place, what="", project="", series="a")
+    update_about(list_copies(store)[0], {"is_screened": False})
+    first, second = (pair.laptop.run("run", "mini", "--", "true", cwd=pair.top).err for _ in range(2))
+    assert ("~/.npmrc" in first, "~/.npmrc" in second) == (True, False)
+    pair.mini.run(*re.findall(r" (self disk --free \w+)", first)[0].split(), "--yes")
+    assert files_with_token(pair.mini) == []
 
 
 def test_a_real_home_is_left_alone(pair: Pair):

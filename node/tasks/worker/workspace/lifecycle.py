@@ -48,6 +48,7 @@ from node.tasks.worker.changed_files import changed_from, read_changed
 from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.extra_files import lasting_versions, withdraw_extra_files, written_so_far
 from node.tasks.worker.job import start_folder
+from node.tasks.worker.kept_secrets import files_with
 from node.tasks.worker.left_work import FETCHED
 from node.tasks.worker.listed_paths import delete_paths, find_states, move_files
 from node.tasks.worker.place import drop_empty_folder
@@ -113,6 +114,7 @@ class _Written:
     paths: set[str] = field(default_factory=set)
     last_ns: int = 0
     builds: tuple[Build, ...] = ()
+    with_secrets: list[str] = field(default_factory=list)
 
 
 class Workspaces:
@@ -207,7 +209,7 @@ class Workspaces:
         if (state := load_state(self._context.folder_of(key))) is not None:
             self._taken[key] = state.name
 
-    async def finish(self, task: Task, exit_: ExitStatus) -> LeftOutput | None:
+    async def finish(self, task: Task, exit_: ExitStatus, secrets: list[bytes]) -> LeftOutput | None:
         """List what an ended task leaves behind, and the output that was set aside; None if there is neither."""
         tree = self._tree(task)
         if not self.is_wanted(task) or (state := load_state(tree.folder)) is None:
@@ -221,6 +223,8 @@ class Workspaces:
                 left = await self._find_written(task, tree, state)
                 if (tree.folder / WORKSPACE / CHANGED).exists():
                     left += await run_sync(_changed_by, task, tree)
+                if secrets:
+                    await self._find_secrets(task, tree, secrets)
                 kept = {*_home_caches(tree), *_AGENTS_OWN}
                 lost = await run_sync(lost_in_home, tree.folder / "home", kept, tree.started_ns())
         except _FAULTS as fault:
@@ -230,6 +234,18 @@ class Workspaces:
             await save_discarded(self._context)
         copies = take_notes(self._context, {state.name, *self._names(task)})
         return LeftOutput(bounded(left), bounded(lost), copies) if left or lost or copies else None
+
+    def files_with_secrets(self, key: Key) -> list[str]:
+        """Return the files in which :meth:`finish` has found a secret."""
+        return self._written.get(key, _Written()).with_secrets
+
+    async def _find_secrets(self, task: Task, tree: KeptTree, secrets: list[bytes]) -> None:
+        written = self._written.setdefault(task.key, _Written())
+        changed = tree.folder / WORKSPACE / CHANGED
+        states = await run_sync(find_states, tree.path, written.paths)
+        written.with_secrets = await run_sync(files_with, tree.path, sizes_since(states), secrets)
+        states = await run_sync(list_files, changed, lambda path, name: False)
+        written.with_secrets += await run_sync(files_with, changed, sizes_since(states), secrets)
 
     def builds_of(self, key: Key) -> tuple[Build, ...]:
         """Return the builds that :meth:`finish` has seen."""

@@ -24,7 +24,7 @@ DEPTH_MAX = 100
 """Folders within each other that are searched."""
 HOME_BYTES_MIN = 5_000_000
 """Size from which the loss of a hidden folder in a task's home is named; nearly every tool leaves a smaller one."""
-_SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")
+SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")
 _DOWNLOADS = (b"huggingface/", b"torch/", b"whisper/", b"ms-playwright/", b".keras/", b".ollama/")
 
 Found = dict[str, os.stat_result]
@@ -122,7 +122,7 @@ def lost_in_home(home: Path, kept: Collection[str], since_ns: int) -> list[LeftP
     written = sizes_since(list_files(home, lambda path, _: path in kept), since_ns)
     return [
         one
-        for one in group_files(written, {*_SHARED_IN_HOME, *folders_of(kept)})
+        for one in group_files(written, {*SHARED_IN_HOME, *folders_of(kept)})
         if one.size_bytes >= HOME_BYTES_MIN
         or one.path.endswith(_DOWNLOADS)
         or not one.path.startswith((b".", b"Library/", b"go/"))

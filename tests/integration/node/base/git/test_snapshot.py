@@ -256,3 +256,16 @@ def test_only_gits_messages_about_objects_count_as_missing_objects():
         "fatal: bad object HEAD",
     ):
         assert explain(GitFailed(128, text)).reason == "incomplete"
+
+
+@pytest.mark.parametrize("patterns", [("--no-cone", "/api/"), ("--cone", "api"), ("--sparse-index", "api")])
+async def test_a_sparse_checkout_sends_what_git_does_not_ignore(tmp_path: Path, patterns: tuple[str, str]):
+    rules = {".gitignore": "local.json\n*.sqlite\n!kept.sqlite\ncache/\n", "web/.gitignore": "key*\n"}
+    app = make(tmp_path / "app", {**rules, "api/a.py": "1\n", "web/b.js": "1\n"})
+    sh(app, "sparse-checkout", "set", *patterns)
+    shell(app, "mkdir -p web api/new/cache; touch api/local.json api/kept.sqlite api/new/a.sqlite api/new/b web/key")
+    listed = sh(app, "ls-files", "-o", "--exclude-standard").split()
+    snapshot = await take_snapshot(own_git(tmp_path), await find(app), tmp_path / "sent", yes=True, with_layout=True)
+    assert [file.path for file in snapshot.untracked] == listed == ["api/kept.sqlite", "api/new/b"]
+    assert b"api/new/cache" not in snapshot.empty_folders
+    assert "api/local.json" in (snapshot.ignored or ())

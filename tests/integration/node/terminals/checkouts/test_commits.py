@@ -55,6 +55,21 @@ async def test_own_commits_are_shown_without_earlier_and_pulled_ones(tmp_path: P
     assert [(row["subject"], row["diff"]) for row in of_copy] == [("large", "")]
 
 
+async def test_a_rule_that_is_not_checked_out_withholds_a_file_too(tmp_path: Path):
+    top = tmp_path / "shop"
+    git(tmp_path, "init", "-q", "shop")
+    git(top, "config", "user.name", "Ana")
+    git(top, "config", "user.email", "ana@example.com")
+    (top / "api").mkdir()
+    commit(top, "api/local.json", "walrus\n")
+    commit(top, ".gitignore", "local.json\n")
+    git(top, "sparse-checkout", "set", "--no-cone", "/api/")
+    git(top, "rm", "-q", "--cached", "api/local.json")
+    reader, withheld = CheckoutGit(tmp_path / "private", os.environ, 60), set()
+    assert "walrus" not in str(await read_diff(reader, WorkTree(str(top)), "", withheld))
+    assert withheld == {b"api/local.json"}
+
+
 async def test_files_that_are_now_ignored_are_withheld_and_all_else_stays_whole(tmp_path: Path):
     top = tmp_path / "shop"
     git(tmp_path, "init", "-q", "shop")
