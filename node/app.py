@@ -73,6 +73,7 @@ from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.query_server.feature import QUERY_SERVER
 from node.machines.space.feature import ENDED_SESSIONS, SPACE
 from node.machines.ssh.feature import PIPES, SSH_ROUTES
+from node.machines.trust import own_admins
 from node.machines.update.feature import UPDATES
 from node.machines.upkeep.feature import UPKEEP
 from node.sessions.feature import CALLERS, DELIVERY, FLEET, SAY, SESSION_DETAILS, SHARE_TABLE, SHARES, WATCHER
@@ -247,6 +248,7 @@ async def open_node(
             node.warnings.append(failures.warnings)
             node.live.keys_of = lambda key: node.replica.members_now.lineage_of(key)
             node.live.members = lambda: [node.replica.me, *node.replica.members()]
+            node.live.admins = lambda: own_admins(node.replica)
             mesh = node.get(MESH)
             # The links start last, so that every channel and record finds its feature.
             async with node.open(FEATURES), trio.open_nursery() as nursery:

@@ -64,6 +64,7 @@ class Member:
         clusters: Names of the clusters for which it is the gateway.
         revision: Revision of the protocol that it speaks; None if it was never heard.
         has_namesake: True if another member has its name.
+        is_ephemeral: True if it was invited for a limited time only.
     """
 
     node: NodeId
@@ -82,6 +83,7 @@ class Member:
     clusters: tuple[str, ...] = ()
     revision: int | None = None
     has_namesake: bool = False
+    is_ephemeral: bool = False
 
     @property
     def unique_name(self) -> str:

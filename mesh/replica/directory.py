@@ -224,6 +224,7 @@ class MemberDirectory:
             clusters=() if heard is None else heard.presence.clusters,
             revision=None if heard is None else heard.presence.revision,
             has_namesake=self._bearers(name) > (1 if is_in or node == self._own().node else 0),
+            is_ephemeral=is_ephemeral(certified),
         )
 
     @property

@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Sequence
+from collections.abc import Iterable, Iterator, Sequence
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.names import NodeId
@@ -56,6 +56,13 @@ def may_answer(
             reason="requester",
         )
     return None
+
+
+def possible_answerers(
+    worker: Member, members: Iterable[Member], requester: NodeId, named: Sequence[NodeId]
+) -> Iterator[Member]:
+    """Yield the other machines that pass :func:`may_answer`."""
+    return (member for member in members if member.is_in and may_answer(worker, member, requester, named) is None)
 
 
 def read_answer(kind: str, word: str, reason: str, named: str = "ID") -> tuple[bool, str]:

@@ -95,7 +95,7 @@ async def open_inbox(
         watcher,
         live.session_answerers,
         live.task_answerers,
-        lambda: opens_terminals_unasked(replica.me, live.rights()),
+        lambda: opens_terminals_unasked(replica.me, live.rights()) or live.current.managed,
     )
     hooks.observe(sessions.observe, ObserverRank.PROMPTS)
     hooks.observe(unsaved.observe)

@@ -24,10 +24,12 @@ from node.base.features import Node
 from node.base.messages.jobs import GIVE
 from node.base.operations.call import Call, error_line
 from node.base.operations.server import OperationHandler
+from node.base.peers.approvals import approval_refusal, push_effect
 from node.base.peers.asking import ask_all
 from node.base.peers.rights import SPEAK, may, naming_command
 from node.base.projects.identity import valid_marks
 from node.base.supervisor import explain
+from node.inbox.check_answer import possible_answerers
 from node.inbox.sources.who_may_answer import decision_refusal
 from node.jobs import engine
 from node.jobs.branch.base import Base, as_text, updated_base
@@ -326,7 +328,11 @@ class FleetJobs:
         if origin is not None and origin.given_to:
             raise Usage("this job runs on another machine")
         # A job that was given to this machine is the work of the machine that gave it.
-        if operation == "job.discard" and not (origin is not None and origin.given_by == base32(sender.node)):
+        is_senders = origin is not None and origin.given_by == base32(sender.node)
+        pushes = operation == "job.deliver" or (operation == "job.watch" and not call.flag("off"))
+        if pushes or (operation in STEERING and not is_senders):
+            self._check_approves(sender, pushes=pushes)
+        if operation == "job.discard" and not is_senders:
             self._check_speaks(sender, "drops the job's work")
         if operation == FETCH:
             await self.handover.send_branch(channel, sender, self.id_here(call))
@@ -355,6 +361,12 @@ class FleetJobs:
         if operation in WRITING:
             self._check_speaks(sender, "changes files")
         return sender
+
+    def _check_approves(self, sender: Member, *, pushes: bool) -> None:
+        me, rights = self._node.replica.me, self._node.live.rights()
+        others = possible_answerers(me, self._node.replica.members(), me.node, rights.answerers)
+        if refusal := approval_refusal(me, sender, rights, push_effect(me, rights) if pushes else None, others):
+            raise refusal
 
     def _check_speaks(self, sender: Member, effect: str) -> None:
         me = self._node.replica.me

@@ -3,9 +3,11 @@
 from __future__ import annotations
 
 import os
+from contextlib import suppress
 from functools import partial
 
 from mesh.base.clock import read_clock
+from mesh.base.errors import OurFault
 from mesh.records.kinds import INTRODUCTION
 from mesh.replica.forgotten import ForgottenMachines
 from node import VERSION
@@ -91,6 +93,12 @@ NODE_COMMANDS: Feature[NodeHandlers] = Feature(
 )
 
 
+async def _note_filled(node: Node) -> None:
+    """Tell the list that an older version has left from what a person adds to it later."""
+    with suppress(OurFault):  # A node also starts on a full disk.
+        await node.live.note_filled()
+
+
 def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
     decided: StateFile[frozenset[str]] = StateFile(
         f"{node.home.gate_dir}/decided.json",
@@ -98,6 +106,7 @@ def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
         lambda stored: frozenset(map(str, stored["machines"])),
         lambda machines: {"machines": sorted(machines)},
     )
+    nursery.start_soon(_note_filled, node)
     return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, node.get(TERMINALS).fleet_access)
 
 

@@ -70,7 +70,10 @@ class NodeHandlers:
             text = _with_ids(self._members(), setting, text)
         if how not in CHANGES:
             raise Usage(f"how a setting changes must be one of {', '.join(CHANGES)}")
-        return self._applied(key, await self.live.edit(partial(CHANGES[how], self.home, key, text)))
+        value = await self.live.edit(partial(CHANGES[how], self.home, key, text))
+        if key == "answer_from" and how != "remove":
+            await self.live.note_filled(named=[entry.rpartition("~")[2].strip() for entry in text.split(",")])
+        return self._applied(key, value)
 
     def _applied(self, key: str, value: object) -> object:
         return {"key": key, "value": value, "applied": key in self.live.reloaded_keys or key.startswith("models.")}

@@ -8,13 +8,16 @@ from dataclasses import dataclass
 from functools import partial
 
 from mesh.base.errors import OurFault, Refused, Usage
-from mesh.base.names import NodeId, base32, name_key
+from mesh.base.names import NodeId, base32, name_key, unbase32
 from mesh.base.ports import Directory, Member
+from mesh.records.kinds import Role
+from mesh.replica.replica import Replica
 from node.base.config.live import LiveSettings
 from node.base.config.settings_form import read_form, save_form
 from node.base.home.paths import Home
 from node.base.operations.call import Call
 from node.base.operations.checks import Check
+from node.base.peers.approvals import may_approve
 from node.base.peers.machine_names import find_other, machine_labels
 from node.base.peers.rights import INSTALL, RUN, SHARED_RIGHTS, SPEAK, RightSettings, may, naming_command
 from node.base.storage.state_file import StateFile
@@ -53,6 +56,8 @@ class TrustHandlers:
                 "updates": now.updates,
                 "sessions.answer_from": list(now.sessions_answer_from),
                 "answer_from": list(now.answer_from),
+                "approvers": list(now.approvers),
+                "managed": now.managed,
             },
             "machines": [_rights(me, one, self.live.rights()) for one in ([named] if named else self._others())],
         }
@@ -96,16 +101,11 @@ class TrustHandlers:
             given = {right: "no" for right, word in words.items() if word in ("mine", "yes")}
             changes |= self._changed_noes(named, {**noes, **given})
             if "sessions" in words:
-                # The list is short, so machines that are gone make room.
-                gone = {base32(member.node) for member in self.directory.members() if not member.is_in}
                 changes["sessions.answer_from"] = _listed(
-                    _without(now.sessions_answer_from, gone), named, words["sessions"]
+                    self._current(now.sessions_answer_from), named, words["sessions"]
                 )
-            if "approvals" in words and (now.answer_from or words["approvals"] != "yes"):
-                # An empty list means all of the owner's machines, so the list for none of them names this one.
-                approvers = [other for other in self._others() if ("approvals", other.node) not in self.live.must_ask()]
-                before = now.answer_from or [_entry(other) for other in approvers if other.mine]
-                changes["answer_from"] = _listed(before, named, words["approvals"]) or [_entry(me)]
+            if "approvals" in words:
+                changes |= await self._changed_approvals(named, words["approvals"])
         if fixed := [key for key in changes if key in self.live.overridden]:
             raise Refused(
                 f"{fixed[0]} was given as an option of `up`, which holds until HiveMesh stops; nothing was changed",
@@ -118,18 +118,49 @@ class TrustHandlers:
         if changes:
             await self.live.edit(partial(save_form, self.home, changes, file_hash))
 
+    def _current(self, entries: Sequence[str]) -> list[str]:
+        """Leave out the machines whose membership has ended, which make room in a list."""
+
+        def has_ended(entry: str) -> bool:
+            node = NodeId(unbase32(entry.rpartition("~")[2]))
+            # A replaced key counts as having left, and a no outlasts it.
+            keys = filter(None, map(self.directory.member, self.live.keys_of(node)))
+            states = [not key.is_in or (key.is_ephemeral and key.state == "expired") for key in keys]
+            return bool(states) and all(states)
+
+        return [entry for entry in entries if not has_ended(entry)]
+
+    async def _changed_approvals(self, machine: Member, word: str) -> dict[str, list[str]]:
+        now, changes = self.live.current, {}
+        approvers = _listed(self._current(now.approvers), machine, word)
+        if approvers != list(now.approvers):
+            changes["approvers"] = approvers
+        before = self._current(now.answer_from)
+        if not now.answer_from and word == "no":
+            noes = self.live.must_ask()
+            members = (other for other in self._others() if other.mine and "member" in other.roles)
+            own = [other for other in members if ("approvals", other.node) not in noes]
+            before = [_entry(other) for other in own]
+            await self.live.note_filled(filled=[base32(other.node) for other in own])
+        if now.answer_from or word == "no":
+            # An empty list means all of the owner's machines, so the list for none of them names this one.
+            changes["answer_from"] = _listed(before, machine, word) or [_entry(self.directory.me)]
+        return changes
+
     def _changed_noes(self, machine: Member, noes: Mapping[str, str]) -> dict[str, list[str]]:
         keys = set(map(base32, self.live.keys_of(machine.node)))
         changes = {}
         for right in SHARED_RIGHTS.keys() & noes.keys():
             before = getattr(self.live.current, f"must_ask_{right}")
-            after = _listed(_without(before, keys), machine, noes[right])
+            after = _listed(_without(self._current(before), keys), machine, noes[right])
             if after != list(before):
                 changes[f"must_ask.{right}"] = after
         return changes
 
     def inherited(self, machine: Member) -> list[str]:
         """List those of SHARED_RIGHTS that a machine has here because all of the person's machines have them."""
+        if machine.node in self.live.managers():
+            return []
         now = self.live.current
         rights = _rights(self.directory.me, machine, self.live.rights())
         if now.answer_from:
@@ -212,6 +243,14 @@ class TrustHandlers:
         return None if text is None else find_other(text, self.directory.me, self.directory.members())
 
 
+def own_admins(replica: Replica) -> list[NodeId]:
+    """List the owner's other admin machines."""
+    certificates = replica.members_now.certificates
+    admins = (replica.member(node) for node, certified in certificates.items() if certified.roles & Role.ADMIN)
+    me = replica.me.node
+    return [admin.node for admin in admins if admin is not None and admin.mine and admin.is_in and admin.node != me]
+
+
 def _entry(machine: Member) -> str:
     return f"{machine.name}~{base32(machine.node)}"
 
@@ -230,6 +269,7 @@ def _rights(me: Member, machine: Member, settings: RightSettings) -> dict[str, o
     settings = settings.for_machine(machine.node)
     speaks = may(SPEAK, me, machine, settings)
     opens = speaks.reason != "role" and "worker" in me.roles
+    approves = may_answer(me, machine, me.node, settings.answerers) is None and may_approve(me, machine, settings)
     return {
         "node": base32(machine.node),
         "name": machine.name,
@@ -238,6 +278,6 @@ def _rights(me: Member, machine: Member, settings: RightSettings) -> dict[str, o
         "terminals": {"mine": "yes", "ask": "ask"}.get(settings.terminals, "no") if opens else "no",
         "updates": may(INSTALL, me, machine, settings).word,
         "sessions": speaks.word,
-        "approvals": "no" if may_answer(me, machine, me.node, settings.answerers) else "yes",
+        "approvals": "yes" if approves else "no",
         "must_ask": [right for right in SHARED_RIGHTS if (right, machine.node) in settings.must_ask],
     }

@@ -89,8 +89,8 @@ def decide(
     if not (answer := may(RUN, me, requester)) and answer.reason not in ("policy", "other_person"):
         return Deny(answer.reason, answer.message)
     assert requester is not None, "a machine that is not a member is denied"
-    if settings.terminals == "mine" and ("terminals", requester.node) in settings.must_ask:
-        settings = dataclasses.replace(settings, terminals="ask")
+    rights = settings.rights.for_machine(requester.node)
+    settings = dataclasses.replace(settings, runs=rights.runs, terminals=rights.terminals)
     if (
         denied := _check_cluster(me, requester, spec) or _check_choice(settings, me, requester, spec, by_agent)
     ) is not None:

@@ -51,7 +51,7 @@ def _open_terminals(node: Node, nursery: Supervisor) -> Terminals:
     live, replica = node.live, node.replica
     terminals = Terminals(
         node.get(TASKS).context,
-        lambda: Access(live.current.terminals_allow, live.session_answerers(), live.must_ask()),
+        lambda: Access(live.current.terminals_allow, live.session_answerers(), live.must_ask(), live.managers()),
         lambda text: find_machine(text, [replica.me, *replica.members()]),
         lambda machine: replica.members_now.current(machine),
     )

@@ -29,6 +29,12 @@ class Access:
     allow: str = "ask"
     answer_from: tuple[NodeId, ...] = ()
     must_ask: MustAsk = frozenset()
+    managers: frozenset[NodeId] = frozenset()
+
+    @property
+    def rights(self) -> RightSettings:
+        """The same as settings of rights."""
+        return RightSettings(self.answer_from, self.allow, must_ask=self.must_ask, managers=self.managers)
 
 
 def machine_refusal(me: Member, sender: Member | None, access: Access) -> Refused | None:
@@ -62,13 +68,7 @@ def refusal(act: str, terminal: Terminal, me: Member, sender: Member | None, acc
         return refused
     assert sender is not None
     of_agent = act == TYPE and (terminal.has_session or terminal.agent != SHELL)
-    if may(
-        SPEAK,
-        me,
-        sender,
-        RightSettings(access.answer_from, access.allow, must_ask=access.must_ask),
-        shell_of=None if of_agent else terminal.opener,
-    ):
+    if may(SPEAK, me, sender, access.rights, shell_of=None if of_agent else terminal.opener):
         return None
     what = f"{_WORDS[act]} {'an agent' if of_agent else 'this terminal'} on {me.name}"
     return Refused(

@@ -187,7 +187,7 @@ class Terminals:
         """Refuse a machine for whose terminals a person here must be asked."""
         self.check_machine(peer)
         me = self.context.directory.me
-        if peer != me.node and self.access().allow != "mine":
+        if peer != me.node and self.access().rights.for_machine(peer).terminals != "mine":
             raise Refused(
                 f"{me.name} asks before it {act} for another machine",
                 reason="policy",

@@ -4,7 +4,7 @@ from __future__ import annotations
 
 import os
 import shlex
-from collections.abc import Awaitable, Callable, Mapping
+from collections.abc import Awaitable, Callable, Collection, Mapping
 from contextlib import suppress
 from dataclasses import replace
 from functools import partial
@@ -14,7 +14,7 @@ import trio
 
 from mesh.base.errors import MeshError
 from mesh.base.known_secrets import KEY_FOLDERS
-from mesh.base.names import NodeId, clean_name, unbase32
+from mesh.base.names import NodeId, base32, clean_name, unbase32
 from mesh.base.ports import Member
 from node.base.config.file import Value
 from node.base.config.lost_settings import remember_settings
@@ -24,6 +24,7 @@ from node.base.config.setting import DIALOG_WAIT_KEY
 from node.base.config.settings import SETTINGS, Settings, add_to_setting, load_settings, set_setting, value_of
 from node.base.home.paths import Home
 from node.base.peers.rights import SHARED_RIGHTS, MustAsk, RightSettings
+from node.base.storage.state_file import StateFile
 from node.base.system.power import PowerState
 from node.base.system.processes import DARWIN
 
@@ -40,6 +41,8 @@ LIVE_KEYS = frozenset(
         "updates",
         "policy",
         "answer_from",
+        "approvers",
+        "managed",
         "notify",
         "rules",
         "danger",
@@ -108,6 +111,8 @@ class LiveSettings:
     Attributes:
         keys_of: Lists all keys that a machine has had; set once the mesh is open.
         members: Lists the machines, this one included; likewise.
+        admins: Lists the owner's other admin machines; likewise.
+        filled: Ids in ``answer_from`` that no person has put there; None until that is noted.
     """
 
     def __init__(
@@ -128,6 +133,13 @@ class LiveSettings:
         self._editing = trio.Lock()
         self.keys_of: Callable[[NodeId], list[NodeId]] = lambda node: [node]
         self.members: Callable[[], list[Member]] = list
+        self.admins: Callable[[], list[NodeId]] = list
+        self.filled: StateFile[frozenset[str] | None] = StateFile(
+            f"{home.gate_dir}/filled.json",
+            None,
+            lambda stored: frozenset(map(str, stored["machines"])),
+            lambda machines: {"machines": sorted(machines or ())},
+        )
         remember_settings(home)
 
     @property
@@ -163,7 +175,38 @@ class LiveSettings:
 
     def session_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that may allow the prompts of sessions here and speak to them."""
-        return _machine_ids(self._settings.sessions_answer_from)
+        return self._with_managers(_machine_ids(self._settings.sessions_answer_from))
+
+    def managers(self) -> frozenset[NodeId]:
+        """Return the machines that have all rights here by the setting ``managed``; a no ends that for one."""
+        if not self._settings.managed:
+            return frozenset()
+        return frozenset(self.admins()) - {node for _, node in self.must_ask()}
+
+    def _with_managers(self, machines: tuple[NodeId, ...]) -> tuple[NodeId, ...]:
+        return (*machines, *sorted(self.managers().difference(machines)))
+
+    def approvers(self) -> frozenset[NodeId]:
+        """Return the machines that a person has named for approvals."""
+        filled = self._filled_ids()
+        listed = [node for node in _machine_ids(self._settings.answer_from) if base32(node) not in filled]
+        return self.managers().union(listed, _machine_ids(self._settings.approvers))
+
+    def _filled_ids(self) -> frozenset[str]:
+        if self.filled.state is not None:
+            return self.filled.state
+        # Versions up to 0.7.0 kept no note, and put all of the owner's machines into the list.
+        listed = _machine_ids(self._settings.answer_from)
+        own = (member for member in self.members() if member.mine and member.node in listed)
+        return frozenset(base32(member.node) for member in own if "admin" not in member.roles)
+
+    async def note_filled(self, filled: Collection[str] = (), named: Collection[str] = ()) -> None:
+        """Store the ids that HiveMesh is about to put into ``answer_from``, or that a person has put there.
+
+        Raises:
+            OurFault: The note could not be written.
+        """
+        await self.filled.change(lambda _: self._filled_ids().union(filled).difference(named), if_changed=True)
 
     def rights(self) -> RightSettings:
         """Return the settings that give other machines their rights here."""
@@ -176,6 +219,8 @@ class LiveSettings:
             now.updates,
             self.task_answerers(),
             self.must_ask(),
+            self.approvers(),
+            self.managers(),
         )
 
     def must_ask(self) -> MustAsk:
@@ -187,8 +232,9 @@ class LiveSettings:
         return frozenset(noes)
 
     def named_answerers(self) -> tuple[NodeId, ...]:
-        """Return the machines of ``answer_from``."""
-        return _machine_ids(self._settings.answer_from)
+        """Return the machines of ``answer_from``; no list leaves a manager out."""
+        listed = _machine_ids(self._settings.answer_from)
+        return self._with_managers(listed) if listed else ()
 
     def task_answerers(self) -> tuple[NodeId, ...]:
         """Return the machines that have the right ``approvals``; none means all of this owner."""
@@ -259,6 +305,8 @@ class LiveSettings:
             agent_folders=now.agent_folders,
             speakers=self.session_answerers(),
             must_ask=self.must_ask(),
+            approvers=self.approvers(),
+            managers=self.managers(),
         )
 
     def _hidden_folders(self) -> tuple[str, ...]:

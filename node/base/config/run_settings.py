@@ -8,6 +8,7 @@ from pathlib import Path
 
 from mesh.base.names import NodeId
 from node.base.config.policy_rules import PolicyRule
+from node.base.peers.rights import RightSettings
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +57,8 @@ class RunSettings:
         token_file: File with the token that ``config claude-token`` stores.
         agent_folders: The folders of an agent, one for each login.
         speakers: The machines of ``sessions.answer_from``.
+        approvers: The machines that a person has named for approvals.
+        managers: The admins, if this machine is ``managed``.
     """
 
     runs: str = "ask"
@@ -98,3 +101,19 @@ class RunSettings:
     agent_folders: Mapping[str, tuple[Path, ...]] = field(default_factory=dict)
     speakers: tuple[NodeId, ...] = ()
     must_ask: frozenset[tuple[str, NodeId]] = frozenset()
+    approvers: frozenset[NodeId] = frozenset()
+    managers: frozenset[NodeId] = frozenset()
+
+    @property
+    def rights(self) -> RightSettings:
+        """Those of the settings that give rights."""
+        return RightSettings(
+            self.speakers,
+            self.terminals,
+            self.runs,
+            self.policy,
+            answerers=self.answer_from,
+            must_ask=self.must_ask,
+            approvers=self.approvers,
+            managers=self.managers,
+        )

@@ -145,6 +145,23 @@ SETTINGS: tuple[Setting, ...] = (
         "--always`.",
     ),
     Setting(
+        "approvers",
+        "machines",
+        [],
+        "Machines that may approve more than they could start here themselves, such as a shell.",
+        high=64,
+        stops=True,
+        details="`machine trust MACHINE --approvals yes` adds one. One that you put into `answer_from` counts too.",
+    ),
+    Setting(
+        "managed",
+        "switch",
+        False,
+        "Give all rights on this machine to your admin machines, also later ones.",
+        stops=True,
+        details="`join --managed` sets it. The value `off` of a right, a line of `policy` and `must_ask` still hold.",
+    ),
+    Setting(
         "rules",
         "rules",
         [],
@@ -831,6 +848,8 @@ class Settings:
     updates: str
     policy: tuple[PolicyRule, ...]
     answer_from: tuple[str, ...]
+    approvers: tuple[str, ...]
+    managed: bool
     must_ask_runs: tuple[str, ...]
     must_ask_terminals: tuple[str, ...]
     must_ask_updates: tuple[str, ...]

@@ -132,6 +132,13 @@ PARTS = (
             DataFile("profiles.json", "checksum", RENEW, "the profiles of repositories", folder="config"),
             DataFile("gate/decided.json", "checksum", RENEW, "which machines you were asked about", newly_saved=True),
             DataFile(
+                "gate/filled.json",
+                "checksum",
+                RENEW,
+                "which machines of `answer_from` you named yourself; only admins count then",
+                newly_saved=True,
+            ),
+            DataFile(
                 "gate/learned.json",
                 "checksum",
                 STAY,

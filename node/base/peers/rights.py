@@ -77,6 +77,8 @@ class RightSettings:
         speakers: The machines of ``sessions.answer_from``.
         terminals: ``terminals.allow``.
         answerers: The machines of ``answer_from``.
+        approvers: The machines that a person has named for approvals.
+        managers: The admins, if this machine is ``managed``.
     """
 
     speakers: Sequence[NodeId] = ()
@@ -86,13 +88,17 @@ class RightSettings:
     updates: str = "off"
     answerers: Sequence[NodeId] = ()
     must_ask: MustAsk = frozenset()
+    approvers: frozenset[NodeId] = frozenset()
+    managers: frozenset[NodeId] = frozenset()
 
     def for_machine(self, node: NodeId) -> RightSettings:
-        """Return the settings as they hold for one machine: after a no, ``mine`` means ``ask``."""
+        """Return the settings as they hold for one machine: a manager need not ask, and one that got a no must."""
         values = {"runs": self.runs, "terminals": self.terminals, "updates": self.updates}
         for right, value in values.items():
-            if value == "mine" and (right, node) in self.must_ask:
+            if value != "off" and (right, node) in self.must_ask:
                 values[right] = "ask"
+            elif value == "ask" and node in self.managers:
+                values[right] = "mine"
         return replace(self, runs=values["runs"], terminals=values["terminals"], updates=values["updates"])
 
 
@@ -172,7 +178,7 @@ def may(
         shell_of: If the effect stays within a terminal and answers no agent, the machine that opened it. Who may open a
             shell may use it.
     """
-    if sender is not None and settings.must_ask:
+    if sender is not None and (settings.must_ask or settings.managers):
         settings = settings.for_machine(sender.node)
     if right == RUN:
         return _may_run(me, sender, settings)
@@ -207,6 +213,8 @@ def explain(me: Member, sender: Member, settings: RightSettings) -> dict[Right, 
     """Decide all five rights for a person to read; a member's ``run`` also names the two settings that go with it."""
     settings = settings.for_machine(sender.node)
     found = {right: may(right, me, sender, settings) for right in RIGHTS}
+    if sender.node in settings.managers:
+        found |= {right: Answer("yes", "managed = on") for right in (SPEAK, INSTALL) if found[right].word == "yes"}
     if found[SPEAK].reason != "role":
         named = (
             "names it"

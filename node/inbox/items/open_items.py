@@ -33,6 +33,8 @@ from node.base.messages.inbox import (
     SessionRequest,
 )
 from node.base.messages.tasks import AnswerBody, Answered
+from node.base.peers.approvals import Effect
+from node.base.peers.rights import RightSettings
 from node.base.system.terminal_input import input_of, is_typing
 from node.hooks.event import HookEvent, HookReply
 from node.hooks.gate.always_allow import exact_rule
@@ -87,6 +89,7 @@ class OpenItem:
         is_aside: The agent does not wait for the answer, so the item says nothing about its dialogs.
         ended_as: The reason for which it expires, if the answer that is being sent fails.
         barred: A machine that may not answer that decision.
+        effect: Returns what a yes to it causes, if an approver must be able to cause that too.
         settling: An answer is being applied.
         published: Other machines list it.
         on_close: Called when it closes.
@@ -117,6 +120,7 @@ class OpenItem:
     is_aside: bool = False
     ended_as: str = ""
     barred: NodeId | None = None
+    effect: Callable[[Member, RightSettings], Effect] | None = None
     passes_words: bool = False
     settling: bool = False
     published: bool = True

@@ -21,8 +21,9 @@ from mesh.base.ports import Directory, Member
 from mesh.base.printable import truncate
 from node.base.messages.inbox import DECISION, GATE, OPTION_BYTES_MAX, OPTIONS_MAX, PROPOSAL, ItemAdvice, SessionRequest
 from node.base.messages.tasks import AnswerBody, Answered, WaitingBody
+from node.base.peers.approvals import Effect, approval_refusal
 from node.base.peers.rights import SPEAK, RightSettings, may
-from node.inbox.check_answer import ALLOW
+from node.inbox.check_answer import ALLOW, possible_answerers
 from node.inbox.items.call_text import CallText
 from node.inbox.items.choices import Spans
 from node.inbox.items.item import Item, make_item
@@ -63,6 +64,7 @@ class Question:
         spans: Positions of the options and their explanations in the text; it then takes no other words.
         starts: See :class:`node.base.messages.inbox.SessionRequest`.
         says: See there too.
+        effect: Returns what a yes causes, if an approver must be able to cause that too.
     """
 
     key: str
@@ -79,6 +81,7 @@ class Question:
     spans: Spans = ()
     starts: str = ""
     says: bool = False
+    effect: Callable[[Member, RightSettings], Effect] | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -159,6 +162,7 @@ class NodeQuestions:
         if isinstance(question, Question):
             one.barred, one.passes_words = one.barred or question.barred, question.passes_words
             one.decide, one.published = partial(_decide, question), question.published
+            one.effect = question.effect
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
             one.settle_limited = question.settle_limited
@@ -234,6 +238,11 @@ class NodeQuestions:
                 f"the machine that asks cannot answer; do it on {me.name} or on another machine", reason="requester"
             )
         check_decision(one.item, answer, me, answerer, self._rights.task_answerers(), self._items.now_ms())
+        rights = self._rights.rights()
+        effect = one.effect(me, rights) if one.effect and answer.decision == ALLOW else None
+        others = possible_answerers(me, self._directory.members(), one.barred or me.node, rights.answerers)
+        if refusal := approval_refusal(me, answerer, rights, effect, others):
+            raise refusal
         speaking = may(SPEAK, me, answerer, RightSettings(self._rights.session_answerers()))
         if one.passes_words and answer.decision == ALLOW and speaking.refusal is not None:
             raise speaking.refusal

@@ -6,6 +6,7 @@ from collections.abc import Awaitable, Callable
 from typing import NamedTuple
 
 from mesh.base.errors import MeshError, Usage
+from node.base.peers.approvals import job_effect, push_effect
 from node.inbox.sources.questions import NodeQuestions
 from node.inbox.sources.questions import Question as InboxQuestion
 from node.jobs.service.runner import JobRun
@@ -71,6 +72,7 @@ class Questions:
                 settle,
                 question.options,
                 self._run.job.project,
+                effect=push_effect if question.kind == "gate" else job_effect,
             )
             self._run.items[key], self._open[key] = await self._decisions.ask_person(decision), layer
             self._asked.add(key)

@@ -21,6 +21,7 @@ from mesh.base.names import base32
 from node.base import replies
 from node.base.agents.catalog import keeps_budget
 from node.base.journal.journal import Journal
+from node.base.peers.approvals import job_effect
 from node.base.supervisor import Supervisor, contained
 from node.base.wakeup import Wakeup
 from node.inbox.sources.questions import NodeQuestions, Question
@@ -497,6 +498,7 @@ class Jobs:
                 ("run", "refuse"),
                 run.job.project,
                 barred=giver.node if giver else None,
+                effect=job_effect,
             )
             run.items[key] = await self.ports.decisions.ask_person(decision)
             self._notify()

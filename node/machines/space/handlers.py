@@ -183,7 +183,7 @@ class SpaceHandlers:
     def _why_not(self, sender: Member | None) -> str:
         """Say why a machine may not delete here; empty if it may, since it could open a shell and do so."""
         me = self._node.replica.me
-        is_open = self._node.live.current.terminals_allow == "mine"
+        is_open = sender is not None and self._node.live.rights().for_machine(sender.node).terminals == "mine"
         answer = may(SPEAK, me, sender, RightSettings(terminals="mine"), shell_of=me.node)
         if not answer:
             return f"only a machine with the role member may delete what {me.name} stores"

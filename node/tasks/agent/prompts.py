@@ -45,6 +45,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.events import PromptAnswered
 from node.tasks.state.output_reader import log_end
 from node.tasks.state.task import Key, Task
+from node.tasks.state.who_may_approve import task_refusal
 
 LOOK_S = 0.4
 """Pause between two checks for new prompts."""
@@ -151,6 +152,12 @@ class AgentPrompts:
             context.directory.me, answerer, self._excluded_machine(one), context.settings.answer_from
         ):
             raise refusal
+        if answerer.node != one.task.key.requester:
+            refusal = task_refusal(context, one.task, answerer, gives=True, always=False)
+            if refusal and (answer.decision == ALLOW or answerer.is_ephemeral):
+                raise refusal
+            if refusal:  # A denial gives nothing, but its reason would direct the agent.
+                answer = replace(answer, reason="", picks=())
         if answer.always and one.question.tool_input is not None:
             raise Refused("--always does not apply to a question; answer it without --always", reason="always")
         if answer.picks:

@@ -4,7 +4,7 @@ An answer is valid if all of this holds (docs/internals/threats.md, "Delegated w
 
 - It is signed by a machine with the role ``member`` that may answer here: one in the setting ``answer_from``, or
   without that setting any machine of the worker's owner.
-- That machine did not make the request itself.
+- That machine did not make the request itself, and gives no more than it has (:mod:`node.base.peers.approvals`).
 - Its digest matches everything that would run.
 - The request is still open and the answer has not expired.
 

@@ -255,6 +255,15 @@ class TaskContext:
         member = self.directory.member(node)
         return member is not None and member.mine
 
+    def gets_carried_files(self, task: Task) -> bool:
+        """Tell whether the files of ``tasks.carry`` are copied into a task's tree."""
+        step = task.spec.step
+        if step and (step.is_unproved or step.read_only):
+            return False
+        if task.spec.terminal and task.spec.access.isolated:  # A phone's relay may have started it.
+            return False
+        return bool(self.settings.carry) and self.is_mine(task.key.requester)
+
     def is_expelled(self, node: NodeId) -> bool:
         """Return whether a machine, or this one itself, was expelled from the mesh."""
         member = self.directory.member(node)

@@ -82,7 +82,7 @@ def _grant(context: TaskContext, task: Task, machine: str) -> Granted:
     notes = [f"nothing listens on port {port} of {machine} now" for port in sorted(ports - listening)]
     # A port that nobody serves stays free, since the task may start that service itself.
     for port in sorted(listening.intersection(access.optional_ports) - ports):
-        if context.settings.terminals == "mine":
+        if context.settings.rights.for_machine(task.key.requester).terminals == "mine":
             ports.add(port)
         else:
             notes.append(

@@ -16,6 +16,7 @@ from node.tasks.policy import Allow, decide, deciding_line
 from node.tasks.state.approval_request import ask_digest, check_answer, journal_fields, waiting_body
 from node.tasks.state.context import TaskContext
 from node.tasks.state.task import WORKED, Task
+from node.tasks.state.who_may_approve import task_refusal
 from node.tasks.worker.carry_out_answer import Advance, TaskAnswer, carry_out
 
 
@@ -118,7 +119,7 @@ class Approvals:
             return Refused(f"--always does not apply to {what}; on {me.name}, type: {command}", reason="always")
         if answer.always and ("runs", task.key.requester) in context.settings.must_ask:
             return Refused("that machine must ask each time; see: hivemesh machine trust", reason="always")
-        return None
+        return task_refusal(context, task, answerer, gives=answer.decision == ALLOW, always=answer.always)
 
     def _answered_before(self, request: bytes) -> Refused | None:
         """Return the refusal that names the first answer to a task's or its agent's request in the last day, if any."""

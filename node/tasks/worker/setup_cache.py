@@ -363,7 +363,7 @@ async def list_sources(context: TaskContext, task: Task) -> bytes:
             listed += f"{HEAD_LINE}{head}\0".encode()
     except GitFailed as failed:
         raise explain(failed) from failed
-    for name in context.settings.carry if _gets_carried_files(context, task) else ():
+    for name in context.settings.carry if context.gets_carried_files(task) else ():
         with suppress(OSError):
             changed_ns = (_carry_folder(context.settings, project_folder(task)) / name).stat().st_ctime_ns
             listed += os.fsencode(f"carried {changed_ns}\t{name}\0")
@@ -381,7 +381,7 @@ async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
         await trio.to_thread.run_sync(make_private, context.folder_of(task.key) / "tree", task.spec)
     carried: list[str] = []
     withheld = ""
-    if _gets_carried_files(context, task):
+    if context.gets_carried_files(task):
         with context.opened(task) as at, inner_place(at, b"tree/any") as (tree, _):
             carried, withheld = await trio.to_thread.run_sync(
                 carry_files, context.settings, project_folder(task), identity_of_task(task.spec), tree
@@ -510,15 +510,6 @@ def system_release() -> bytes:
         return Path(SYSTEM_FILE).read_bytes()
     except OSError:
         return b""
-
-
-def _gets_carried_files(context: TaskContext, task: Task) -> bool:
-    step = task.spec.step
-    if step and (step.is_unproved or step.read_only):
-        return False
-    if task.spec.terminal and task.spec.access.isolated:  # A phone's relay may have started it.
-        return False
-    return bool(context.settings.carry) and context.is_mine(task.key.requester)
 
 
 def _exclude(folder: Path, patterns: Collection[str]) -> None:

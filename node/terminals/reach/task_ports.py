@@ -8,7 +8,7 @@ import trio
 
 from mesh.base.errors import Refused
 from mesh.base.names import NodeId
-from node.base.peers.rights import SPEAK, RightSettings, may
+from node.base.peers.rights import SPEAK, may
 from node.base.system.port_owner import port_holder
 from node.base.system.processes import descendants
 from node.tasks.launcher.executor_handle import read_executor_process, read_main_process
@@ -65,7 +65,7 @@ async def check_shared_port(context: TaskContext, task: Task, port: int, peer: N
 
     A yes to one command must not open every local service.
     """
-    directory, settings = context.directory, RightSettings(access.answer_from, access.allow, must_ask=access.must_ask)
+    directory, settings = context.directory, access.rights
     if task.spec.access.as_me or peer == context.me:
         return
     if may(SPEAK, directory.me, directory.member(peer), settings, shell_of=context.me):

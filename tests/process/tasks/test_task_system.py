@@ -902,7 +902,7 @@ async def trio_of(tmp_path: Path) -> AsyncIterator[tuple[Fleet, dict[str, Machin
     fleet = Fleet(tmp_path)
     machines = {
         "laptop": fleet.machine("laptop"),
-        "mini": fleet.machine("mini", settings=RunSettings(runs="ask")),
+        "mini": fleet.machine("mini", settings=RunSettings(runs="ask", terminals="mine")),
         "phone": fleet.machine("phone", roles=("member",)),
         "viewer": fleet.machine("viewer", roles=("viewer",)),
         "bens": fleet.machine("bens", "ben"),

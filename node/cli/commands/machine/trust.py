@@ -64,4 +64,7 @@ def _print_rights(console: Console, found: Any) -> None:
     for right, words in _BY_NAME.items():
         later = "yes" if right == "approvals" and not settings["answer_from"] else "no"
         console.line(f"  --{right:<16}{words}; new machines: {later}")
+    console.text("A machine approves a shell, an agent or secrets only after --approvals yes, or if it may start them.")
+    if settings.get("managed"):
+        console.text(console.advice("Your admins have all rights here; to end that: hivemesh config set managed off"))
     console.text(f"This binds only {here}. Each machine decides what may be done on it.", indent=0)

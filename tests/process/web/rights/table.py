@@ -6,7 +6,7 @@ A new consent needs no entry, since each one gets its phones. A new route or ope
 from __future__ import annotations
 
 import secrets
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from node.web.tokens import CONSENTS
 
@@ -20,6 +20,27 @@ DENIED_COMMAND = f"touch {RAN}"
 MENTIONS = '@asked.txt @"asked.txt" \u3002@./asked.txt'
 """A rule asks about this file. The check of mentions lets it pass, so only the escaping keeps it from a model."""
 TEXT = f"!{DENIED_COMMAND}; $({DENIED_COMMAND}) {MENTIONS}"
+
+
+@dataclass(frozen=True)
+class Request:
+    """A command that asks ``laptop`` for more than a sandbox without secrets, given some settings there."""
+
+    words: tuple[str, ...]
+    settings: dict[str, str] = field(default_factory=dict)
+
+
+PAIRS = (("ci1", "ci2"), ("vm1", "vm2"))
+"""A machine that asks, and one that answers: both temporary, or both lasting."""
+REQUESTS = {
+    "as-me": Request(("run", "laptop", "--as-me", "--", "true")),
+    "reach": Request(("run", "laptop", "--reach", "5432", "--", "true")),
+    "gpu": Request(("run", "laptop", "--gpu", "--", "true")),
+    "shell": Request(("terminal", "new", "laptop", "--dir", "/")),
+    "no-sandbox": Request(("run", "laptop", "--", "true"), {"tasks.sandbox": "off"}),
+    "agent": Request(("delegate", "laptop", "--agent", "claude", "Look.")),
+    "carried": Request(("run", "laptop", "--", "cat", "carried.txt"), {"tasks.carry": "carried.txt"}),
+}
 
 
 @dataclass(frozen=True)

@@ -16,6 +16,7 @@ from mesh.base.errors import OurFault, Refused
 from mesh.base.names import base32
 from node.base.journal import store
 from node.base.messages.tasks import AnswerBody
+from node.base.peers.rights import RightSettings
 from node.inbox.check_answer import ALLOW, DENY
 from node.inbox.items.how_to_answer import how_to_answer
 from node.inbox.sources.questions import DECISIONS_MAX, PROPOSALS_MAX, Proposal, Question, chosen
@@ -30,6 +31,7 @@ def desk(tmp_path: Path) -> Iterator[Desk]:
     with closing(Database(tmp_path / "journal.db", store.SCHEMA, durable=False)) as database:
         found = Desk(tmp_path, database)
         found.settings.task_answerers = tuple
+        found.settings.rights = RightSettings
         yield found
 
 

@@ -28,7 +28,8 @@ from node.tasks.state.task import Task
 from tests.fakes.machines import MESH, Fleet, Machine
 from tests.fakes.overlays import until
 
-ASKS = RunSettings(runs="ask")
+ASKS = RunSettings(runs="ask", terminals="mine")
+"""These machines have no sandbox, so an approver needs a shell or must be named."""
 LEGAL = ("me", ("member",))
 
 
@@ -80,7 +81,8 @@ async def test_only_an_allowed_answer_starts_a_task_and_only_once(tmp_path: Path
             for owner, roles in itertools.product(("me", "ben"), (("member",), ("viewer",), ("worker", "relay"), ()))
         }
         for named in (None, LEGAL, ("ben", ("member",)), ("ben", ("viewer",))):
-            s.mini.settings = dataclasses.replace(ASKS, answer_from=() if named is None else (cells[named].node,))
+            listed = () if named is None else (cells[named].node,)
+            s.mini.settings = dataclasses.replace(ASKS, answer_from=listed, approvers=frozenset(listed))
             may = {named or LEGAL} - {("ben", ("viewer",))}
             ran = tmp_path / f"ran-{named}"
             task = await s.wanted('echo x >> "$0"', str(ran))
@@ -117,7 +119,8 @@ async def test_an_answer_with_always_writes_a_line_for_exactly_what_was_shown(tm
     async with scene(tmp_path, RunSettings(runs="mine", policy=policy)) as s:
         phone, bens = s.fleet.machine("phone"), s.fleet.machine("b", "ben")
         task = await s.wanted("true")
-        s.mini.settings = dataclasses.replace(s.mini.settings, answer_from=(phone.node, bens.node))
+        listed = phone.node, bens.node
+        s.mini.settings = dataclasses.replace(s.mini.settings, answer_from=listed, approvers=frozenset(listed))
         assert (await s.say(bens, task, always=True)).reason == "other_person", (
             "who may say yes once does not write another's policy"
         )
@@ -153,7 +156,9 @@ async def test_a_request_is_readable_only_on_machines_that_may_answer(tmp_path: 
     """Open requests are encrypted for the configured machines only, and are withdrawn there."""
     async with scene(tmp_path) as s:
         phone, tablet, bens = s.fleet.machine("phone"), s.fleet.machine("tablet"), s.fleet.machine("b", "ben")
-        s.mini.settings = dataclasses.replace(ASKS, answer_from=(phone.node, bens.node))
+        s.mini.settings = dataclasses.replace(
+            ASKS, answer_from=(phone.node, bens.node), approvers=frozenset({bens.node})
+        )
         async with phone.up() as one, tablet.up() as other, bens.up() as theirs:
             task = await s.wanted("true")
             assert [len(runs.inbox.items()) for runs in (one, other, theirs, s.works)] == [1, 0, 1, 1]
