@@ -16,6 +16,7 @@ from mesh.base.db import Connection
 from mesh.base.errors import Damaged, Refused
 from mesh.base.readonly_db import WholeFile
 from query.search.lexical import CANDIDATES_MAX, LexicalSearch
+from query.search.named_file import names_unserved_file
 from query.search.not_indexed import PHRASES
 from query.search.question import Question
 from query.search.quotes import Quote, read_quotes
@@ -63,13 +64,20 @@ class IndexMeta:
     included: tuple[str, ...] = ()
 
 
+class Ranking(NamedTuple):
+    """Row ids of the table ``span`` with scores, best first; without an answer they are the closest passages."""
+
+    spans: Sequence[tuple[int, float]]
+    is_answer: bool
+
+
 class Reranker(Protocol):
     """Last stage of a search, which may reorder, add and drop spans; it is skipped when an exact match leads."""
 
     def rerank(
         self, connection: Connection, question: Question, lexical: Sequence[tuple[int, float]], is_answer: bool
-    ) -> Sequence[tuple[int, float]]:
-        """Return the final order as row ids of the table ``span`` with scores, best first; empty for ``no_answer``.
+    ) -> Ranking:
+        """Return the final order.
 
         Args:
             connection: The index file.
@@ -172,13 +180,15 @@ class Index:
     def _find(self, connection: Connection, question: Question) -> Found:
         end = question.offset + question.limit
         lexical = self._lexical.rank(question, CANDIDATES_MAX if self._reranker or question.also else end + 1)
-        ranked: Sequence[tuple[int, float]] = lexical.spans if lexical.is_answer else []
-        if self._reranker is not None and not lexical.is_exact:
-            ranked = self._reranker.rerank(
+        ranked, is_answer = Ranking(lexical.spans, lexical.is_answer)
+        if names_unserved_file(connection, question.text):
+            is_answer = False
+        elif self._reranker is not None and not lexical.is_exact:
+            ranked, is_answer = self._reranker.rerank(
                 connection, replace(question, text=lexical.text), lexical.spans, lexical.is_answer
             )
         # Only the question decides whether there is an answer: of several phrasings, one mostly matches something.
-        is_answer, ranked = bool(ranked), ranked or lexical.spans
+        is_answer = is_answer and bool(ranked)
         if question.also:
             others = (self._lexical.rank(question.phrased(text), CANDIDATES_MAX).spans for text in question.also)
             ranked = _fused([ranked, *others])

@@ -46,13 +46,17 @@ class Candidate(NamedTuple):
 def is_for_models(question: Question, first: Candidate | None) -> bool:
     """Return whether the models may change the lexical result, whose first quote is given if it is an answer.
 
-    They know only English, and take similar versions and symbols for the same.
+    They know only English, and take similar versions and symbols for the same. A bare camel-case word, such as
+    PostgreSQL, is more often a name in a sentence than a symbol.
     """
     words = re.findall(r"[^\W\d]+", plain(question.text))
     if not (question.terms and words and all(map(is_latin, words))) or stop_words(words) != stop_words([]):
         return False
-    if any(literal.kind != "compound" for literal in literals_of(question.text)):
-        return False
+    is_marked_as_code = bool(re.search(r"[`(]|--", question.text))
+    for literal in literals_of(question.text):
+        is_name = literal.text.isalnum() and not is_marked_as_code
+        if literal.kind != "compound" and not is_name:
+            return False
     return first is None or (len(question.text.split()) > 1 and is_latin(plain(f"{first.heading} {first.text}")))
 
 

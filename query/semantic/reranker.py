@@ -15,6 +15,7 @@ import numpy as np
 
 from mesh.base.db import Connection
 from mesh.base.errors import Damaged, MeshError, OurFault
+from query.search.index import Ranking
 from query.search.lexical import CANDIDATES_MAX
 from query.search.question import Question
 from query.semantic.fusion import Candidate, is_answered, is_for_models, mix
@@ -57,7 +58,7 @@ class SemanticReranker:
 
     def rerank(
         self, connection: Connection, question: Question, lexical: Sequence[tuple[int, float]], is_answer: bool
-    ) -> Sequence[tuple[int, float]]:
+    ) -> Ranking:
         """Order the spans; see :class:`query.search.index.Reranker`."""
         project = connection.execute("SELECT value FROM meta WHERE name = 'project'").get
         try:
@@ -68,13 +69,13 @@ class SemanticReranker:
                 self._failing.add(project)
                 self._on_fault(error)
         if ranked is None:
-            return lexical if is_answer else []
+            return Ranking(lexical, is_answer)
         self._failing.discard(project)
         return ranked
 
     def _rank(
         self, connection: Connection, project: str, question: Question, by_words: dict[int, float], is_answer: bool
-    ) -> list[tuple[int, float]] | None:
+    ) -> Ranking | None:
         """Return the final order; None if the lexical result stands."""
         end_s, text = time.monotonic() + self._time_s, plain(question.text)
         spans = _candidates(connection, by_words)
@@ -83,14 +84,13 @@ class SemanticReranker:
             return None
         nearest = self._nearest(connection, project, text, question.kinds)
         cosine = max(nearest.values(), default=0.0)
-        if not is_answered(question, first, cosine, math.inf):
-            return []
         spans |= _candidates(connection, nearest.keys() - spans.keys())
+        if not is_answered(question, first, cosine, math.inf):
+            return Ranking(mix(spans, by_words, nearest, {})[:CANDIDATES_MAX], False)
         best = [row for row, _ in mix(spans, by_words, nearest, {})[:READ_MAX]]
         odds = self._read(text, {row: _passage(spans[row]) for row in best}, end_s)
-        if not is_answered(question, first, cosine, max(odds.values(), default=None)):
-            return []
-        return mix(spans, by_words, nearest, odds)[:CANDIDATES_MAX]
+        is_answer = is_answered(question, first, cosine, max(odds.values(), default=None))
+        return Ranking(mix(spans, by_words, nearest, odds)[:CANDIDATES_MAX], is_answer)
 
     def _nearest(self, connection: Connection, project: str, text: str, kinds: Sequence[str]) -> dict[int, float]:
         """Return the cosines of the nearest spans. The sums are integers below 2**24, so they are exact in

@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import re
 import shlex
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
+from typing import NamedTuple
 
 from mesh.base.errors import Usage
 from query.access.grants import GrantRow
@@ -19,6 +21,37 @@ URL_DEFAULT = "http://127.0.0.1:8787"
 _URL = re.compile(
     r"https?://([a-z0-9._-]{1,253}|\[[0-9a-f:.]{2,45}\])(?::([0-9]{1,5}))?(/[\w.~-]+)*", re.ASCII | re.IGNORECASE
 )
+_PEM = re.compile(r"-----BEGIN CERTIFICATE-----\n[A-Za-z0-9+/=\n]{1,16384}-----END CERTIFICATE-----")
+_TRUSTED_FILE = '"$HOME/.hivemesh-certificates.pem"'
+"""The outsider's file of self-signed certificates; one for all servers, since each agent takes only one."""
+
+
+class Agent(NamedTuple):
+    """A coding agent: the field of its command in a reply, its variable for further certificates, and the command."""
+
+    field: str
+    title: str
+    roots_variable: str
+    add: str
+
+
+AGENTS = (
+    Agent(
+        "mcp", "Claude Code", "NODE_EXTRA_CA_CERTS",
+        'claude mcp add --transport http {name} {url} --header "Authorization: Bearer {token}"',
+    ),
+    Agent(
+        "codex", "Codex", "CODEX_CA_CERTIFICATE",
+        'export {variable}="{token}" && codex mcp add {name} --url {url} --bearer-token-env-var {variable}',
+    ),
+)  # fmt: skip
+
+
+class SetupStep(NamedTuple):
+    """A sentence for the outsider, and the shell commands that go with it."""
+
+    text: str
+    commands: str
 
 
 def url_from(text: str) -> str:
@@ -54,11 +87,41 @@ def client_commands(
     recorded = host or (read_address(data_dir) if data_dir else None)
     address = recorded if recorded and recorded.url == row.serve_at else PublicAddress(row.serve_at or URL_DEFAULT)
     return {
-        "curl": _curl_command(address, row.project, row.scopes, token),
-        "mcp": _mcp_command(address, row.project, token),
+        **commands_for(address, row.project, row.scopes, token),
         "page": address.page(row.project),
         "certificate": address.certificate,
     }
+
+
+def read_certificate(path: str | None) -> str:
+    """Read a self-signed certificate, or return an empty text. A host may have sent the file, and people paste the
+    result into a shell, so nothing but one PEM block is taken.
+    """
+    with suppress(OSError):
+        if path and (found := _PEM.search(Path(path).read_text("latin-1"))):
+            return found[0]
+    return ""
+
+
+def setup_steps(commands: Mapping[str, str], certificate: str) -> list[SetupStep]:
+    """List what an outsider pastes, for the page and for the owner's ``--verbose``."""
+    steps = [SetupStep(agent.title, commands[agent.field]) for agent in AGENTS if agent.field in commands]
+    steps.append(SetupStep("curl", commands["curl"]))
+    if not certificate:
+        return steps
+    trust = [f"echo '{certificate}' >> {_TRUSTED_FILE}"]
+    trust += [f"export {agent.roots_variable}={_TRUSTED_FILE}" for agent in AGENTS]
+    why = "The agents first need this self-signed certificate. If you use these variables already, add it to your file"
+    return [SetupStep(why, "\n".join(trust)), *steps]
+
+
+def commands_for(address: PublicAddress, project: str, scopes: Collection[str], token: str) -> dict[str, str]:
+    """Return the command of curl and of each agent, by their fields in a reply."""
+    name = re.sub(r"[^a-z0-9_-]", "-", project)[:32] + "-docs"  # The agents allow it, and have not reserved it.
+    variable = "TOKEN_" + name.upper().replace("-", "_")
+    url = shlex.quote(f"{address.url}/mcp")
+    added = {agent.field: agent.add.format(name=name, url=url, token=token, variable=variable) for agent in AGENTS}
+    return {"curl": _curl_command(address, project, scopes, token), **added}
 
 
 def _curl_command(address: PublicAddress, project: str, scopes: Collection[str], token: str) -> str:
@@ -74,12 +137,3 @@ def _curl_command(address: PublicAddress, project: str, scopes: Collection[str],
     if may_ask:
         words.append("""-H "Content-Type: application/json" -d '{"question": "how do I get started?"}'""")
     return " ".join(words)
-
-
-def _mcp_command(address: PublicAddress, project: str, token: str) -> str:
-    """Return the command that adds the server to Claude Code, under a name that it allows and has not reserved."""
-    name = re.sub(r"[^a-z0-9_-]", "-", project)[:32]
-    return (
-        f'claude mcp add --transport http {name}-docs {shlex.quote(address.url + "/mcp")} --header "Authorization: '
-        f'Bearer {token}"'
-    )

@@ -19,6 +19,7 @@ import ifaddr
 
 from mesh.base.errors import OurFault, Usage
 from query.server.address import FOLDER, PublicAddress
+from query.server.client_commands import read_certificate
 from query.server.request_filter import Hosts, hosts_of
 
 LISTEN_DEFAULT = "127.0.0.1:8787"
@@ -54,7 +55,10 @@ class EndpointOptions:
 
 @dataclass(frozen=True, slots=True)
 class Endpoint:
-    """A bound port; ``local_url`` is its own address, and ``warnings`` are sentences for the owner."""
+    """A bound port; ``local_url`` is its own address, and ``warnings`` are sentences for the owner.
+
+    ``certificate`` is the text of a self-signed one, which the server cannot read from inside its sandbox.
+    """
 
     listener: socket.socket
     hosts: Hosts
@@ -62,6 +66,7 @@ class Endpoint:
     local_url: str
     public: PublicAddress
     warnings: Sequence[str]
+    certificate: str
 
 
 @contextmanager
@@ -101,7 +106,9 @@ def open_endpoint(options: EndpointOptions, data_dir: Path) -> Iterator[Endpoint
             warnings.append(
                 "other machines can reach this server without encryption; use --tls, or put a TLS proxy in front of it"
             )
-        yield Endpoint(listener, hosts, tls, f"{scheme}://{shown}:{port}", public, warnings)
+        yield Endpoint(
+            listener, hosts, tls, f"{scheme}://{shown}:{port}", public, warnings, read_certificate(public.certificate)
+        )
 
 
 def _public_url(named: re.Match[str] | None, scheme: str, name: str, port: int, *, is_proxied: bool) -> str:

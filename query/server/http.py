@@ -27,6 +27,8 @@ from werkzeug.exceptions import HTTPException
 from query.access.grants import Permit
 from query.search.question import BadQuestion
 from query.server import page
+from query.server.address import PublicAddress
+from query.server.client_commands import URL_DEFAULT, commands_for, setup_steps
 from query.server.mcp.http import answer_untrusted
 from query.server.openapi import llms_text, openapi_document
 from query.server.page_form import FormReader
@@ -36,6 +38,7 @@ from query.server.routes import ROUTES, Route, parse_form_untrusted, parse_json_
 from query.server.service import Answered, Client, InvalidQuestion, NotFound, Outcome, QueryService, TryLater
 
 _HEADERS = {"cache-control": "no-store", "x-content-type-options": "nosniff"}
+_DEFAULT_ADDRESS = PublicAddress(URL_DEFAULT)
 _TOKEN = re.compile(rb"hmq_[a-z2-7]{16}_[0-9A-Za-z]{43}")
 _ASK = next(route for route in ROUTES if route.name == "ask")
 _ASK_PATH = re.compile(_ASK.path.format(project="([^/]+)"))
@@ -73,19 +76,23 @@ _NOT_FOUND = _Reply(
 )
 
 
-def make_app(service: QueryService, refusals: RefusalLog) -> QuartTrio:
+def make_app(
+    service: QueryService, refusals: RefusalLog, address: PublicAddress = _DEFAULT_ADDRESS, certificate: str = ""
+) -> QuartTrio:
     """Create the web application. It sets no time limits: the connection hands it whole requests, and limits each send.
 
     Args:
         service: Runs the operations.
         refusals: Logs why requests got a 404.
+        address: The server's address, for the commands on the page.
+        certificate: The text of its certificate, if that is self-signed.
     """
     app = QuartTrio("query", static_folder=None, template_folder=None)
     app.config.update(
         MAX_CONTENT_LENGTH=BODY_BYTES_MAX, BODY_TIMEOUT=None, RESPONSE_TIMEOUT=None, PROVIDE_AUTOMATIC_OPTIONS=False
     )
     app.url_map.merge_slashes = False
-    views = _Views(service, refusals)
+    views = _Views(service, refusals, address, certificate)
 
     def add(method: str, path: str, view: Callable[..., Awaitable[_Reply]]) -> None:
         rule = path.replace("{path}", "<path:path>").replace("{", "<").replace("}", ">")
@@ -159,7 +166,9 @@ async def _ask_directly(
 class _Views:
     """The functions that answer the current request."""
 
-    def __init__(self, service: QueryService, refusals: RefusalLog) -> None:
+    def __init__(self, service: QueryService, refusals: RefusalLog, address: PublicAddress, certificate: str) -> None:
+        self._address = address
+        self._certificate = certificate
         self._service = service
         self._refusals = refusals
         self._forms = FormReader()
@@ -210,7 +219,9 @@ class _Views:
         client = Client(f"Bearer {form.token}", request.remote, _misplaced_token(request, form.question.encode()))
         outcome = await self._service.run_untrusted(client, project, form.operation, form.arguments)
         if isinstance(outcome, Answered):
-            return _html(200, page.result_page(project, form, outcome.body, outcome.scopes))
+            commands = commands_for(self._address, project, outcome.scopes, "$TOKEN")
+            setup = page.agent_setup(setup_steps(commands, self._certificate), self._address.url)
+            return _html(200, page.result_page(project, form, outcome.body, outcome.scopes, setup))
         if isinstance(outcome, TryLater):
             return _html(
                 429, page.error_page(project, form, _wait_text(outcome)), {"retry-after": str(outcome.retry_after_s)}

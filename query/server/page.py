@@ -11,7 +11,9 @@ from urllib.parse import urlencode
 from query.access.token import SCOPE_DOCS, SCOPE_QUERY
 from query.search.question import QUESTION_BYTES_MAX
 from query.search.rank.priors import path_classes
+from query.server.client_commands import SetupStep
 from query.server.operations import Result
+from query.server.page_excerpt import best_lines
 from query.server.page_form import TICKET_LIFE_S, Submission
 from query.server.page_script import SCRIPT
 from query.server.page_text import escaped, quoted, searched_words
@@ -45,6 +47,24 @@ ul { list-style: none; margin: 0; padding: 0 }
 li { padding: .45rem 0; border-bottom: 1px solid var(--line) }
 small, details, footer { display: block; color: var(--soft); font-size: .85rem }
 summary { cursor: pointer }
+code { font: .875em ui-monospace, monospace }
+.text p { margin: 0 }
+.text p.apart { margin-top: .6rem }
+#setup { margin-bottom: .5rem }
+#setup summary { color: var(--link) }
+#setup p { margin: .6rem 0 0; color: var(--text) }
+#setup pre { color: var(--text); font-size: .8rem; -webkit-user-select: all; user-select: all }
+.fold { padding: .45rem 0; border-top: 1px solid var(--line); color: inherit; font-size: 1rem }
+.fold > summary { position: relative; padding-right: 1.25rem; list-style: none }
+.fold > summary::-webkit-details-marker { display: none }
+.fold > summary::after { content: "+"; position: absolute; top: 0; right: 0; color: var(--link) }
+.fold[open] > summary::after { content: "\\2212" }
+.fold h2 { margin: 0; font-size: 1rem }
+.fold:not([open]) :is(h2 span, summary small) { overflow: hidden; white-space: pre; text-overflow: ellipsis }
+.fold:not([open]) h2 { display: flex }
+.trail { flex-shrink: 9999; font-weight: normal }
+.best { display: -webkit-box; -webkit-box-orient: vertical; -webkit-line-clamp: 3; overflow: hidden; font-size: .95rem; line-height: 1.35 }
+.fold[open] > summary :is(.best, small) { display: none }
 footer { margin-top: 2rem }
 .notice { padding-left: .75rem; border-left: 3px solid; color: var(--warn) }
 """  # noqa: E501
@@ -95,7 +115,7 @@ SIGN_IN = _document(
 """The only page without a token: the same for every project name, existing or not."""
 
 
-def result_page(project: str, form: Submission, result: Result, scopes: tuple[str, ...]) -> str:
+def result_page(project: str, form: Submission, result: Result, scopes: tuple[str, ...], setup: str) -> str:
     """Show the result of a form's operation, with buttons only for what the scopes allow."""
     opens = "doc" if SCOPE_DOCS in scopes else "topics"
     parts = [_notice("The project has changed since this index was built.")] if result["stale"] else []
@@ -114,7 +134,7 @@ def result_page(project: str, form: Submission, result: Result, scopes: tuple[st
         parts += ["<h2>Documents</h2>", _topics(titled, opens)]
     elif result.get("closest"):
         parts += ["<h2>Closest passages</h2>", _notice(_UNSURE)]
-        parts += [_quote(quote, opens, words) for quote in result["closest"]]
+        parts += [_quote(quote, opens, words, form.operation) for quote in result["closest"]]
     elif result.get("status") == "no_answer":
         parts.append("<h2>No answer</h2><p>The project's documents do not seem to answer this. Try other words.</p>")
         parts += ["<h2>Nearest topics</h2>", _topics(result["topics"], "span")] if result["topics"] else []
@@ -126,7 +146,7 @@ def result_page(project: str, form: Submission, result: Result, scopes: tuple[st
             parts.append(_notice(_UNSURE))
         elif form.operation == "ask":
             parts.append(f"<p><small>{_WORDS_ONLY}</small></p>")
-        parts += [_quote(quote, opens, words, is_alone=form.operation != "doc") for quote in quotes]
+        parts += [_quote(quote, opens, words, form.operation) for quote in quotes]
     if result.get("next_cursor"):
         same = {name: value for name, value in form.arguments.items() if name == "path"}
         parts.append(f"<p>{_button('More', do=form.operation, cursor=result['next_cursor'], **same)}</p>")
@@ -135,7 +155,18 @@ def result_page(project: str, form: Submission, result: Result, scopes: tuple[st
         f"Quoted from commit {result['index_commit'][:12]}. Requests left today: "
         f"{budget['remaining']} of {budget['per_day']}."
     )
-    return _frame(project, form, "".join(parts), footer, may_ask=SCOPE_QUERY in scopes)
+    return _frame(project, form, "".join(parts), footer, may_ask=SCOPE_QUERY in scopes, setup=setup)
+
+
+def agent_setup(steps: list[SetupStep], url: str) -> str:
+    """Show the commands with which the reader connects an agent to the server at ``url``."""
+    blocks = "".join(f"<p>{escaped(step.text)}:</p><pre>{escaped(step.commands)}</pre>" for step in steps)
+    return (
+        f'<details id="setup" data-url="{html.escape(url)}"><summary>Use in your agent</summary>'
+        "<p>In a shell, type <code>TOKEN=</code> and your token, which follows <code>token=</code> in your link. "
+        f"Paste what you need there.</p>{blocks}<p>Start the agent in that shell. For later shells, "
+        "add the <code>export</code> commands to your profile, with the token written out.</p></details>"
+    )
 
 
 def error_page(project: str, form: Submission, message: str) -> str:
@@ -149,7 +180,7 @@ def error_page(project: str, form: Submission, message: str) -> str:
     )
 
 
-def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask: bool) -> str:
+def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask: bool, setup: str = "") -> str:
     ticket = f'<input type="hidden" name="ticket" value="{html.escape(form.ticket)}">'
     question = f'name="question" value="{html.escape(form.question)}"'
     ask = (
@@ -162,11 +193,12 @@ def _frame(project: str, form: Submission, content: str, footer: str, *, may_ask
         f"{form.question} \u2013 {project}" if form.operation == "ask" else project,
         f'<form method="post" id="go">{ticket}<input type="hidden" {question}></form>'
         f"<header><h1>{escaped(project)}</h1>{_button('Documents', do='topics')}</header>"
-        f"<main>{_ALERT}{ask if may_ask else ''}{content}</main><footer>{escaped(footer)}</footer>",
+        f"<main>{_ALERT}{setup}{ask if may_ask else ''}{content}</main><footer>{escaped(footer)}</footer>",
     )
 
 
-def _quote(quote: Result, opens: str, words: re.Pattern[str] | None, *, is_alone: bool = True) -> str:
+def _quote(quote: Result, opens: str, words: re.Pattern[str] | None, operation: str) -> str:
+    """Show a quote; among the answers to a question it is folded."""
     cited = quote["citation"]
     (first, last), (start, end) = cited["lines"], cited["bytes"]
     lines = f"line {first}" if first == last else f"lines {first}\u2013{last}"
@@ -184,15 +216,27 @@ def _quote(quote: Result, opens: str, words: re.Pattern[str] | None, *, is_alone
     around = "".join(
         _button(label, do="span", id=quote[side])
         for side, label in (("previous", "Previous passage"), ("next", "Next passage"))
-        if is_alone and quote.get(side)
+        if operation != "doc" and quote.get(side)
     )
     link = urlencode({"go": urlencode({"do": "span", "id": quote["id"]})})
-    return (
-        f'<article><h2 dir="auto"{language}>{escaped(quote["heading"] or cited["path"], words)}</h2>'
-        f"<small>{_button(cited['path'], do=opens, path=cited['path'])}, {lines}{rest}</small>{warning}"
-        f"<div{language}>{quoted(quote['text'], cited['path'], words)}</div>"
+    is_code = quote["kind"] != "section"
+    trail, mark, own = (quote["heading"] or cited["path"]).rpartition(" > ")
+    heading = (
+        f'<h2 dir="auto"{language}><span class="trail">{escaped(trail + mark, words)}</span>'
+        f"<span>{escaped(own, words)}</span></h2>"
+    )
+    whole = (
+        f"<small>{_button(cited['path'], do=opens, path=cited['path'])}, {lines}{rest}</small>"
+        f'<div class="text"{language}>{quoted(quote["text"], cited["path"], words, is_code=is_code)}</div>'
         f'<nav>{around}<a href="#{link}">Link</a></nav>'
-        f"<details><summary>Citation</summary>{'<br>'.join(map(escaped, proof))}</details></article>"
+        f"<details><summary>Citation</summary>{'<br>'.join(map(escaped, proof))}</details>"
+    )
+    if operation != "ask":
+        return f"<article>{heading}{warning}{whole}</article>"
+    best = best_lines(quote["text"], cited["path"], words, is_code=is_code)
+    return (
+        f'<article><details class="fold"><summary>{heading}<small>{escaped(cited["path"])}, {lines}</small>{warning}'
+        f'<span class="best" dir="auto"{language}>{best}</span></summary>{whole}</details></article>'
     )
 
 

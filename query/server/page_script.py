@@ -45,6 +45,10 @@ async function show(view, {token, isNew} = {}) {
       history.replaceState(scrollY, "");
       history.pushState(0, "", link);
     }
+    // Behind a proxy or a router, only the browser knows an address that works for this reader.
+    for (const block of page.querySelectorAll("#setup pre")) {
+      block.textContent = block.textContent.replaceAll(block.parentNode.dataset.url, location.origin);
+    }
     document.title = page.title;
     document.body = page.body;
     scrollTo(0, history.state);

@@ -1,4 +1,4 @@
-"""A project's text as HTML. All of it is escaped; only the grid of a Markdown table and marks on words are added."""
+"""A project's text as HTML. All of it is escaped; only fonts, the grid of a table and marks on words are added."""
 
 from __future__ import annotations
 
@@ -14,9 +14,13 @@ from query.search.question import folded, terms_of
 _INVISIBLE = re.compile("[\x00-\x08\x0b\x0c\x0e-\x1f\x7f-\x9f\u202a-\u202e\u2066-\u2069\U000e0000-\U000e007f]")
 _ENDING = "(?:ing|ie[sd]|e[sd]?|s|y)"
 _LETTER = "[A-Za-z\u00c0-\u052f]"
-_FENCE = re.compile(r"\s*(`{3,}+(?!.*`)|~{3,})")
+FENCE = re.compile(r"\s*(`{3,}+(?!.*`)|~{3,})")
 _BORDER = re.compile(r"(?<!\\)\|")
 _DASHES = re.compile(":?-+:?")
+_OWN_LINE = re.compile(r"\s*(?:[-*+>#=~^|<]|```|:[\w ]+:\s|\.\. |\d+[.)] )")
+"""Beginning of a line that continues no sentence: an item of a list, a heading, an underline or a directive."""
+_OPENS_CODE = re.compile(r"\s*(?:\.\. (?:code|code-block|sourcecode)::.*|(?!\.\. ).*::)\s*")
+_INLINE_CODE = re.compile(r"((?<!`)`++[^`]++`+)")
 
 
 def searched_words(question: str) -> re.Pattern[str] | None:
@@ -42,31 +46,85 @@ def escaped(text: str, words: re.Pattern[str] | None = None) -> str:
     return "".join(f"<mark>{piece}</mark>" if at % 2 else piece for at, piece in enumerate(pieces))
 
 
-def quoted(text: str, path: str, words: re.Pattern[str] | None) -> str:
-    """Show a quote as preformatted text, but the tables of a Markdown file as tables."""
-    lines = (
-        _find_rows(text.split("\n"))
-        if path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb"))
-        else [(False, text)]
-    )
+def quoted(text: str, path: str, words: re.Pattern[str] | None, *, is_code: bool = False) -> str:
+    """Show a quote with all its characters: code as it is laid out, prose in paragraphs, Markdown's tables as grids."""
+    lines = text.split("\n")
+    kinds = line_kinds(lines, path, is_code=is_code)
     parts = []
-    for is_table, group in groupby(lines, itemgetter(0)):
+    for kind, group in groupby(zip(kinds, lines, strict=True), itemgetter(0)):
         block = [line for _, line in group]
-        if is_table:
+        if kind == "table":
             parts.append(_table(block, words))
-        elif plain := "\n".join(block).strip("\r\n"):
-            parts.append(f'<pre dir="auto">{escaped(plain, words)}</pre>')
+        elif kind == "prose":
+            parts.append(_prose(block, words))
+        elif code := "\n".join(block).strip("\r\n"):
+            parts.append(f'<pre dir="auto">{escaped(code, words)}</pre>')
     return "".join(parts)
 
 
-def _find_rows(lines: list[str]) -> Iterator[tuple[bool, str]]:
+def line_kinds(lines: list[str], path: str, *, is_code: bool) -> list[str]:
+    """Tell for each line of a quote whether it is ``code``, ``prose``, or a row of a ``table``."""
+    if is_code or path.lower().endswith((".json", ".yaml", ".yml")):
+        return ["code"] * len(lines)
+    kinds = list(_find_code(lines, is_rst=path.lower().endswith(".rst")))
+    if not path.lower().endswith((".md", ".mdx", ".markdown", ".ipynb")):
+        return kinds
+    return ["table" if is_row else kind for kind, is_row in zip(kinds, _find_rows(lines), strict=True)]
+
+
+def with_inline_code(prose: str, words: re.Pattern[str] | None) -> str:
+    """Escape prose, and set what stands between backticks as code, with the backticks."""
+    pieces = (escaped(piece, words) for piece in _INLINE_CODE.split(prose))
+    return "".join(f"<code>{piece}</code>" if at % 2 else piece for at, piece in enumerate(pieces))
+
+
+def _find_code(lines: list[str], *, is_rst: bool) -> Iterator[str]:
+    """Tell for each line whether it is ``code`` or ``prose``, by fences and indentation."""
+    fence = ""
+    code_indent = 0  # That of the open block of indented code.
+    above = ""
+    for line in lines:
+        indent = len(line.expandtabs(4)) - len(line.expandtabs(4).lstrip())
+        if line.strip() and indent < code_indent:
+            code_indent = 0
+        if not is_rst and not fence and not above.strip() and indent >= 4 and not _OWN_LINE.match(line):
+            code_indent = 4
+        found = None if is_rst else FENCE.match(line)
+        yield "code" if fence or found or code_indent else "prose"
+        if found and found[1].startswith(fence):
+            fence = "" if fence else found[1]
+        if is_rst and not code_indent and _OPENS_CODE.fullmatch(line):
+            code_indent = indent + 1
+        above = line
+
+
+def _prose(lines: list[str], words: re.Pattern[str] | None) -> str:
+    """Let the browser break the lines of a sentence anew; those of the file are too long for a phone."""
+    shown = ""
+    for is_text, group in groupby(lines, lambda line: bool(line.strip())):
+        if not is_text:
+            continue
+        first, *others = group
+        items = [first]
+        for line in others:
+            if _OWN_LINE.match(line) or items[-1].startswith("#"):
+                items.append(line)
+            else:
+                items[-1] += f"\n{line}"
+        for number, item in enumerate(items):
+            apart = "" if number else ' class="apart"'
+            shown += f'<p dir="auto"{apart}>{with_inline_code(item, words)}</p>'
+    return shown
+
+
+def _find_rows(lines: list[str]) -> Iterator[bool]:
     """Tell for each line whether it is a row of a table. A quote may begin in a long table, below its header."""
     fence, is_row = "", lines[0].startswith("|") and lines[0].rstrip().endswith("|")
     for line, below in zip(lines, [*lines[1:], ""], strict=True):
-        if (found := _FENCE.match(line)) and found[1].startswith(fence):
+        if (found := FENCE.match(line)) and found[1].startswith(fence):
             fence = "" if fence else found[1]
         is_row = not fence and "|" in line and (is_row or _is_delimiter(below))
-        yield is_row, line
+        yield is_row
 
 
 def _is_delimiter(line: str) -> bool:

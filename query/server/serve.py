@@ -90,7 +90,8 @@ async def _serve(
 ) -> None:
     """Accept connections until a signal arrives, then let running requests finish."""
     refusals = RefusalLog()
-    server = Connections(make_app(service, refusals), endpoint.hosts, refusals, endpoint.tls)
+    app = make_app(service, refusals, endpoint.public, endpoint.certificate)
+    server = Connections(app, endpoint.hosts, refusals, endpoint.tls)
     listener = trio.SocketListener(trio.socket.from_stdlib_socket(endpoint.listener))
     with trio.open_signal_receiver(signal.SIGTERM, signal.SIGINT) as signals:
         async with trio.open_nursery() as connections, trio.open_nursery() as accepting:

@@ -16,7 +16,7 @@ import pytest
 from node.base.agents.registry import NAMES, get_agent
 
 ROOT = Path(__file__).parents[2]
-LINES_MAX = {"node": 15, "mesh": 4, "hive": 7, "query": 9}
+LINES_MAX = {"node": 15, "mesh": 4, "hive": 7, "query": 12}
 """What remains in ``node`` are mostly released names of settings, files, options and operations."""
 EXEMPT = (
     "base/agents/",

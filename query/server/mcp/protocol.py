@@ -35,8 +35,14 @@ UNSUPPORTED_VERSION = -32022
 _META = "io.modelcontextprotocol/"
 _SERVER = {"name": "hivemesh", "version": "1"}
 """Name of the server and version of its tools; outsiders do not learn the program's version."""
-_METHODS = ("server/discover", "tools/list", "tools/call", "ping")
-_HANDSHAKE_METHODS = ("initialize", "tools/list", "tools/call", "ping")
+_EMPTY_LISTS = {
+    "resources/list": "resources",
+    "resources/templates/list": "resourceTemplates",
+    "prompts/list": "prompts",
+}
+"""The field of each list that this server lacks; agents ask for them anyway, and give up after an error."""
+_METHODS = ("server/discover", "tools/list", "tools/call", "ping", *_EMPTY_LISTS)
+_HANDSHAKE_METHODS = ("initialize", "tools/list", "tools/call", "ping", *_EMPTY_LISTS)
 
 
 class Reply(NamedTuple):
@@ -212,4 +218,6 @@ def describe(request: Request, project: str, scopes: Collection[str] | None) -> 
         return request.reply({"protocolVersion": request.version, "serverInfo": _SERVER, **about})
     if request.method == "server/discover":
         return request.reply({"supportedVersions": [VERSION, *HANDSHAKE_VERSIONS], **about, **cached})
+    if request.method in _EMPTY_LISTS:
+        return request.reply({_EMPTY_LISTS[request.method]: [], **cached})
     return request.reply({"tools": definitions(scopes), **cached} if request.method == "tools/list" else {})

@@ -11,6 +11,7 @@ from dataclasses import dataclass
 from typing import Any
 from urllib.parse import quote
 
+from query.search.question import LIMIT_MAX
 from query.server import schemas
 from query.server.operations import OPERATIONS, Result
 from query.server.schemas import Schema
@@ -59,7 +60,10 @@ class Tool:
     def operation_arguments(self, arguments: dict[str, Any]) -> dict[str, Any]:
         """Translate the tool's arguments; models send null for those that they leave out."""
         renamed = {"query": "question"} if self.name == "search" else {}
-        return {renamed.get(name, name): value for name, value in arguments.items() if value is not None}
+        given = {renamed.get(name, name): value for name, value in arguments.items() if value is not None}
+        if "limit" in given:
+            given["limit"] = _nearest_limit(given["limit"])
+        return given
 
     def definition(self) -> dict[str, Any]:
         """Return the tool's entry in ``tools/list``."""
@@ -89,6 +93,17 @@ class Tool:
                 return failure(f"the result does not fit into {RESULT_BYTES_MAX} bytes")
             content[name] = content[name][:-1]
         return {"content": [{"type": "text", "text": text}], "structuredContent": content, "isError": False}
+
+
+def _nearest_limit(value: object) -> object:
+    """Return the valid limit nearest to a number, also to one in quotes; the operation refuses anything else."""
+    if isinstance(value, bool) or not isinstance(value, int | float | str):
+        return value
+    try:
+        number = float(value) if isinstance(value, str) else value
+        return round(min(max(number, 1), LIMIT_MAX))
+    except ValueError:
+        return value
 
 
 def failure(message: str) -> dict[str, Any]:

@@ -96,19 +96,25 @@ def curl(port: int, token: str, path: str, *options: str) -> str:
     ).stdout
 
 
+def unfold(browser) -> None:
+    browser.evaluate("document.querySelector('.fold summary').click()")
+
+
 def use_the_page(browser, server, link: str) -> None:
     _, token = server.grant(scopes=["query", "docs"])
     browser.call("/url", url=link)
     assert "README.md" in browser.enter("token", token)
     assert "red lever" in browser.enter("question", "how do I boil water?")
+    unfold(browser)
     assert "It talks" in browser.click("README.md")
     browser.call("/back")
-    browser.wait_text("Previous passage")
+    browser.wait_text("These quotes match")
     assert browser.call("/url", "GET") == link.partition("#")[0] + "#question=how+do+I+boil+water%3F"
     browser.call("/refresh")
     browser.wait_text("red lever")
     assert "酢で水垢" in browser.enter("question", "水垢の掃除は？")
     assert browser.evaluate("getComputedStyle(document.querySelector('pre')).whiteSpace") == "pre-wrap"
+    assert f" {link.partition('/p/')[0]}/mcp " in browser.evaluate("document.querySelector('#setup').textContent")
     assert browser.call("/cookie", "GET") == []
     assert token not in browser.evaluate("JSON.stringify(sessionStorage)")
     browser.evaluate("sessionStorage.clear()")
@@ -135,6 +141,7 @@ def test_a_link_outlives_the_sign_in_and_the_page_explains_refusals(browser, ser
     shown = browser.enter("token", token)
     assert "never use: corporate, zeppelin" in shown
     assert "red lever" in shown.partition("Closest passages")[2]
+    unfold(browser)
     assert "It talks" in browser.click("Previous passage")
     shown = browser.enter("question", token)
     assert "the question contains a token" in shown
@@ -197,6 +204,22 @@ def test_a_given_certificate_is_served(server, tmp_path):
 
 def test_a_silent_tls_client_is_cut_off(server):
     assert server.exchange(b"\x16\x03") == b""
+
+
+def test_five_long_quotes_fit_on_a_phone_and_open_in_place(browser, server):
+    words = "This sentence only fills the passage. " * 10
+    files = {f"{name}.md": f"# {name}\n\nThe start. {words}Warm the {name} first. {words}\n" for name in "abcde"}
+    index_files(server.home / "long", files, server.home / "index", "long")
+    browser.emulate(390, 844)
+    browser.call("/url", url=with_token(read_address(server.home).page("long"), server.grant(project="long")[1]))
+    browser.wait_text("Use in your agent")
+    shown = browser.enter("question", "warm")
+    assert (shown.count("Warm the"), shown.count("The start.")) == (5, 0)
+    assert browser.evaluate("[...document.querySelectorAll('article')].at(4).getBoundingClientRect().bottom") < 844
+    unfold(browser)
+    assert browser.evaluate("document.body.innerText").count("The start.") == 1
+    browser.evaluate("sessionStorage.clear()")
+    browser.call("/url", url="about:blank")
 
 
 def test_the_page_works_in_chromium(server, browser):

@@ -71,6 +71,42 @@ def calls(server, token):
     return found
 
 
+@pytest.mark.parametrize(("limit", "nearest"), [(50, 20), ("3", 3), (" 2.0 ", 2), (0, 1), (-7, 1), (10**400, 20)])
+def test_a_limit_is_taken_as_near_as_it_can_be_but_only_over_mcp(server, token, limit, nearest):
+    given, valid = (call(server, token, "ask_project", question="hot steam", limit=one) for one in (limit, nearest))
+    assert given["structuredContent"]["answers"] == valid["structuredContent"]["answers"] != []
+    assert server.ask(token, json.dumps({"question": "hot steam", "limit": limit}).encode())[0] == 400
+
+
+@pytest.mark.parametrize("limit", ["many", "nan", True, [3]])
+def test_a_limit_that_is_no_number_is_refused(server, token, limit):
+    assert call(server, token, "ask_project", question="hot steam", limit=limit)["isError"]
+
+
+@pytest.mark.parametrize(
+    ("method", "field"),
+    [("resources/list", "resources"), ("resources/templates/list", "resourceTemplates"), ("prompts/list", "prompts")],
+)
+def test_the_lists_of_resources_and_prompts_are_empty(server, token, method, field):
+    for body, sent in ((message(method), headers(method)), (message(method, None), {})):
+        assert json.loads(server.ask(token, body, "/mcp", **sent)[2])["result"][field] == []
+
+
+def test_a_file_that_is_not_served_gets_the_answer_of_one_that_does_not_exist(server):
+    replies = []
+    for files in (FILES, FILES | {"private/steam.md": "# Steam\n\nSecret.\n", ".queryignore": "private/\n"}):
+        project = f"kettle{len(files)}"
+        index_files(server.home / project, files, server.home / "index", project)
+        reply = call(server, server.grant(project=project)[1], "ask_project", question="private/steam.md")[
+            "structuredContent"
+        ]
+        replies.append(
+            reply | {"closest": [quote["id"] for quote in reply["closest"]], "took_ms": 0, "index_commit": ""}
+        )
+    assert replies[0] == replies[1]
+    assert (replies[0]["status"], replies[0]["answers"]) == ("no_answer", [])
+
+
 def stdio(server):
     return ["env", f"PYTHONPATH={ROOT}", *PROGRAM, "--home", str(server.home), "query", "stdio", "kettle"]
 

@@ -194,7 +194,7 @@ async def test_only_short_searches_stay_in_the_event_loop(service, register, fol
     monkeypatch.setattr(rooms, "INLINE_S", -1)
     monkeypatch.setattr(indexes, "READ_STEPS", 1)
     assert await places_of() == ["loop", "thread"]
-    model = SimpleNamespace(rerank=lambda connection, question, lexical, is_answer: lexical)
+    model = SimpleNamespace(rerank=lambda connection, question, lexical, is_answer: (lexical, is_answer))
     for reranker, spans_max in ((model, 10_000), (None, 1)):
         monkeypatch.setattr(indexes, "QUICK_SPANS_MAX", spans_max)
         with closing(QueryService(register, folder, lambda: noon, reranker)) as slow:

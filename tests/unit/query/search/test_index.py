@@ -394,9 +394,33 @@ def test_a_file_name_is_found_in_both_forms(pot):
 def test_a_reranker_orders_all_but_exact_matches(tmp_path):
     class Backwards:
         def rerank(self, connection, question, lexical, is_answer):
-            return lexical[::-1]
+            return lexical[::-1], is_answer
 
     index = make(tmp_path / "p.db", file_of("a.md", ("boil_water", "boil the water"), ("Two", "more water")))
     reranked = Index(tmp_path / "p.db", Backwards())
     assert ask(reranked, "water") == ask(index, "water")[::-1]
     assert ask(reranked, "boil_water") == ["boil the water", "more water"]
+
+
+def test_without_an_answer_the_closest_passages_keep_the_order_of_the_reranker(tmp_path):
+    class Doubtful:
+        def rerank(self, connection, question, lexical, is_answer):
+            return lexical[::-1], False
+
+    index = make(tmp_path / "p.db", file_of("a.md", ("One", "boil the water"), ("Two", "more water")))
+    found = Index(tmp_path / "p.db", Doubtful()).find(question_untrusted("water"))
+    assert (found.quotes, [quote.text for quote in found.closest]) == ([], ask(index, "water")[::-1])
+
+
+@pytest.mark.parametrize(
+    ("text", "is_answered"),
+    [
+        *((text, True) for text in ("docs/setup.md", "./docs/Setup.md", "setup.md", "Node.js", "response.json")),
+        ("how do I write the setup.toml?", True),
+        *((text, False) for text in ("private/setup.md", "`setup.toml`?", "what is in docs/node.py", "up.md")),
+    ],
+)
+def test_the_path_of_a_file_that_is_not_served_gets_no_answer(tmp_path, text, is_answered):
+    words = "Write setup.toml and private/setup.md. See docs/node.py and up.md for Node.js."
+    index = make(tmp_path / "p.db", file_of("docs/setup.md", ("Setup", words), ("Response.json", "Parses the body.")))
+    assert bool(ask(index, text)) == is_answered

@@ -59,6 +59,11 @@ def test_versions_symbols_and_other_languages_stay_lexical(text):
     assert not is_for_models(question_untrusted(text, 5), SPANS[0])
 
 
+def test_a_name_in_camel_case_is_a_word_unless_it_is_written_as_code():
+    texts = ("can I use PostgreSQL?", "can I use `readFile`?", "can I use readFile()?")
+    assert [is_for_models(question_untrusted(text, 5), SPANS[0]) for text in texts] == [True, False, False]
+
+
 def test_an_english_question_stays_lexical_if_its_answer_is_japanese():
     question = question_untrusted("how do I pre-heat 2 cups in a café?", 5)
     assert is_for_models(question, SPANS[0])

@@ -1,7 +1,10 @@
+import html
+import random
 import re
 
 import pytest
 
+from query.server.page_excerpt import best_lines
 from query.server.page_text import escaped, quoted, searched_words
 
 
@@ -30,11 +33,48 @@ def test_cells_are_text_and_none_is_lost(head):
         assert r'<tr><td colspan="2">| &lt;i&gt; | [x](y) \| z | extra |</td></tr>' in shown
     else:
         assert "<tr><td>&lt;i&gt;</td><td>[x](y) | z</td><td>extra</td></tr>" in shown
-    assert shown.endswith(">After | it</pre>")
+    assert shown.endswith(">After | it</p>")
 
 
 @pytest.mark.parametrize(
     ("text", "path"), [("````\n```\na|b\n-|-\n````", "a.md"), ("ls | wc\n---", "a.md"), ("a|b\n-|-", "a.py")]
 )
 def test_other_bars_make_no_table(text, path):
-    assert quoted(text, path, None) == f'<pre dir="auto">{text}</pre>'
+    shown = quoted(text, path, None)
+    assert "<table" not in shown
+    assert re.sub("<[^>]+>", "", shown.replace("</p><p", "\n<")) == text
+
+
+@pytest.mark.parametrize(
+    ("path", "text", "code"),
+    [
+        ("a.md", "Run it:\n\n```sh\nmake <all>\n```\n\n- then\n\n    - rest", ["```sh\nmake <all>\n```"]),
+        ("a.md", "Run it:\n\n    make\n\nDone.", ["    make"]),
+        ("a.rst", "Title\n`````\n\nRun::\n\n  make\n\n.. note::\n\n    Slow.", ["  make"]),
+        ("a.rst", ".. code-block:: sh\n\n    make\n\nDone.", ["    make"]),
+    ],
+)
+def test_only_code_is_preformatted(path, text, code):
+    assert list(map(html.unescape, re.findall("<pre[^>]*>(.*?)</pre>", quoted(text, path, None), re.DOTALL))) == code
+
+
+@pytest.mark.parametrize("path", ["a.md", "a.rst", "a.txt"])
+def test_every_character_stays_and_none_becomes_markup(path):
+    chance = random.Random(1)
+    parts = ["\n", "\n\n", "    ", "`", "```", "<b>", "&amp;", "# ", "- ", "::", "boil ", ". ", "\r\n", "[a](b)"]
+    words = searched_words("boil b amp")
+
+    def text_of(shown):
+        return "".join(html.unescape(re.sub("</?(p|pre|code|mark)( [^>]*)?>", "", shown)).split())
+
+    for _ in range(300):
+        text = "".join(chance.choices(parts, k=20))
+        assert text_of(quoted(text, path, words)) == "".join(text.split())
+        assert "<b>" not in quoted(text, path, words) + best_lines(text, path, words, is_code=False)
+
+
+def test_a_folded_quote_begins_at_the_words_of_the_question():
+    text = "## Items\n\nLists them. " + "More on lists. " * 30 + "\n\nCreate an item:\n\n```\nPOST /items\n```\n"
+    shown = best_lines(text, "a.md", searched_words("how do I create an item?"), is_code=False)
+    assert re.sub("</?mark>", "", shown) == "Create an item: <code>POST /items</code>"
+    assert best_lines(text, "a.md", None, is_code=False).startswith("Lists them. More")
