@@ -71,6 +71,7 @@ from node.machines.membership.feature import INVITES, KEY_ROTATION, MEMBERS, PAI
 from node.machines.mesh import MESH, open_mesh
 from node.machines.port_mapping.feature import PORT_MAPPING
 from node.machines.query_server.feature import QUERY_SERVER
+from node.machines.query_server.setup_feature import SERVER_SETUP
 from node.machines.space.feature import ENDED_SESSIONS, SPACE
 from node.machines.ssh.feature import PIPES, SSH_ROUTES
 from node.machines.trust import own_admins
@@ -118,7 +119,7 @@ FEATURES: tuple[Feature[Any], ...] = (
     JOBS, SUPERVISOR_MAIL, MAIL_DELIVERY,
     MACHINES, NODE_COMMANDS, MACHINE_TRUST, EVENTS, ACCESS, RECOVERY, INVITES, PAIRING, MEMBERS, KEY_ROTATION,
     INTRODUCTIONS, PROMOTION, UNCLAIMED, PIPES, SSH_ROUTES, DOCTOR, SPACE, ENDED_SESSIONS,
-    PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, INDEX_HOST, INDEX_SOURCE,
+    PORT_MAPPING, PROTECTIONS, LAPSES, BACKUP, UPKEEP, HOLE_PUNCH, QUERY_SERVER, SERVER_SETUP, INDEX_HOST, INDEX_SOURCE,
     METRICS, WEB, MACHINE_VIEWS, WORK_VIEWS, READY, PHONES, WEB_PUSH, PHONE_SETUP, PHONE_FORWARDER,
     UPDATES,  # Last, since a version on trial refuses the operations of all features before it.
 )  # fmt: skip

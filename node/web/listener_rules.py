@@ -27,6 +27,8 @@ class Entrance:
         on_use: Gets each valid token with the client's IP address, before its request is served; may raise Refused.
         way: Only devices that were paired by this way are valid here.
         network: Connections from outside this IP network are closed; empty takes all.
+        takes_cookie: Tells whether the code in a phone's cookie logs in. It must not while the outsiders' server has a
+            trusted certificate for the same host, because browsers send the cookie to every port.
     """
 
     hosts: frozenset[str]
@@ -38,9 +40,12 @@ class Entrance:
     on_use: Callable[[Token, str], None] | None = None
     way: str = DIRECT
     network: str = ""
+    takes_cookie: Callable[[], bool] = lambda: False
 
     def accepts(self, token: Token | Ticket) -> bool:
         """Return whether a token, or the code for one, is valid here."""
+        if isinstance(token, Ticket) and token.secret and not self.takes_cookie():
+            return False
         return token.kind in self.kinds and (token.kind != "device" or token.subject == self.way)
 
     def allows_client(self, address: str) -> bool:

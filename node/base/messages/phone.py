@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Range, Registry, Size
+from mesh.base.codec import LATER, Range, Registry, Size
 
 PHONES, CHALLENGE, PROBE = "phones", "challenge", "probe"
 """Uses of a port. A probe opens none, and only asks whether the relay would forward."""
@@ -21,10 +21,15 @@ class OpenPort:
 
 @dataclass(frozen=True, slots=True)
 class PortState:
-    """The relay's answer; ``refusal`` is empty, ``off``, ``taken``, ``privileged``, ``full`` or ``failed``."""
+    """The relay's answer; ``refusal`` is empty, ``off``, ``taken``, ``privileged``, ``full`` or ``failed``.
+
+    ``outsiders_host`` is where it serves outsiders with a certificate from an authority. If that changes, it closes
+    the channel.
+    """
 
     port: Annotated[int, Range(0, 65_535)]
     refusal: Annotated[str, Size(0, 16)]
+    outsiders_host: Annotated[str, Size(0, 253)] = field(default="", metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ from typing import Annotated
 
 from mesh.base.codec import Count, Range, Registry, Size
 from mesh.base.names import GRANT_ID_BYTES, PROJECT_BYTES_MAX
+from node.base import replies
 from query.access.messages import EXPIRES_S_MAX, GRANTS_MAX
 
 INDEX_BYTES_MAX = 256 << 20
@@ -19,7 +20,9 @@ USES_MAX = 2 * GRANTS_MAX
 
 @dataclass(frozen=True, slots=True)
 class PublishRequest:
-    """Opens a channel; ``action`` is ``grants``, ``index`` or ``remove``."""
+    """Opens a channel; ``action`` is ``grants``, ``index`` or ``remove``, and from revision 8 on ``accept``, ``plan``,
+    ``order`` or ``open``.
+    """
 
     project: Annotated[str, Size(1, PROJECT_BYTES_MAX)]
     action: Annotated[str, Size(1, 16)]
@@ -86,6 +89,39 @@ class HostState:
 
 
 @dataclass(frozen=True, slots=True)
+class ServerPlace:
+    """Follows ``plan``, ``order`` and ``open``; ``is_ordered`` chooses the certificate from an authority."""
+
+    host: Annotated[str, Size(0, 256)] = ""
+    port: Annotated[int, Range(0, 65_535)] = 0
+    is_ordered: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class ServerPlan:
+    """The reply to these three, with the fields of :class:`node.base.replies.machine.ServerPlan`."""
+
+    url: Annotated[str, Size(0, 512)] = ""
+    host: Annotated[str, Size(0, 256)] = ""
+    port: Annotated[int, Range(0, 65_535)] = 0
+    authority: Annotated[str, Size(0, 4_096)] = ""
+    keeps_self_signed: bool = False
+    phone_machines: Annotated[int, Range(0, 65_535)] = 0
+
+    def as_reply(self, machine: str) -> replies.ServerPlan:
+        """Return it as the reply of an operation."""
+        return {
+            "machine": machine,
+            "url": self.url or None,
+            "host": self.host or None,
+            "port": self.port or None,
+            "authority": self.authority or None,
+            "keeps_self_signed": self.keeps_self_signed,
+            "phone_machines": self.phone_machines,
+        }
+
+
+@dataclass(frozen=True, slots=True)
 class HostRefusal:
     """Stands in place of any reply."""
 
@@ -107,6 +143,8 @@ PUBLISHING_MESSAGES = Registry(
         374: IndexChunk,
         375: HostState,
         376: HostRefusal,
+        377: ServerPlace,
+        378: ServerPlan,
     }
 )
 """Messages on channels with purpose 262 only."""

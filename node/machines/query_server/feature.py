@@ -3,8 +3,10 @@
 from __future__ import annotations
 
 from contextlib import suppress
-from dataclasses import replace
+from dataclasses import dataclass, field, replace
 from functools import partial
+
+import trio
 
 from mesh.base.clock import read_clock
 from mesh.base.names import base32
@@ -24,7 +26,15 @@ NAMED_MAX = 3
 """Projects or links that a warning names."""
 
 
-def _grants_to_serve(node: Node) -> list[GrantRow]:
+@dataclass(frozen=True, slots=True)
+class QueryServer:
+    """The server's process, and the turn at port 80, which its orders of certificates share with those for phones."""
+
+    process: ServerProcess
+    challenge_turn: trio.Lock = field(default_factory=trio.Lock)
+
+
+def grants_to_serve(node: Node) -> list[GrantRow]:
     """Return the grants for which outsiders need a server on this machine."""
     register = node.get(MESH).grants
     published = {name for name, one in register.publications().items() if one.state == "published"}
@@ -38,7 +48,7 @@ def _some(names: list[str]) -> str:
 def _dead_links(node: Node) -> list[str]:
     settings = node.live.current
     recorded = read_address(node.home.grants_db.parent)
-    rows = [row for row in _grants_to_serve(node) if row.serve_at in (None, URL_DEFAULT)]
+    rows = [row for row in grants_to_serve(node) if row.serve_at in (None, URL_DEFAULT)]
     if not rows or recorded is None:
         return []
     own = read_addresses()
@@ -70,7 +80,7 @@ def _warnings(node: Node, server: ServerProcess) -> list[str]:
         with suppress(OSError, ValueError):  # The interfaces cannot be listed, or a recorded address is damaged.
             warnings += _dead_links(node)
         return warnings
-    projects = sorted({row.project for row in _grants_to_serve(node)})
+    projects = sorted({row.project for row in grants_to_serve(node)})
     if not projects or is_served(node.home.grants_db.parent):
         return []
     return [
@@ -94,11 +104,12 @@ async def _set_and_wait(node: Node, server: ServerProcess, change: OperationHand
     return found
 
 
-def _open(node: Node, nursery: Supervisor) -> None:
+def _open(node: Node, nursery: Supervisor) -> QueryServer:
     server = ServerProcess(node.home, node.live)
     node.warnings.append(partial(_warnings, node, server))
     node.wrap("config.set", partial(_set_and_wait, node, server))
     nursery.keep_running(NAME, server.run)
+    return QueryServer(server)
 
 
-QUERY_SERVER: Feature[None] = Feature(NAME, _open)
+QUERY_SERVER: Feature[QueryServer] = Feature(NAME, _open)

@@ -91,6 +91,10 @@ class ServerProcess:
         """Return the server's options by the present settings; none if it is off."""
         return _options(self._live.current)
 
+    def look_again(self) -> None:
+        """Notice a renewed certificate now."""
+        self._reloaded.set()
+
     async def wait_started(self) -> str | None:
         """Wait until the server has started with the present settings, or has failed to; returns the failure."""
         with trio.move_on_after(START_S):

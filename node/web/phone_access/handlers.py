@@ -19,8 +19,9 @@ from node.base.features import Node
 from node.base.operations.call import Call
 from node.base.operations.server import OperationHandler
 from node.base.supervisor import Supervisor
+from node.machines.certificates.certificate import Certificate
+from node.machines.query_server.places import ordered_host
 from node.web.listener_rules import Entrance
-from node.web.phone_access.certificate import Certificate
 from node.web.phone_access.choose_address import Place
 from node.web.phone_access.devices import DEVICE_LIFE_S, DEVICES_MAX, Uses, expiry_warning
 from node.web.phone_access.listener import OuterListener
@@ -146,6 +147,7 @@ class Remote:
             on_use=partial(self.uses.record, tls=place.tls),
             way=way,
             network=place.network,
+            takes_cookie=lambda: place.host != ordered_host(self._home, self._live.current),
         )
 
     async def serve(

@@ -17,7 +17,7 @@ from mesh.discovery.interfaces import read_addresses
 from node.base.config.live import LiveSettings
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
-from node.web.phone_access.certificate import Certificate, load_certificate
+from node.machines.certificates.certificate import Certificate, load_certificate
 from node.web.phone_access.choose_address import Place
 from node.web.phone_access.handlers import PORTS_TRIED, Remote
 from node.web.phone_access.listener import OuterListener, list_interfaces

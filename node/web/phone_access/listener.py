@@ -21,7 +21,7 @@ from node.base.config.settings import Settings
 from node.base.supervisor import Supervisor
 from node.base.system.port_owner import port_taken
 from node.base.wakeup import Wakeup
-from node.web.phone_access.certificate import RENEW, Certificate, load_certificate, stamp_of
+from node.machines.certificates.certificate import RENEW, Certificate, load_certificate, stamp_of
 from node.web.phone_access.choose_address import Place, choose_interface, choose_place
 from node.web.phone_access.interfaces import Interface, read_interfaces
 

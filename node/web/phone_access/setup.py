@@ -23,15 +23,16 @@ from node.base.peers.machine_names import NoSuchMachine, find_other
 from node.base.peers.rights import naming_command
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
+from node.machines.certificates.orders import Certificates
+from node.machines.certificates.wording import parse_host
 from node.machines.membership.forwarders import is_public
 from node.terminals.feature import TERMINALS
 from node.web.phone_access.feature import PHONES
 from node.web.phone_access.handlers import Opened, Remote
 from node.web.phone_access.lan import LanListener, read_networks
-from node.web.phone_access.via_relay.certificates import Certificates
 from node.web.phone_access.via_relay.remote_ports import RemotePorts
 from node.web.phone_access.via_relay.tunnel import Tunnel
-from node.web.phone_access.ways import LanWay, RelayWay, choose_lan, parse_host
+from node.web.phone_access.ways import LanWay, RelayWay, choose_lan
 from node.web.tokens import ON_LAN, VIA_RELAY
 
 RELAYS_TRIED = 4
@@ -175,7 +176,7 @@ def _saved(path: Path, kind: type[Way]) -> StateFile[Way | None]:
 async def open_setup(node: Node, nursery: Supervisor) -> Setup:
     """Start both ways; each stays closed until a phone or a code needs it."""
     remote, folder, ports = node.get(PHONES).phones.remote, node.home.phone_dir, RemotePorts(node.channels)
-    certificates = await trio.to_thread.run_sync(Certificates, folder, ports)
+    certificates = await trio.to_thread.run_sync(Certificates, folder / "relay.pem")
     tunnel = Tunnel(remote, node.replica, ports, certificates, _saved(folder / "relay.json", RelayWay))
     lan = LanListener(remote, node.live, folder, _saved(folder / "lan.json", LanWay), nursery)
     remote.listeners[VIA_RELAY] = tunnel

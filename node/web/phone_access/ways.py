@@ -2,17 +2,15 @@
 
 from __future__ import annotations
 
-import re
 from collections.abc import Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Network, ip_address, ip_interface
-from urllib.parse import urlsplit
+from ipaddress import IPv4Network, ip_interface
 
-from mesh.base.errors import Refused, Usage
+from mesh.base.errors import Refused
 from mesh.discovery.interfaces import LocalAddress, is_bridge
+from node.machines.certificates.wording import describe_order
 
 _PRIVATE = tuple(map(IPv4Network, ("10.0.0.0/8", "172.16.0.0/12", "192.168.0.0/16")))
-_NAME = re.compile(r"(?=.{1,253}\Z)([a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?\.)+[a-z][a-z0-9-]{1,62}")
 _TUNNELS = ("utun", "tun", "tap", "wg", "ppp", "ipsec", "zt")
 
 
@@ -38,16 +36,12 @@ class RelayWay:
 
     def describe(self, name: str) -> list[str]:
         """Say what this way is, its risk, and what the authority learns; ``name`` is the relay's."""
-        authority, terms = urlsplit(self.authority).hostname or "", ""
-        if authority.endswith(".letsencrypt.org"):
-            authority, terms = "Let's Encrypt", " (https://letsencrypt.org/repository/)"
         return [
             f"The phone connects from anywhere through your relay {name}, at {self.host}.",
             f"Whoever controls {name} could get a certificate too, and so gain all the phone's rights, including "
             "reading your sessions and, if you allow it, writing to agents. "
             "This phone can therefore never allow a dangerous call, such as a force push.",
-            f"This machine gets and renews a certificate from {authority}, which publishes the address. "
-            f"By going on you accept its terms{terms}.",
+            describe_order("This machine", self.authority),
         ]
 
 
@@ -72,20 +66,6 @@ class LanWay:
             "Go on there only if the fingerprint matches, or someone on this network could gain the phone's rights.",
             "This way lacks access from elsewhere, an installable page and the browser's notifications.",
         ]
-
-
-def parse_host(text: str) -> str:
-    """Return a host name or IP address as a certificate has it; raises ``Usage``."""
-    host = text.strip().strip("[]").lower().removesuffix(".")
-    try:
-        return str(ip_address(host.partition("%")[0]))
-    except ValueError:
-        if _NAME.fullmatch(host):
-            return host
-    raise Usage(
-        f"{text[:80]!r} is no host name or IP address",
-        hint="give it in ASCII, without https:// or a port: --host phone.example.org",
-    )
 
 
 def private_networks(addresses: Sequence[LocalAddress]) -> list[LanWay]:

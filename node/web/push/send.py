@@ -18,9 +18,9 @@ from py_vapid import Vapid02
 from mesh.base.errors import OurFault, Refused
 from mesh.base.printable import one_line
 from node.base.config.egress_rules import is_public
+from node.base.system.retry_after import retry_after_ms_untrusted
 from node.inbox.notices.post import POST_S, open_request, status_untrusted
 from node.web.push.subscription import Subscription, decode_key
-from node.web.retry_after import retry_after_ms_untrusted
 
 REPLY_BYTES_MAX = 16_384
 """Bytes of a reply that are read."""

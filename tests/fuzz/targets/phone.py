@@ -7,9 +7,9 @@ import tempfile
 import warnings
 from pathlib import Path
 
-from node.web.phone_access.certificate import claims_untrusted
+from node.base.system.retry_after import retry_after_ms_untrusted
+from node.machines.certificates.certificate import claims_untrusted
 from node.web.phone_access.devices import uses_untrusted
-from node.web.retry_after import retry_after_ms_untrusted
 from tests.fakes.phones import Authority
 from tests.fuzz.target import Target
 
@@ -27,10 +27,10 @@ def _take_der(der: bytes) -> object:
 
 
 PHONE: dict[str, Target] = {
-    "node.web.retry_after.retry_after_ms_untrusted": Target(
+    "node.base.system.retry_after.retry_after_ms_untrusted": Target(
         lambda data: retry_after_ms_untrusted(data.decode("latin-1"), 0), (b"120", b"Fri, 01 Jan 2027 10:00:00 GMT")
     ),
-    "node.web.phone_access.certificate.claims_untrusted": Target(_take_der, (_certificate(),)),
+    "node.machines.certificates.certificate.claims_untrusted": Target(_take_der, (_certificate(),)),
     "node.web.phone_access.devices.uses_untrusted": Target(
         uses_untrusted, (b'{"3fa85f64":[1800000000000,"100.64.0.2"]}',)
     ),

@@ -8,7 +8,7 @@ from tests.manual.scenes import export, found, scene
 
 @scene("guides/outsiders.md", needs=("curl",))
 def outsiders(read: Reader) -> None:
-    link = read.run("share add", keys=[(r"HOST:PORT\] $", "mini.example.org" + ENTER)])
+    link = read.run("share add", keys=[(r"HOST:PORT\] $", "mini.example.org" + ENTER), (r"\[Y/n\] $", "n" + ENTER)])
     printed = read.run("--parent")
     export(read, "tower", TOKEN=found(r"hmq_\S+", link), PIN=found(r"sha256//\S+", printed))
     read.run("/v1/grant", code=22)

@@ -10,7 +10,7 @@ from pathlib import Path
 
 import pytest
 
-from node.cli.commands.share.first_token import Place, listen_address, place_of
+from node.cli.commands.share.index.start_server import Place, listen_address, place_of
 from tests.fakes.ports import free_port
 from tests.process.nodes import Node, git, open_network
 from tests.process.query.test_doctor_and_node_server import wait_answer

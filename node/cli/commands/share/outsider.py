@@ -68,6 +68,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     grant.add_argument("--parent", metavar="GRANT", help="share the limits of this token, and end with it")
     grant.add_argument("--url", metavar="URL", help=_URL)
     grant.add_argument("--no-index", action="store_true", help="do not offer to index the project")
+    grant.add_argument(
+        "--via", metavar="MACHINE", help="publish the index to this machine of yours, and serve it there"
+    )
+    grant.add_argument("--self-signed", action="store_true", help="start a server without a certificate authority")
     grant.set_defaults(act=_grant)
     listing = inner.add_parser("list")
     TOKENS.add_options(listing)
@@ -83,6 +87,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         about = f"{_GRANT}; or a project, for all its links" if command is revoke else _GRANT
         command.add_argument("grant", metavar="GRANT", help=about)
         command.set_defaults(act=act)
+    revoke.add_argument("--via", metavar="MACHINE", help="end a project's links, and delete its index from this host")
     inner.add_parser("reset-clock").set_defaults(act=_reset_clock)
     inner.metavar = "|".join(inner.choices)
 
@@ -129,6 +134,10 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
     }
     from node.cli.commands.share.link_checks import name_indexed
 
+    if arguments.via is not None:
+        if project is None or arguments.parent is not None or arguments.no_index:
+            raise Usage("--via takes neither --parent nor --no-index", hint="leave out --via, or that option")
+        return _grant_via(arguments, console, project, given)
     if _is_at_terminal(console) and lock_holder(console.home) is not None:
         from node.cli.commands.share.first_token import offer_updates, prepare
 
@@ -136,12 +145,25 @@ def _grant(arguments: argparse.Namespace, console: Console) -> int:
         if project and arguments.parent is None:
             offer_updates(console, project, **wants)
             name_indexed(console, project)
-            prepare(console, project, **wants)
+            prepare(console, project, **wants, self_signed=arguments.self_signed)
         else:
             offer_updates(console, _project_of(console, str(given["parent"])), **wants)
     elif project and not console.as_json:
         name_indexed(console, project)
     return _issue(console, "access.grant", given)
+
+
+def _grant_via(arguments: argparse.Namespace, console: Console, project: str, given: dict[str, Any]) -> int:
+    from node.cli.commands.share.first_token import offer_updates
+    from node.cli.commands.share.link_checks import name_indexed
+    from node.cli.commands.share.via import serve_via
+
+    if _is_at_terminal(console):
+        offer_updates(console, project, wants_index=True, wants_server=False)
+    if not console.as_json:
+        name_indexed(console, project)
+    with serve_via(console, project, arguments.via, url=arguments.url, self_signed=arguments.self_signed):
+        return _issue(console, "access.grant", given, wants_link=True)
 
 
 def _project_of(console: Console, name: str) -> str:
@@ -164,7 +186,7 @@ def _rotate(arguments: argparse.Namespace, console: Console) -> int:
     )
 
 
-def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
+def _issue(console: Console, operation: str, given: dict[str, Any], *, wants_link: bool = False) -> int:
     """Have the node create a token, and print it with the commands that use it."""
     from node.cli.commands.share.link_checks import note_index, warn_unanswered
 
@@ -177,20 +199,20 @@ def _issue(console: Console, operation: str, given: dict[str, Any]) -> int:
         )
     except NotRunning as error:
         raise NotRunning(f"tokens can be created only while the node runs; {error.message}", hint=error.hint) from None
-    console.show(found, _print_issued)
+    console.show(found, _print_issued, wants_link or _is_at_terminal(console))
     note_index(console, found["project"])
     if not found.get("host"):
         warn_unanswered(console, found["serve_at"])
     return 0
 
 
-def _print_issued(console: Console, found: Any) -> None:
+def _print_issued(console: Console, found: Any, wants_link: bool) -> None:
     from query.server.client_commands import URL_DEFAULT
 
     host = found.get("host")
     lacks_address = host and not host["url"] and "://127.0.0.1:" in found["serve_at"]
     has_page = "page" in found and not lacks_address  # A running node of an older version sends none.
-    is_link = has_page and found["serve_at"] != URL_DEFAULT and _is_at_terminal(console) and not console.verbose
+    is_link = has_page and found["serve_at"] != URL_DEFAULT and wants_link and not console.verbose
     if is_link:
         _print_link(console, found)
     else:
@@ -233,23 +255,30 @@ def _print_link(console: Console, found: Any) -> None:
     port = urlsplit(found["page"]).port
     if port and not found.get("host") and (command := port_command("tcp", port)):
         console.note(f"if the firewall here blocks it: {command}")
-    console.note("for curl or an MCP client, the part after token= is the bearer token")
-    if found["certificate"]:
-        console.note(f"they also need this file: {shown(found['certificate'])}")
+    console.note('"Use in your agent" on its page has the commands for Claude Code, Codex and curl')
 
 
 def _print_commands(console: Console, found: dict[str, Any]) -> None:
+    from query.server.client_commands import AGENTS, read_certificate, setup_steps
+
     token, where = (found["token"], "") if _may_repeat_token() else ("$TOKEN", ", with the token in $TOKEN")
     host = found.get("host")
     runs = f"the server on {shown(host['node'])} runs" if host else "the server for outsiders runs here"
     console.note(f"anyone who has the token can ask while {runs}{where}:")
-    for line in (found["curl"], found["mcp"], f"in a browser: {found['page']}"):
+    certificate = read_certificate(found["certificate"]) if console.verbose else ""
+    steps = setup_steps(found, certificate)
+    if console.verbose:
+        lines = "\n".join(f"{step.text}:\n{step.commands}" for step in steps).split("\n")
+    else:
+        lines = [found["curl"], *(step.commands for step in steps[:-1])]  # Scripts know this order.
+    for line in (*lines, f"in a browser: {found['page']}"):
         console.note(shown(line.replace(found["token"], token)), quotes=True)
-    if found["certificate"]:
+    if found["certificate"] and not certificate:
         name = shlex.quote(os.path.basename(found["certificate"]))
         console.note(f"the certificate is self-signed, so send this file along: {shown(found['certificate'])}")
-        console.note("for Claude Code, the outsider runs in the folder with that copy:")
-        console.note(shown(f'export NODE_EXTRA_CA_CERTS="$PWD"/{name}'), quotes=True)
+        console.note("for Claude Code and Codex, the outsider runs in the folder with that copy:")
+        for agent in AGENTS:
+            console.note(shown(f'export {agent.roots_variable}="$PWD"/{name}'), quotes=True)
 
 
 def _may_repeat_token() -> bool:
@@ -364,5 +393,7 @@ def _reset_clock(arguments: argparse.Namespace, console: Console) -> int:
 
 
 def _revoke(arguments: argparse.Namespace, console: Console) -> int:
+    if arguments.via is not None:
+        return remove_outsider.remove_via(console, arguments.grant, arguments.via)
     remove_outsider.revoke(console, grant_name(console, arguments.grant))
     return 0

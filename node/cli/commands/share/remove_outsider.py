@@ -10,6 +10,7 @@ from mesh.base.errors import MeshError, NotRunning, Refused, Usage
 from mesh.base.names import base32, typed_project
 from node.cli import client
 from node.cli.commands.share.index.local_grants import all_grants, grant_names, has_grants, open_grants, publication_of
+from node.cli.commands.share.index.publish import print_unpublished
 from node.cli.console import Console, counted, shown
 
 
@@ -78,6 +79,28 @@ def revoke(console: Console, name: str) -> None:
     if name != revoked["grant"] and (links := ProjectLinks(console, name)).active:
         links.warn()
         console.warn(links.hint())
+
+
+def remove_via(console: Console, project: str, via: str) -> int:
+    """End a project's links, and delete its index from its host; returns the exit code."""
+    links = ProjectLinks(console, project)
+    host = publication_of(console, links.project)
+    if host is None or host.state == "hosted":
+        raise Usage(f"{shown(project)} is not published from here", hint="see: hivemesh share index status")
+    name = via.partition("~")[0].casefold()
+    if not (name and (host.name.casefold().startswith(name) or base32(host.node).startswith(name))):
+        raise Usage(f"{links.project} is published to {shown(host.name)}", hint="name that machine after --via")
+    if links.active and not console.yes:
+        links.warn()
+        if not console.ask(f"End {counted(len(links.active), 'link')} for good?"):
+            raise Refused("no link was ended", reason="declined")
+    revoked = [_revoke_one(console, base32(link.grant)) for link in links.active]
+    found: Any = client.call(console.home, "query.unpublish", {"project": links.project})
+    if not console.as_json:
+        for grant in revoked:
+            console.line(f"revoked {shown(grant['grant'])}")
+    console.show(found | {"revoked": revoked}, print_unpublished)
+    return int(bool(found["problem"]))
 
 
 def _revoke_project(console: Console, links: ProjectLinks) -> None:

@@ -5,6 +5,7 @@ from __future__ import annotations
 from typing import TYPE_CHECKING, Any
 
 from mesh.base.names import typed_project
+from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
 from node.base.operations.operation import Operation
@@ -55,6 +56,7 @@ INDEX_SOURCE: Feature[Source] = Feature(
     "node.machines.access.publishing.source:Source",
     operations=(
         Operation("query.publish", "publish", agents="refused"),
+        Operation(replies.QUERY_HOST_SERVER, "host_server", agents="refused", command="share add --outsider"),
         Operation("query.unpublish", "unpublish", agents="refused"),
     ),
     prepare=_prepare,

@@ -18,8 +18,8 @@ from mesh.base.codec import decode_untrusted
 from mesh.base.crypto import Context, verify
 from mesh.base.db import sync
 from mesh.base.errors import Damaged, OurFault, Refused, Usage
-from mesh.base.names import NodeId, typed_project
-from mesh.base.ports import Incoming
+from mesh.base.names import NodeId, project_name, typed_project
+from mesh.base.ports import Incoming, Member
 from mesh.base.readonly_db import WholeFile
 from mesh.records.kinds import EXPULSION
 from node.base.features import Node
@@ -33,6 +33,7 @@ from node.base.supervisor import Supervisor
 from node.base.system.free_space import free_bytes
 from node.base.system.program import PACKAGES
 from node.machines.mesh import MESH
+from node.machines.query_server.setup_feature import SERVER_SETUP
 from query.access.messages import GrantCopies
 from query.access.publications import Publication
 from query.access.token import on_day
@@ -53,6 +54,12 @@ _CODE = (
 _log = logging.getLogger(__name__)
 
 
+def agrees_unasked(me: Member, source: Member, phone_forward: str) -> bool:
+    """Decide whether a machine may have a project served here, with a port and a certificate, unasked."""
+    is_admin = source.mine and source.is_in and source.state != "expired" and "admin" in source.roles
+    return is_admin and me.is_mere_relay and phone_forward != "off"
+
+
 class Host:
     """Serves the sources' channels. An index has a lock of its own, so that no revocation waits for a transfer."""
 
@@ -67,28 +74,54 @@ class Host:
         project, replica = typed_project(call.text("project")), self._node.replica
         source = find_other(call.text("node"), replica.me, replica.members())
 
-        def store() -> None:
-            with (files := self._files(project)).open_lock():
-                now_ms = read_clock().wall_ms
-                if other := self._register.publications().get(project):
-                    raise Refused(
-                        f"{project} is published {'by' if other.state == 'hosted' else 'to'} {other.name} already",
-                        reason="taken",
-                        hint=f"end that first: hivemesh share index unpublish {project}",
-                    )
-                if files.index_state() or any(
-                    row.project == project and row.state(now_ms) == "active" for row in self._register.list()
-                ):
-                    raise Refused(
-                        f"this machine has its own index or grants of {project}",
-                        reason="taken",
-                        hint=f"{source.name} needs another name; run there: hivemesh share index build --project NAME",
-                    )
-                self._register.store_publication(Publication(project, "hosted", source.node, source.name))
-
         if not self._hosted(project, source.node):
-            await trio.to_thread.run_sync(store)
+            await trio.to_thread.run_sync(self._store_agreement, project, source)
         return {"project": project, "node": source.name, "this_node": replica.me.name}
+
+    def _store_agreement(self, project: str, source: Member) -> None:
+        with self._files(project).open_lock():
+            self._refuse_taken(project, source)
+            self._register.store_publication(Publication(project, "hosted", source.node, source.name))
+
+    def _refuse_taken(self, project: str, source: Member) -> None:
+        now_ms = read_clock().wall_ms
+        if other := self._register.publications().get(project):
+            raise Refused(
+                f"{project} is published {'by' if other.state == 'hosted' else 'to'} {other.name} already",
+                reason="taken",
+                hint=f"end that first: hivemesh share index unpublish {project}",
+            )
+        if self._files(project).index_state() or any(
+            row.project == project and row.state(now_ms) == "active" for row in self._register.list()
+        ):
+            raise Refused(
+                f"this machine has its own index or grants of {project}",
+                reason="taken",
+                hint=f"{source.name} needs another name; run there: hivemesh share index build --project NAME",
+            )
+
+    def _admin(self, peer: NodeId) -> Member:
+        """Return a machine to which this one agrees without a person's yes here; raises ``Refused`` for any other."""
+        source = self._node.replica.member(peer)
+        if source is None or not agrees_unasked(self._node.replica.me, source, self._node.live.current.phone_forward):
+            raise Refused("nobody there has agreed to serve it", reason="not_accepted")
+        return source
+
+    async def _set_up_server(self, talk: Conversation, action: str, project: str) -> wire.ServerPlan:
+        with trio.fail_after(SILENT_S):
+            place = await talk.expect(wire.ServerPlace)
+        hosted = self._hosted(project, talk.channel.peer)
+        # A person's `accept` covers the project, and never a port or a certificate.
+        if not (action == "plan" and hosted and is_served(self._node.home.grants_db.parent)):
+            source = self._admin(talk.channel.peer)
+            if not hosted:
+                self._refuse_taken(project, source)
+        setup = await self._node.load(SERVER_SETUP)
+        if action == "order":
+            await setup.order(place.host)
+        elif action == "open" and hosted and place.port:
+            await setup.open(place.host, place.port, is_ordered=place.is_ordered)
+        return await setup.plan()
 
     def _files(self, project: str) -> ProjectFiles:
         return ProjectFiles(self._node.home.index_dir, project)
@@ -111,6 +144,7 @@ class Host:
 
         async with self._changing[project]:
             await trio.to_thread.run_sync(delete)
+        await (await self._node.load(SERVER_SETUP)).close_if_unused()
 
     async def _run_departures(self) -> None:
         """Remove the projects of machines that are no longer members, since those could revoke nothing; and all
@@ -128,7 +162,8 @@ class Host:
     async def answer(self, incoming: Incoming) -> None:
         """Serve one request of a source."""
         request = request_of(incoming, wire.PUBLISHING_MESSAGES, wire.PublishRequest)
-        talk, state = Conversation(incoming.channel, wire.PUBLISHING_MESSAGES), wire.HostState()
+        talk = Conversation(incoming.channel, wire.PUBLISHING_MESSAGES)
+        state: wire.HostState | wire.ServerPlan = wire.HostState()
         try:
             match request.action, self._hosted(request.project, incoming.channel.peer):
                 case "remove", hosted:
@@ -140,10 +175,19 @@ class Host:
                 case "index", Publication() as hosted:
                     async with self._receiving[hosted.project]:
                         await self._receive_index(talk, hosted)
+                case "accept", hosted:
+                    if not hosted:
+                        source = self._admin(incoming.channel.peer)
+                        await trio.to_thread.run_sync(self._store_agreement, project_name(request.project), source)
+                case "plan" | "order" | "open", _:
+                    state = await self._set_up_server(talk, request.action, project_name(request.project))
                 case _:
                     raise Refused("nobody there has agreed to serve it", reason="not_accepted")
         except Refused as error:
-            await talk.send(wire.HostRefusal(error.reason, error.message[:200]))
+            message = error.message.encode(errors="replace")[:600].decode(errors="ignore")
+            await talk.send(wire.HostRefusal(error.reason, message))
+        except Usage as error:
+            await talk.send(wire.HostRefusal("invalid", error.message[:200]))
         except (OSError, OurFault) as error:
             _log.warning("the published index of %s was not stored: %s", request.project, error)
             await talk.send(wire.HostRefusal("failed", "it cannot store it; its log says why"))

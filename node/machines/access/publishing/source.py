@@ -9,7 +9,7 @@ import shlex
 from collections import defaultdict
 from collections.abc import Collection, Sequence
 from contextlib import AbstractAsyncContextManager, suppress
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, TypeVar
 
 import trio
@@ -21,17 +21,22 @@ from mesh.base.errors import MeshError, OurFault, PeerFault, Refused, Unreachabl
 from mesh.base.names import base32, typed_project
 from mesh.base.ports import Member
 from mesh.base.printable import one_line
+from mesh.link.address import endpoint_of
+from mesh.link.dial import parse_address
 from mesh.link.ticks import next_tick
+from node.base import replies
 from node.base.features import Node
 from node.base.messages import publishing as wire
 from node.base.operations.call import Call
-from node.base.peers.asking import open_request
+from node.base.peers.asking import open_request, too_old
 from node.base.peers.channels import Conversation, expected
 from node.base.peers.machine_names import find_other, title
 from node.base.peers.purposes import PURPOSE_PUBLISH
 from node.base.supervisor import Supervisor
 from node.base.wakeup import Wakeup
+from node.machines.certificates.wording import parse_host
 from node.machines.mesh import MESH
+from node.machines.query_server.places import cure, is_public_host
 from node.machines.query_server.process import NAME
 from query.access.messages import GrantCopies, RevocationBody
 from query.access.publications import NO_VERIFIER, Publication
@@ -52,6 +57,10 @@ GRANTS_S = 10.0
 """Seconds that a host has to confirm grants; then the command says that it was not reached."""
 USES_S = 3.0
 """Seconds that a listing waits for the hosts' counts; then it shows the last known ones."""
+SETUP_REVISION = 8
+"""First revision whose hosts start their server when a source asks."""
+_WAITS_S = {"index": PURPOSE_PUBLISH.serve_s, "plan": 60.0, "open": 120.0, "order": 480.0}
+"""Seconds for the longer actions; an order may first wait for that of a phone."""
 
 T = TypeVar("T")
 
@@ -106,13 +115,10 @@ class Source:
         meta = await trio.to_thread.run_sync(read_meta, self._node.home.index_dir, project)
         one = Publication(project, "published", host.node, host.name)
         async with self._storing:
-            old = self._register.publications().get(project)
-            if old and (old.state == "hosted" or not replica.members_now.is_same_machine(old.node, host.node)):
-                raise Refused(
-                    f"{project} is published {'by' if old.state == 'hosted' else 'to'} {old.name} already",
-                    reason="taken",
-                    hint=f"end that first: hivemesh share index unpublish {project}",
-                )
+            self._refuse_taken(one)
+            if call.flag("accept"):
+                async with self._open(one, "accept") as talk:
+                    await self._expect(one, talk, wire.HostState)
             # Only asks for the agreement: no grant leaves before the host is on record here.
             async with self._open(one, "grants") as talk:
                 await self._expect(one, talk, wire.HostReady)
@@ -129,6 +135,52 @@ class Source:
             "pin": one.pin or None,
             "to_rotate": [base32(copy.grant) for copy in unusable if copy.expires_ms > now_ms],
         }
+
+    def _refuse_taken(self, one: Publication) -> None:
+        old = self._register.publications().get(one.project)
+        if old and (old.state == "hosted" or not self._node.replica.members_now.is_same_machine(old.node, one.node)):
+            raise Refused(
+                f"{one.project} is published {'by' if old.state == 'hosted' else 'to'} {old.name} already",
+                reason="taken",
+                hint=f"end that first: hivemesh share index unpublish {one.project}",
+            )
+
+    async def host_server(self, call: Call) -> replies.ServerPlan:
+        """Have a host describe its server (``plan``), get a certificate (``order``) or start it (``open``)."""
+        replica, step = self._node.replica, call.text("step")
+        host = find_other(call.text("node"), replica.me, replica.members())
+        if step not in ("plan", "order", "open"):
+            raise Usage("step must be plan, order or open")
+        if not host.mine:
+            hint = "to publish on it anyway, see: hivemesh share index publish --help"
+            raise Refused(f"{host.label} is another person's machine", reason="role", hint=hint)
+        if host.revision is not None and host.revision < SETUP_REVISION:
+            raise too_old(host.label, "without --via", f"update it: hivemesh update {shlex.quote(host.unique_name)}")
+        one = Publication(typed_project(call.text("project")), "published", host.node, host.name)
+        self._refuse_taken(one)
+        name = call.optional_text("host")
+        place = wire.ServerPlace(
+            parse_host(name, "docs.example.org") if name else "",
+            call.optional_integer("port", low=1, high=65_535) or 0,
+            call.flag("is_ordered"),
+        )
+        async with self._open(one, step) as talk:
+            await talk.send(place)
+            plan = await self._expect(one, talk, wire.ServerPlan)
+        # The address and the name are checked, because they go into questions and links.
+        proposed = ""
+        with suppress(Usage):
+            proposed = parse_host(plan.host or self._address_of(host))
+        return replace(plan, url=plan.url and url_from(plan.url), host=proposed).as_reply(host.name)
+
+    def _address_of(self, host: Member) -> str:
+        """Return a machine's likeliest address for a link: a public one, and IPv4, since many partners lack IPv6."""
+        known = [*host.addresses, *self._node.overlay.addresses_of(host.node)]
+        names = []
+        for address in known:
+            with suppress(Usage):
+                names.append(parse_address(endpoint_of(address))[0])
+        return min(names, key=lambda name: (not is_public_host(name), ":" in name), default="")
 
     async def unpublish(self, call: Call) -> object:
         """End a publication. A host that is away is told when it is back."""
@@ -235,22 +287,26 @@ class Source:
             PURPOSE_PUBLISH,
             wire.PUBLISHING_MESSAGES,
             wire.PublishRequest(one.project, action),
-            wait_s=PURPOSE_PUBLISH.serve_s if action == "index" else GRANTS_S,
+            wait_s=_WAITS_S.get(action, GRANTS_S),
             lack="that cannot serve published indexes",
             bulk=action == "index",
         )
 
     async def _expect(self, one: Publication, talk: Conversation, kind: type[T]) -> T:
         if isinstance(reply := await talk.receive(), wire.HostRefusal):
-            hint = (
-                "it will be able to read the whole index. To agree, log in and run there: "
-                f"hivemesh share index accept {one.project} --from {shlex.quote(title(self._node.replica.me))}"
-            )
-            raise Refused(
-                f"{one.name} refuses {one.project}: {one_line(reply.message, 200)}",
-                reason=reply.reason,
-                hint=hint if reply.reason == "not_accepted" else "",
-            )
+            hint = cure(reply.reason, one.name)
+            if reply.reason == "not_accepted":
+                hint = (
+                    "it will be able to read the whole index. To agree, log in and run there: "
+                    f"hivemesh share index accept {one.project} --from {shlex.quote(title(self._node.replica.me))}"
+                )
+            if reply.reason == "not_accepted" and kind is wire.ServerPlan:
+                hint += "; typed, that also offers to start its server"
+            if reply.reason == "taken":
+                hint = "index it under another name: hivemesh share index build --project NAME"
+            verb = "cannot serve" if cure(reply.reason, one.name) else "refuses"
+            message = f"{one.name} {verb} {one.project}: {one_line(reply.message, 600)}"
+            raise Refused(message, reason=reply.reason, hint=hint)
         return expected(kind, reply)
 
     async def _send_removal(self, one: Publication) -> None:

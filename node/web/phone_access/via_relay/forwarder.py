@@ -20,6 +20,8 @@ from node.base.peers.purposes import PURPOSE_PHONE_PIPE
 from node.base.peers.serving import request_of
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import Supervisor
+from node.machines.query_server.feature import QUERY_SERVER
+from node.machines.query_server.places import SHARED_HOST_REVISION, ordered_host
 from node.web.phone_access.listener import listen
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.pipe import run_pipe
@@ -45,7 +47,8 @@ class Forwarder:
         )
         self._scopes: dict[tuple[NodeId, str], trio.CancelScope] = {}
         self._turns = defaultdict[tuple[NodeId, str], trio.Lock](trio.Lock)
-        node.live.on_reload(self._close_if_off)
+        self._outsiders_host = ordered_host(node.home, node.live.current)
+        node.live.on_reload(self._close_if_changed)
 
     def _is_on(self) -> bool:
         settings, me = self._node.live.current, self._node.replica.me
@@ -53,10 +56,18 @@ class Forwarder:
             return False
         return settings.phone_forward == "on" or (settings.phone_forward == "auto" and me.is_mere_relay)
 
-    def _close_if_off(self) -> None:
-        if not self._is_on():
-            for scope in self._scopes.values():
+    def _close_if_changed(self) -> None:
+        before = self._outsiders_host
+        self._outsiders_host = ordered_host(self._node.home, self._node.live.current)
+        for (_, use), scope in self._scopes.items():
+            # The member asks again, and so learns the new host.
+            if not self._is_on() or (use == PHONES and before != self._outsiders_host):
                 scope.cancel()
+
+    def _is_too_old(self, node: NodeId) -> bool:
+        """Return whether a member would accept its phones' cookie from the outsiders' server."""
+        member = self._node.replica.member(node)
+        return bool(self._outsiders_host) and (member is None or (member.revision or 0) < SHARED_HOST_REVISION)
 
     async def serve(self, incoming: Incoming) -> None:
         """Keep a port open until the member closes the channel."""
@@ -66,12 +77,16 @@ class Forwarder:
             return await conversation.send(PortState(0, "off"))
         if request.use not in (PHONES, CHALLENGE):
             return await conversation.send(PortState(0, ""))
+        if request.use == PHONES and self._is_too_old(incoming.channel.peer):
+            _log.warning("a machine must be updated before its phones can use a relay that serves outsiders")
+            return await conversation.send(PortState(request.port, "full"))
         key = incoming.channel.peer, request.use
+        turn = self._node.get(QUERY_SERVER).challenge_turn if request.use == CHALLENGE else self._turns[key]
         # A member that has changed its network asks again before its old link is known to be dead.
         if key in self._scopes:
             self._scopes[key].cancel()
         with trio.CancelScope() as self._scopes[key]:
-            async with self._turns[key]:
+            async with turn:
                 await self._forward(conversation, request)
 
     async def _forward(self, conversation: Conversation, request: OpenPort) -> None:
@@ -86,7 +101,7 @@ class Forwarder:
             else:
                 await self._assigned.change(lambda _: self._of_members() | {base32(member): port}, if_changed=True)
             nursery.start_soon(self._accept, listener, member, request.use, nursery)
-            await conversation.send(PortState(port, ""))
+            await conversation.send(PortState(port, "", self._outsiders_host if request.use == PHONES else ""))
             await conversation.channel.receive()
             nursery.cancel_scope.cancel()
 

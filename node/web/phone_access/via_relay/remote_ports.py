@@ -12,10 +12,11 @@ import trio
 from mesh.base.errors import PeerFault, Refused
 from mesh.base.names import NodeId
 from mesh.base.ports import Channel, Channels, Incoming, Member
-from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PROBE, Connected, OpenPort, PortState
+from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PHONES, PROBE, Connected, OpenPort, PortState
 from node.base.peers.asking import open_request
 from node.base.peers.purposes import PURPOSE_PHONE_PORT
 from node.base.peers.serving import request_of
+from node.machines.certificates.wording import allow_port_hint, web_server_hint
 from node.web.phone_access.via_relay.pipe import run_pipe
 
 ANSWER_S = 15.0
@@ -36,9 +37,7 @@ def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
     elif state.refusal == "privileged":
         message = f"{relay} may not open {port}"
         hint = (
-            f"to let its users open ports from {state.port} up, run there: "
-            f"`echo net.ipv4.ip_unprivileged_port_start={state.port} | sudo tee /etc/sysctl.d/50-hivemesh.conf "
-            "| sudo sysctl -p -`; without sudo, ask its administrator, or pair for use at home: "
+            f"{allow_port_hint(state.port)}; without sudo, ask its administrator, or pair for use at home: "
             "hivemesh dashboard phone --lan"
         )
     elif state.refusal == "taken":
@@ -49,19 +48,21 @@ def explain_refusal(relay: str, use: str, state: PortState) -> Refused:
         message = f"{relay} cannot open {port}"
     # A relay without the right to open the port cannot find out whether it is taken too.
     if use == CHALLENGE and state.refusal in ("privileged", "taken"):
-        behind = (
-            f"if a web server on {relay} uses port {state.port}, let it pass /.well-known/acme-challenge/ on to a free "
-            "port above 1023, and run there: hivemesh config set phone.challenge_port PORT"
-        )
+        behind = web_server_hint(relay, state.port)
         hint = behind if state.refusal == "taken" else f"{behind}; otherwise, {hint}"
     return Refused(message, reason="relay_port", hint=hint)
 
 
 class RemotePorts:
-    """The ports that relays keep open for this machine."""
+    """The ports that relays keep open for this machine.
+
+    Attributes:
+        outsiders_hosts: The host at which each relay serves outsiders with a certificate from an authority, or empty.
+    """
 
     def __init__(self, channels: Channels) -> None:
         self._channels = channels
+        self.outsiders_hosts: dict[NodeId, str] = {}
         self._servers: dict[tuple[NodeId, str], Serve] = {}
 
     async def probe(self, relay: Member) -> None:
@@ -88,6 +89,8 @@ class RemotePorts:
             raise explain_refusal(relay.name, request.use, state)
         if request.port not in (0, state.port):
             raise PeerFault(f"{relay.name} opened another port than {request.port}")
+        if request.use == PHONES:
+            self.outsiders_hosts[relay.node] = state.outsiders_host
         return state.port, conversation.channel
 
     async def serve(self, incoming: Incoming) -> None:

@@ -7,6 +7,7 @@ import shlex
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import replace
+from functools import partial
 
 import trio
 
@@ -14,14 +15,14 @@ from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import MeshError, Refused
 from mesh.base.names import NodeId, unbase32
 from mesh.base.ports import Directory, Member
-from node.base.messages.phone import PHONES, OpenPort
+from node.base.messages.phone import CHALLENGE, PHONES, OpenPort
 from node.base.operations.call import Call
 from node.base.storage.state_file import StateFile
 from node.base.wakeup import Wakeup
+from node.machines.certificates.orders import Certificates
 from node.web.phone_access.choose_address import Place
 from node.web.phone_access.handlers import UNTRUSTED, Remote
 from node.web.phone_access.listener import PARTING_S
-from node.web.phone_access.via_relay.certificates import Certificates
 from node.web.phone_access.via_relay.remote_ports import RemotePorts
 from node.web.phone_access.ways import RelayWay
 from node.web.tokens import VIA_RELAY
@@ -32,6 +33,10 @@ LOOK_S = 60.0
 """Longest time between two looks at the clock, which jumps after a sleep."""
 CONNECT_S = 3.0
 """Seconds in which the public port must take a test connection; else pairing warns of a firewall."""
+SHARED_HOST = (
+    "outsiders are served at this address too, so an iPhone's installed page starts logged out: "
+    "paste a new pairing link into it"
+)
 
 
 def _place(way: RelayWay) -> Place:
@@ -100,6 +105,8 @@ class Tunnel:
                 self.wake()
                 place = await self._wait_open()
                 await _warn_of_firewall(place, call)
+                if self._is_host_shared(way):
+                    await call.event({"kind": "note", "text": SHARED_HOST})
                 yield place
             finally:
                 self._is_pairing = False
@@ -111,7 +118,7 @@ class Tunnel:
         if now_ms >= certificates.due_ms(way) or not is_same_authority:
             await call.event({"kind": "note", "text": f"getting a certificate for {way.host}"})
             try:
-                await certificates.order(way, self._relay(way))
+                await self._order(way)
                 self._renewal_fault = ""
             except Refused as error:
                 if now_ms >= certificates.until_ms(way) or not is_same_authority:
@@ -119,6 +126,17 @@ class Tunnel:
                 self._renewal_fault = f"{error.message}; {error.hint}"
         if certificates.current is not None and not certificates.current.is_trusted:
             await call.event({"kind": "warning", "text": UNTRUSTED})
+
+    async def _order(self, way: RelayWay) -> None:
+        try:
+            await self._certificates.order(way, partial(self._ports.open, self._relay(way), OpenPort(CHALLENGE, 0)))
+        except Refused as error:
+            if error.reason == "unchecked":
+                error.reason = "certificate"  # Scripts know this one.
+            raise
+
+    def _is_host_shared(self, way: RelayWay) -> bool:
+        return self._ports.outsiders_hosts.get(NodeId(unbase32(way.relay))) == way.host
 
     async def _wait_open(self) -> Place:
         while self._open is None or self._open != self.saved.state:
@@ -160,6 +178,8 @@ class Tunnel:
     async def _serve(self, stream: trio.SocketStream, address: str) -> None:
         if self._open is not None and self._certificates.current is not None:
             entrance = self._remote.entrance(VIA_RELAY, _place(self._open), self._certificates.current)
+            is_shared = self._is_host_shared(self._open)
+            entrance = replace(entrance, takes_cookie=lambda: not is_shared)
             await self._remote.web.serve_forwarded(stream, entrance, address)
 
     async def run_renewal(self) -> None:
@@ -175,12 +195,9 @@ class Tunnel:
         if self._open is None:
             return RETRY_S
         try:
-            await self._certificates.read_advice(way)
-            attempts = self._certificates.attempts(way)
-            left_ms = max(self._certificates.due_ms(way), attempts.retry_ms, attempts.blocked_ms) - read_clock().wall_ms
-            if left_ms > 0:
-                return min(left_ms / 1000, LOOK_S)
-            await self._certificates.order(way, self._relay(way))
+            if (left_s := await self._certificates.renewal_in_s(way)) > 0:
+                return min(left_s, LOOK_S)
+            await self._order(way)
         except MeshError as error:
             self._renewal_fault = f"{error.message}; {error.hint}".removesuffix("; ")
             return LOOK_S

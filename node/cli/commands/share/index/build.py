@@ -157,7 +157,8 @@ def build_for_link(console: Console, root: Path, project: str) -> None:
 
     with open_progress(console, "indexing", "files") as progress:
         report = index_repository(root, project, console.home.index_dir, progress, admit=partial(_admit, console))
-    _show(console, report)
+    if not console.as_json:  # The link is the one document.
+        _show(console, report)
 
 
 def _admit(console: Console, project: str, root: Path, *, may_replace: bool = False, follow: bool = False) -> None:

@@ -36,16 +36,27 @@ def _print_published(console: Console, found: Any) -> None:
     console.flush()
     if not found["url"]:
         console.note(f"{host} has no server yet; run there: {SERVE}")
-    for grant in found["to_rotate"]:
+    warn_old_tokens(console, found)
+    console.note(f"create a token here: hivemesh share add {project} --outsider")
+
+
+def warn_old_tokens(console: Console, published: Any) -> None:
+    """Name the tokens that do not work on the host."""
+    host = shown(published["node"])
+    for grant in published["to_rotate"]:
         console.warn(
             f"warning: {host} cannot check an older version's token; replace it: hivemesh share rotate {grant}"
         )
-    console.note(f"create a token here: hivemesh share add {project} --outsider")
 
 
 def _accept(arguments: argparse.Namespace, console: Console) -> int:
     given = {"project": arguments.project, "node": arguments.source}
-    return console.show(client.call(console.home, "query.accept", given), _print_accepted)
+    console.show(client.call(console.home, "query.accept", given), _print_accepted)
+    if console.on_terminal and console.asks_person() and not arguments.is_old_spelling:
+        from node.cli.commands.share.index.start_server import offer_server
+
+        offer_server(console)
+    return 0
 
 
 def _print_accepted(console: Console, found: Any) -> None:
@@ -54,14 +65,16 @@ def _print_accepted(console: Console, found: Any) -> None:
     console.flush()
     host = shown(shlex.quote(found["this_node"]))
     console.note(f"next, run there: hivemesh share index publish {project} --to {host}")
+    console.note(f"or, for a link at once, run there: hivemesh share add {project} --outsider --via {host}")
 
 
 def _unpublish(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = client.call(console.home, "query.unpublish", {"project": arguments.project})
-    return console.show(found, _print_unpublished) or int(bool(found["problem"]))
+    return console.show(found, print_unpublished) or int(bool(found["problem"]))
 
 
-def _print_unpublished(console: Console, found: Any) -> None:
+def print_unpublished(console: Console, found: Any) -> None:
+    """Say whether the host has removed a project."""
     project, host = shown(found["project"]), shown(found["node"])
     if found["problem"]:
         console.warn(

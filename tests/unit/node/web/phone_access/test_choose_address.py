@@ -9,7 +9,7 @@ from cryptography.hazmat.primitives import serialization
 
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
-from node.web.phone_access.certificate import Claims, load_certificate
+from node.machines.certificates.certificate import Claims, load_certificate
 from node.web.phone_access.choose_address import choose_interface, choose_place
 from node.web.phone_access.interfaces import Interface, read_kind
 from tests.fakes.phones import PEM, Authority

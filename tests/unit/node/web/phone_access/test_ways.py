@@ -11,11 +11,12 @@ from mesh.base.ports import Incoming
 from mesh.discovery.interfaces import LocalAddress
 from node.base.messages.phone import CHALLENGE, PHONE_MESSAGES, PHONES, Connected, PortState
 from node.cli.text_width import wrapped
+from node.machines.certificates.wording import parse_host
 from node.web.actions import answer_refusal, with_item_actions
 from node.web.listener_rules import Entrance
 from node.web.phone_access.via_relay.admission import Admission, ports_for
 from node.web.phone_access.via_relay.remote_ports import RemotePorts, explain_refusal
-from node.web.phone_access.ways import choose_lan, parse_host, private_networks
+from node.web.phone_access.ways import choose_lan, private_networks
 from node.web.tokens import ALLOW_ASKED, CONSENTS, DIRECT, ON_LAN, VIA_RELAY, Token
 
 WAYS = (DIRECT, ON_LAN, VIA_RELAY)

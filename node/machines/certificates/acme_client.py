@@ -25,7 +25,7 @@ from josepy.jwk import JWK, JWKEC
 from mesh.base.clock import read_clock
 from mesh.base.errors import Refused
 from node import VERSION
-from node.web.retry_after import retry_after_ms_untrusted
+from node.base.system.retry_after import retry_after_ms_untrusted
 
 REQUEST_S = 20
 """Seconds of silence after which a request fails."""
@@ -97,6 +97,7 @@ class AcmeClient:
             raise self._failure(
                 f"could not check the address: {details[0] if details else 'it gave no reason'}",
                 "open TCP port 80 in the relay's firewall; a name must point to the relay",
+                "unchecked",
             )
 
     @contextmanager
@@ -125,10 +126,10 @@ class AcmeClient:
     def _note_wait(self, response: Any, **_: object) -> None:
         self.wait_ms = retry_after_ms_untrusted(response.headers.get("Retry-After", ""), read_clock().wall_ms)
 
-    def _failure(self, what: str, hint: str = "see: hivemesh help phone") -> Refused:
+    def _failure(self, what: str, hint: str = "see: hivemesh help phone", reason: str = "certificate") -> Refused:
         plain = "".join(char if char.isprintable() else " " for char in what[:DETAIL_CHARS_MAX])
         message = f"the certificate authority {urlsplit(self._url).hostname} {plain}"
-        return Refused(message, reason="certificate", hint=hint)
+        return Refused(message, reason=reason, hint=hint)
 
 
 def _new_order(acme: client.ClientV2, key: bytes, host: str) -> Any:

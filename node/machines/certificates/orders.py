@@ -1,15 +1,15 @@
-"""Gets, stores and renews the certificate for a relay's address. Its key stays on this machine."""
+"""Gets, stores and renews the certificate for one host. Its key stays on this machine."""
 
 from __future__ import annotations
 
 import logging
-from collections.abc import Mapping
-from contextlib import suppress
+from collections.abc import Awaitable, Callable, Mapping
+from contextlib import AbstractAsyncContextManager, suppress
 from dataclasses import asdict, replace
 from functools import partial
 from importlib import import_module
 from pathlib import Path
-from typing import Any
+from typing import Any, Protocol
 
 import msgspec
 import trio
@@ -17,22 +17,34 @@ from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from mesh.base.clock import read_clock, rfc3339
 from mesh.base.errors import OurFault, Refused, write_fault
-from mesh.base.ports import Member
-from node.base.messages.phone import CHALLENGE, OpenPort
 from node.base.storage.state_file import StateFile
 from node.base.supervisor import require_own_files
 from node.base.system.disk import replace_file
 from node.base.system.files import read_plain
-from node.web.phone_access.certificate import FILE_BYTES_MAX, Certificate, claims_untrusted, load_certificate
-from node.web.phone_access.via_relay.remote_ports import RemotePorts
-from node.web.phone_access.via_relay.renewal import ADVICE_MS, MINUTE_MS, Attempts, renewal_ms
-from node.web.phone_access.ways import RelayWay
+from node.machines.certificates.certificate import FILE_BYTES_MAX, Certificate, claims_untrusted, load_certificate
+from node.machines.certificates.renewal import ADVICE_MS, MINUTE_MS, Attempts, renewal_ms
 
 REQUEST_BYTES_MAX = 8_192
 REQUEST_S = 10.0
 """Size and time within which the authority's request for a challenge must arrive."""
 
+Answer = Callable[[trio.SocketStream, str], Awaitable[None]]
+ChallengePort = Callable[[Answer], AbstractAsyncContextManager[object]]
+"""Keeps the host's port 80 open for the time of a block, and has each connection answered."""
+
 _log = logging.getLogger(__name__)
+
+
+class Subject(Protocol):
+    """What a certificate is ordered for."""
+
+    @property
+    def host(self) -> str:
+        """A name or an IP address."""
+
+    @property
+    def authority(self) -> str:
+        """URL of the ACME directory."""
 
 
 async def answer_challenge(answers: Mapping[bytes, bytes], stream: trio.abc.Stream, _: str) -> None:
@@ -53,7 +65,7 @@ async def answer_challenge(answers: Mapping[bytes, bytes], stream: trio.abc.Stre
 async def _import_client() -> Any:
     require_own_files()
     try:
-        return await trio.to_thread.run_sync(import_module, "node.web.phone_access.via_relay.acme_client")
+        return await trio.to_thread.run_sync(import_module, "node.machines.certificates.acme_client")
     except ImportError as error:
         raise OurFault(
             f"the library for certificates cannot be loaded: {error}",
@@ -69,16 +81,16 @@ def _write(path: Path, content: bytes) -> None:
 
 
 class Certificates:
-    """The certificate and the account in a folder. Making it blocks.
+    """The certificate in a file, and the account beside it. Making it blocks.
 
     Attributes:
         current: The stored certificate, which may have expired.
     """
 
-    def __init__(self, folder: Path, ports: RemotePorts) -> None:
-        self._file, self._account_file, self._ports = folder / "relay.pem", folder / "account.pem", ports
+    def __init__(self, file: Path) -> None:
+        self._file, self._account_file = file, file.with_name("account.pem")
         self._attempts = StateFile(
-            str(folder / "orders.json"), Attempts(), lambda fields: msgspec.convert(fields, Attempts), asdict
+            str(file.with_name("orders.json")), Attempts(), lambda fields: msgspec.convert(fields, Attempts), asdict
         )
         self._advised_ms: int | None = None
         self._advice_due_ms = 0
@@ -86,28 +98,28 @@ class Certificates:
         with suppress(Refused):
             self.current = load_certificate(str(self._file), "")
 
-    def attempts(self, way: RelayWay) -> Attempts:
-        """Return the state of the orders for a way."""
+    def attempts(self, subject: Subject) -> Attempts:
+        """Return the state of the orders for a subject."""
         stored = self._attempts.state
-        is_same = (stored.authority, stored.host) == (way.authority, way.host)
-        return stored if is_same else Attempts(way.authority, way.host)
+        is_same = (stored.authority, stored.host) == (subject.authority, subject.host)
+        return stored if is_same else Attempts(subject.authority, subject.host)
 
-    def until_ms(self, way: RelayWay) -> int:
-        """Return when a way's certificate expires; 0 if there is none."""
-        return self.current.claims.until_ms if self.current and way.host in self.current.claims.names else 0
+    def until_ms(self, subject: Subject) -> int:
+        """Return when a subject's certificate expires; 0 if there is none."""
+        return self.current.claims.until_ms if self.current and subject.host in self.current.claims.names else 0
 
-    def due_ms(self, way: RelayWay) -> int:
-        """Return when a way needs a new certificate."""
-        if self.current is None or not self.until_ms(way):
+    def due_ms(self, subject: Subject) -> int:
+        """Return when a subject needs a new certificate."""
+        if self.current is None or not self.until_ms(subject):
             return 0
         return renewal_ms(self.current.claims.from_ms, self.current.claims.until_ms, self._advised_ms)
 
-    async def read_advice(self, way: RelayWay) -> None:
+    async def read_advice(self, subject: Subject) -> None:
         """Ask the authority when to renew, if that is due; it advises an early time before it revokes."""
         now_ms = read_clock().wall_ms
-        if now_ms < max(self._advice_due_ms, self.attempts(way).blocked_ms) or now_ms >= self.due_ms(way):
+        if now_ms < max(self._advice_due_ms, self.attempts(subject).blocked_ms) or now_ms >= self.due_ms(subject):
             return
-        client = (await _import_client()).AcmeClient(way.authority)
+        client = (await _import_client()).AcmeClient(subject.authority)
         try:
             chain = read_plain(self._file, FILE_BYTES_MAX) or b""
             self._advised_ms = await trio.to_thread.run_sync(client.advised_ms, chain, abandon_on_cancel=True)
@@ -115,25 +127,31 @@ class Certificates:
             _log.info("no advice on renewal: %s", error.message)
         self._advice_due_ms = now_ms + max(client.wait_ms or ADVICE_MS, MINUTE_MS)
 
-    async def order(self, way: RelayWay, relay: Member) -> None:
+    async def renewal_in_s(self, subject: Subject) -> float:
+        """Return the seconds until the node may renew unasked, with the authority's advice and the pauses."""
+        await self.read_advice(subject)
+        attempts = self.attempts(subject)
+        return (max(self.due_ms(subject), attempts.retry_ms, attempts.blocked_ms) - read_clock().wall_ms) / 1000
+
+    async def order(self, subject: Subject, open_port: ChallengePort) -> None:
         """Get a new certificate; the old one stays after an error. The caller makes one order at a time.
 
         Raises:
-            Refused, Unreachable, OurFault: The relay, the authority or the disk failed.
+            Refused, Unreachable, OurFault: The port, the authority or the disk failed.
         """
-        attempts = self.attempts(way)
+        attempts = self.attempts(subject)
         if read_clock().wall_ms < attempts.blocked_ms:
             raise _blocked(attempts)
         module = await _import_client()
-        client = module.AcmeClient(way.authority)
+        client = module.AcmeClient(subject.authority)
         account = await trio.to_thread.run_sync(self._keep_account, module.new_key())
-        # The port comes first, so that a fault of the relay does not count against the authority's limits.
-        async with self._ports.open(relay, OpenPort(CHALLENGE, 0), partial(answer_challenge, client.answers)):
+        # The port comes first, so that its fault does not count against the authority's limits.
+        async with open_port(partial(answer_challenge, client.answers)):
             await self._attempts.save(attempts := attempts.begun(read_clock().wall_ms))
             try:
-                pem = await trio.to_thread.run_sync(client.order, account, way.host, abandon_on_cancel=True)
+                pem = await trio.to_thread.run_sync(client.order, account, subject.host, abandon_on_cancel=True)
                 claims = claims_untrusted(pem)
-                claims.host(way.host)
+                claims.host(subject.host)
             except Refused as error:
                 blocked_ms = read_clock().wall_ms + client.wait_ms if client.wait_ms else 0
                 await self._attempts.save(attempts := replace(attempts, error=error.message, blocked_ms=blocked_ms))

@@ -1,0 +1,75 @@
+"""Where the outsiders' server listens, which host its ordered certificate is for, and the cures of a failed setup."""
+
+from __future__ import annotations
+
+import socket
+from ipaddress import ip_address
+from pathlib import Path
+from urllib.parse import urlsplit
+
+from node.base.config.settings import Settings
+from node.base.home.paths import Home
+from node.machines.certificates.wording import allow_port_hint, web_server_hint
+from query.server.address import FOLDER
+
+PORTS = range(8787, 8797)
+"""Ports of which the first free one is proposed."""
+SHARED_HOST_REVISION = 8
+"""First revision whose members refuse a phone's cookie on a host that also serves outsiders."""
+
+
+def free_port() -> int:
+    """Return the port to propose."""
+    return next(filter(_is_free, PORTS), PORTS[0])
+
+
+def _is_free(port: int) -> bool:
+    with socket.socket() as probe:
+        probe.setsockopt(socket.SOL_SOCKET, socket.SO_REUSEADDR, 1)
+        try:
+            probe.bind(("", port))
+        except OSError:
+            return False
+    return True
+
+
+def is_public_host(host: str) -> bool:
+    """Return whether an authority could check a name or an IP address."""
+    try:
+        return ip_address(host.strip("[]")).is_global
+    except ValueError:
+        return "." in host and not host.endswith((".local", ".lan", ".internal", ".home.arpa"))
+
+
+def in_url(host: str) -> str:
+    """Put an IPv6 address into brackets."""
+    return f"[{host}]" if ":" in host else host
+
+
+def ordered_file(home: Home) -> Path:
+    """Return the file of the certificate from an authority, with its key."""
+    return (home.grants_db.parent / FOLDER / "ordered.pem").absolute()
+
+
+def ordered_host(home: Home, settings: Settings) -> str:
+    """Return the host that the server serves with a certificate from an authority, or an empty text."""
+    if settings.query_serve is None or settings.query_certificate != str(ordered_file(home)):
+        return ""
+    try:
+        return urlsplit("//" + settings.query_host.rpartition("//")[2]).hostname or settings.query_serve.host
+    except ValueError:  # The server does not start with such a name.
+        return ""
+
+
+def cure(reason: str, machine: str) -> str:
+    """Word the hint for a refusal. A host sends only the reason, because a person pastes the hint into a shell."""
+    return {
+        "port_privileged": f"{web_server_hint(machine, 80)}; otherwise, {allow_port_hint(80)}",
+        "port_taken": web_server_hint(machine, 80),
+        "unchecked": f"open TCP port 80 in the firewall of {machine}; a name must point to it",
+        "certificate": "try again later",
+        "authority": f"on {machine}, run there: hivemesh config unset phone.acme_directory",
+        "old_phones": "update the machine of these phones first: hivemesh update MACHINE",
+        "server": f"on {machine}, see there: hivemesh status",
+        "start": "run this again, and answer with another HOST:PORT",
+    }.get(reason, "")
