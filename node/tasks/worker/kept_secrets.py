@@ -7,14 +7,11 @@ import re
 import shlex
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
-from pathlib import Path
 
 from mesh.base.known_secrets import holds_login, is_home_secret
 from mesh.base.printable import escaped_exactly, first_few
 from node.base.messages.output import LeftOutput
 from node.base.messages.tasks import has_setup
-from node.base.system.files import inner_place, opened_folder
-from node.base.system.open_at import open_file
 from node.tasks.executor.mask import forms_of
 from node.tasks.state.left_output import group_files, parents
 from node.tasks.state.task import Task
@@ -23,14 +20,11 @@ from node.tasks.worker.workspace_parts import OTHER_FILES
 from node.undo.output_copies import read_manifest, update_about
 from node.undo.store import list_copies
 
-SEARCHED_BYTES_MAX = 256 << 20
-"""Bytes of a task's kept files that are searched for its secrets, the smallest files first."""
 SECRET_BYTES_MIN = 8
 """Shortest value that counts as a secret in a file; shorter ones occur by chance."""
 HOLDS_SECRET = "a value of --env is in the saved"
 _COPIES_NAMED_MAX = 16
 _FILES_NAMED_MAX = 3
-_READ_BYTES = 1 << 20
 
 
 def logins_and_settings(sizes: Mapping[str, int]) -> set[str]:
@@ -48,32 +42,6 @@ def secret_forms(variables: Mapping[str, bytes]) -> list[bytes]:
     ]
     long_enough = [value for value in values if len(value) >= SECRET_BYTES_MIN]
     return [form for form in forms_of(long_enough) if len(form) >= SECRET_BYTES_MIN]
-
-
-def files_with(top: Path, sizes: Mapping[str, int], forms: list[bytes]) -> list[str]:
-    """List those files of an untrusted folder that hold one of some texts; call it in a thread."""
-    found: list[str] = []
-    left_bytes = SEARCHED_BYTES_MAX
-    with suppress(OSError), opened_folder(top) as start:
-        for path in sorted(sizes, key=sizes.__getitem__) if forms else ():
-            left_bytes -= sizes[path]
-            if left_bytes < 0:
-                break
-            with suppress(OSError), inner_place(start, os.fsencode(path)) as (at, name):
-                if _holds(open_file(at, os.fsdecode(name)), forms):
-                    found.append(path)
-    return found
-
-
-def _holds(handle: int, forms: list[bytes]) -> bool:
-    overlap = max(map(len, forms))
-    with open(handle, "rb") as file:
-        data = b""
-        while piece := file.read(_READ_BYTES):
-            data = data[-overlap:] + piece
-            if any(form in data for form in forms):
-                return True
-    return False
 
 
 def in_workspace_note(task: Task, paths: list[str], left: LeftOutput | None, machine: str) -> str:

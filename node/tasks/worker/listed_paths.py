@@ -1,17 +1,22 @@
-"""Deletes, moves and looks up listed paths in an untrusted tree, without following links. Call these in a thread."""
+"""Deletes, moves, searches and looks up listed paths in an untrusted tree, through no link. Call these in a thread."""
 
 from __future__ import annotations
 
 import os
 import stat
-from collections.abc import Collection, Iterable
+from collections.abc import Collection, Iterable, Mapping
 from contextlib import suppress
 from pathlib import Path
 
 from node.base.git.unpack import FOLDER_MODE
 from node.base.system.files import inner_place, opened_folder
+from node.base.system.open_at import open_file
 from node.base.system.remove import remove_name
 from node.tasks.state.left_output import folders_of
+
+SEARCHED_BYTES_MAX = 256 << 20
+"""Bytes of a task's kept files that are searched for its secrets, the smallest files first."""
+_READ_BYTES = 1 << 20
 
 
 def delete_paths(tree: Path, paths: Iterable[str]) -> None:
@@ -70,3 +75,29 @@ def move_files(source: Path, target: Path, paths: Iterable[str]) -> None:
                     os.lstat(name, dir_fd=to)
                 except FileNotFoundError:
                     os.rename(name, name, src_dir_fd=at, dst_dir_fd=to)
+
+
+def files_with(top: Path, sizes: Mapping[str, int], forms: list[bytes]) -> list[str]:
+    """List those files of an untrusted folder that hold one of some texts; call it in a thread."""
+    found: list[str] = []
+    left_bytes = SEARCHED_BYTES_MAX
+    with suppress(OSError), opened_folder(top) as start:
+        for path in sorted(sizes, key=sizes.__getitem__) if forms else ():
+            left_bytes -= sizes[path]
+            if left_bytes < 0:
+                break
+            with suppress(OSError), inner_place(start, os.fsencode(path)) as (at, name):
+                if _holds(open_file(at, os.fsdecode(name)), forms):
+                    found.append(path)
+    return found
+
+
+def _holds(handle: int, forms: list[bytes]) -> bool:
+    overlap = max(map(len, forms))
+    with open(handle, "rb") as file:
+        data = b""
+        while piece := file.read(_READ_BYTES):
+            data = data[-overlap:] + piece
+            if any(form in data for form in forms):
+                return True
+    return False

@@ -48,9 +48,8 @@ from node.tasks.worker.changed_files import changed_from, read_changed
 from node.tasks.worker.collect_script import STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.extra_files import lasting_versions, withdraw_extra_files, written_so_far
 from node.tasks.worker.job import start_folder
-from node.tasks.worker.kept_secrets import files_with
 from node.tasks.worker.left_work import FETCHED
-from node.tasks.worker.listed_paths import delete_paths, find_states, move_files
+from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files
 from node.tasks.worker.place import drop_empty_folder
 from node.tasks.worker.project_environment import ProjectEnvironment, load_environment
 from node.tasks.worker.setup_cache import (
