@@ -33,8 +33,8 @@ from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
-from node.tasks.worker.kept_secrets import HOLDS_SECRET, files_with, in_copy_note, logins_and_settings
-from node.tasks.worker.listed_paths import delete_paths, move_files, with_whole_folders
+from node.tasks.worker.kept_secrets import HOLDS_SECRET, in_copy_note, logins_and_settings
+from node.tasks.worker.listed_paths import delete_paths, files_with, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
