@@ -7,6 +7,7 @@ import unicodedata
 from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
 from fnmatch import fnmatchcase
+from itertools import islice
 from typing import NamedTuple
 
 from hive.advice.curriculum_text import FRAME_CHARS, LINE_CHARS_MAX, accepted_claim, block, line_head, source_name
@@ -66,10 +67,15 @@ class Sources:
 
 
 class Curriculum(NamedTuple):
-    """The text for a prompt, and the keys of its lessons; both are empty if there is nothing to say."""
+    """The text for a prompt, and the keys of its lessons; both are empty if there is nothing to say.
+
+    Attributes:
+        left_out: The short ids of the lessons for which it has no room.
+    """
 
     text: str = ""
     keys: tuple[bytes, ...] = ()
+    left_out: tuple[str, ...] = ()
 
     @property
     def lessons(self) -> list[str]:
@@ -102,20 +108,26 @@ def build_curriculum(
     lines: dict[bytes, str] = {}
     told: list[frozenset[str]] = []
     room = CURRICULUM_CHARS_MAX - FRAME_CHARS
-    for tried, (lesson, part, _) in enumerate(wanted):
-        if len(lines) >= count_max or tried >= CANDIDATES_MAX:
-            break
+    left_out: list[str] = []
+    for lesson, part, _ in islice(wanted, CANDIDATES_MAX):
+        if len(lines) >= count_max:
+            left_out.append(lesson.lesson)
+            continue
         person, machine = (
             source_name(sources.owner_name(part.owner), part.owner),
             source_name(sources.node_name(part.author), part.author),
         )
         head = line_head(lesson, person, machine, min(part.unit.last_observed_ms, now_ms))
         claim, gist = accepted_claim(part.unit, LINE_CHARS_MAX - len(head)), _gist(part.unit)
-        if claim and len(head + claim) < room and not any(_is_similar(gist, other) for other in told):
+        if not claim or any(_is_similar(gist, other) for other in told):
+            continue
+        if len(head + claim) < room:
             lines[lesson.key] = head + claim
             told.append(gist)
             room -= len(head + claim) + 1
-    return Curriculum(block(list(lines.values())), tuple(lines))
+        else:
+            left_out.append(lesson.lesson)
+    return Curriculum(block(list(lines.values())), tuple(lines), tuple(left_out))
 
 
 def tellable(lessons: Iterable[Lesson], sources: Sources) -> list[Contribution]:
@@ -163,7 +175,16 @@ def _gist(unit: Unit) -> frozenset[str]:
     """Reduce a lesson to the words by which its duplicates are found."""
     if unit.category != LESSON:
         return frozenset({f"{unit.category} {unit.tool} {unit.pattern.rstrip(' *.-')}"})
-    text = _NEGATION.sub("not", unicodedata.normalize("NFKC", unit.text).casefold())
+    return _gist_of_text(unit.text)
+
+
+def says_the_same(text: str, other: str) -> bool:
+    """Tell whether a prompt would take two texts for one lesson."""
+    return _is_similar(_gist_of_text(text), _gist_of_text(other))
+
+
+def _gist_of_text(text: str) -> frozenset[str]:
+    text = _NEGATION.sub("not", unicodedata.normalize("NFKC", text).casefold())
     return frozenset(word.removesuffix("s") for word in re.findall(r"\w+", text) if word not in _FILLERS)
 
 

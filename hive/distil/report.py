@@ -31,6 +31,11 @@ class Written(msgspec.Struct, frozen=True):
 
     text: str
 
+    @property
+    def is_empty(self) -> bool:
+        """It says nothing."""
+        return not self.text.strip()
+
 
 T = TypeVar("T", bound=Written)
 
@@ -52,7 +57,7 @@ def summary_text(sections: Sequence[tuple[str, str]]) -> str:
     )
 
 
-def parse_lessons_untrusted(data: bytes, form: type[T]) -> list[T]:
+def parse_lessons_untrusted(data: bytes, form: type[T], count_max: int = LESSONS_MAX) -> list[T]:
     """Read the tables ``[[lesson]]`` of a report, which may stand in code blocks; one that is no lesson is ignored.
 
     Raises:
@@ -73,6 +78,6 @@ def parse_lessons_untrusted(data: bytes, form: type[T]) -> list[T]:
             lesson = msgspec.convert(entry, form)
         except msgspec.ValidationError:
             continue
-        if lesson.text.strip() and len(lesson.text) <= LESSON_CHARS_MAX:
+        if not lesson.is_empty and len(lesson.text) <= LESSON_CHARS_MAX:
             found.append(lesson)
-    return found[:LESSONS_MAX]
+    return found[:count_max]

@@ -624,9 +624,10 @@ class Curator:
     async def archived(self) -> list[Lesson]:
         """List the lessons that exist only in this machine's archive."""
         units = await self.database.write(store.archived_units)
-        return await trio.to_thread.run_sync(self._archived_lessons, units)
+        return await trio.to_thread.run_sync(self.unused_lessons, units)
 
-    def _archived_lessons(self, units: Sequence[Unit]) -> list[Lesson]:
+    def unused_lessons(self, units: Sequence[Unit]) -> list[Lesson]:
+        """Describe those of some units that are not in the view."""
         me, viewpoint = self._directory.me, self.view.viewpoint()
         lessons = (fold([Contribution(me.node, me.owner, b"", 0, unit, unit.topic.key)], viewpoint) for unit in units)
         return [
@@ -642,7 +643,7 @@ class Curator:
             Usage: No lesson, or more than one, has such an id.
         """
         if not self.view.starting_with(prefix):
-            archived = self._archived_lessons(self.database.read(partial(store.units_starting_with, prefix=prefix)))
+            archived = self.unused_lessons(self.database.read(partial(store.units_starting_with, prefix=prefix)))
             if len(archived) == 1:
                 return archived[0]
         return self.view.resolve(prefix)

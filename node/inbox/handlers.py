@@ -222,9 +222,11 @@ class InboxHandlers:
                 False,
                 f"{row['name']} is unreachable, so this may be over already; answer it there",
             )
+        own = self.open_items.find(item.body.request) if item.node == me.node else None
         return with_offers(
             row,
             item.body.asked,
+            quotes=own.quotes if own else (),
             may_deny=reachable and deniable,
             yes_label=more.yes_label,
             lasting=more.lasting,

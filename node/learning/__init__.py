@@ -18,7 +18,8 @@ The way of a lesson:
 5. Lessons become advice (``hive.advice.advise``), notes for new sessions and tasks (``prompts.teacher``), and on
    request rules of Claude Code (``sync.export``). This machine's own answers become proposed lines
    (``hive.advice.proposals``, ``gate.propose_lines``).
-6. Repeated failures and corrections become suggested lessons (``distil.distiller``, ``hive.distil``). After a yes
+6. What a person keeps saying becomes suggested lessons (``distil.history``, ``distil.consent``, ``distil.recurring``),
+   and so do repeated failures and corrections (``distil.distiller``, ``hive.distil``). After a yes
    (``distil.proposals``) they are also told at the calls that they name (``prompts.call_lessons``).
 7. Review, statistics and insights read the gate's decisions from the journal (``review.decisions``).
 """

@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import copy
 from collections.abc import Collection, Mapping
 from typing import Any
 
@@ -11,6 +12,7 @@ from node.base.agents.parts import prompts
 from node.base.messages.inbox import DECISION, EITHER, INSIDE, SCREEN
 from node.inbox.daily_raise import USED_UP
 from node.inbox.items.call_text import ACCEPT_EDITS
+from node.inbox.items.ticks import takes_ticks
 from node.inbox.sources.questions import chosen
 from node.learning.lessons.wording import RULE, in_words, is_unused
 from node.tasks.state.task import FINAL
@@ -156,6 +158,11 @@ def with_item_actions(row: replies.InboxItem, rights: Collection[str]) -> replie
         if do == "deny" and offered["needs"] == "text" and answer_refusal(rights, row, do, "a reason"):
             narrowed["needs"] = None
         actions.append(narrowed)
+    if "always" not in rights and takes_ticks(row):  # Messages stay on their machine.
+        asked = copy.deepcopy(row["asked"])
+        for choice in (choice for question in asked for choice in question["choices"]):
+            choice.pop("quotes", None)
+        row = {**row, "asked": asked}
     if row.get("wakes") and row["kind"] == "proposal" and "say" not in rights:
         row = {**row, "effect": "This phone may not write to agents, so each stopped session then gets an item."}
     return {**row, "actions": actions}

@@ -40,6 +40,8 @@ from mesh.base.clock import Now
 from mesh.base.db import Database
 from node.base.agents.transcript import ToolResult
 from node.base.config.settings import setting_of
+from node.hooks.provider import note_provider
+from node.inbox.items.choices import read_spans
 from node.inbox.sources.questions import Question
 from node.learning.distil.distiller import SessionDistiller
 from node.learning.distil.feature import SETTLE_S
@@ -51,7 +53,7 @@ from node.sessions.transcripts.reader import each_row
 from node.sessions.watcher import Watcher
 from tests.fakes.records import FakeMesh
 
-PROJECT = "project"
+PROJECT, PROVIDER = "project", "provider"
 LESSONS_AT_START = cast("int", setting_of("hive.max_prompt_units").default)
 Json = dict[str, Any]
 
@@ -84,6 +86,15 @@ async def run(command: str, text: str) -> bytes:
     return (await trio.run_process(["sh", "-c", command], stdin=text.encode(), capture_stdout=True)).stdout
 
 
+def proposals_in(question: Question) -> list[tuple[str, str]]:
+    """List the text and the evidence of each lesson of an item."""
+    found = read_spans(question.text, question.spans)
+    if found is not None:
+        return [(choice.label, choice.about) for choice in found[0][0].choices]
+    text, _, evidence = question.text.partition("\n")
+    return [(text, evidence.strip())]
+
+
 class Replay:
     """A node's parts for learning, on the clock of the transcripts; it also stands for the inbox."""
 
@@ -103,12 +114,26 @@ class Replay:
         )
         self.observer = Observer(self.curator, watcher, lambda: self.now)
         self.teacher = Teacher(self.curator, node.directory, lambda: LESSONS_AT_START, tuple)
+        self.proposals = LessonProposals(self.curator, self, f"{folder}/p.json", self.left_out)
         self.distiller = SessionDistiller(
-            self.curator, sessions.path, f"{folder}/d.json", self.ask, lambda: bool(options.model)
+            self.curator,
+            sessions.path,
+            str(folder),
+            self.ask,
+            lambda: bool(options.model),
+            self.providers,
+            self.proposals.retire,
         )
-        self.proposals = LessonProposals(self.curator, self, f"{folder}/p.json", lambda: bool(options.model))
 
-    async def ask(self, agent: str, project: str, prompt: str) -> str:
+    async def left_out(self, project: str, repository: str) -> str:
+        """Say nothing, since nobody reads the notes."""
+        return ""
+
+    async def providers(self) -> set[str]:
+        """Name the one provider of all sessions."""
+        return {PROVIDER}
+
+    async def ask(self, agent: str, project: str, prompt: str, provider: str) -> str:
         """Ask the model, unless its answer is kept."""
         kept = trio.Path(self.options.work, f"{hashlib.sha256(prompt.encode()).hexdigest()[:16]}.txt")
         self.counts.update({"model runs": 1, "characters sent": len(prompt)})
@@ -129,14 +154,21 @@ class Replay:
         await self.proposals.show()
         while self.asked:
             question: Any = self.asked.pop(0)
-            text, _, evidence = question.text.partition("\n")
-            blank = {"accepted": None, "useful": None, "actionable": None, "cures": [], "evidence": evidence.strip()}
-            label = self.labels.setdefault(text, blank)
-            if label["accepted"] is None and self.options.person:
-                label["accepted"] = b"accept" in await run(self.options.person, question.text)
-            self.counts.update({"proposed": 1, "useful": bool(label["useful"]), "unlabelled": label["useful"] is None})
-            if label["accepted"] is not None:
-                await question.settle("accept" if label["accepted"] else "reject", "")
+            accepted = []
+            for number, (text, evidence) in enumerate(proposals_in(question), 1):
+                blank = {"accepted": None, "useful": None, "actionable": None, "cures": [], "evidence": evidence}
+                label = self.labels.setdefault(text, blank)
+                if label["accepted"] is None and self.options.person:
+                    label["accepted"] = b"accept" in await run(self.options.person, f"{text}\n\n{evidence}")
+                self.counts.update(
+                    {"proposed": 1, "useful": bool(label["useful"]), "unlabelled": label["useful"] is None}
+                )
+                if label["accepted"]:
+                    accepted.append(str(number))
+            if accepted and question.spans:
+                await question.settle("", ",".join(accepted))
+            else:
+                await question.settle("accept" if accepted else "reject", "")
 
     async def score(self, path: Path) -> None:
         """Note for each error of a session when its cure would have been told, by the lessons at its start."""
@@ -171,6 +203,7 @@ class Replay:
         )
         copy = trio.Path(self.folder, inner)
         await copy.parent.mkdir(parents=True, exist_ok=True)
+        note_provider(str(self.folder), agent_of(path), name.removesuffix(".jsonl"), PROVIDER, is_new=True)
         data = bytearray()
         while lines and lines[0][0] <= self.now.wall_ms:
             data += lines.popleft()[1]

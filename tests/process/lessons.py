@@ -66,6 +66,24 @@ def wait_for_trigger(node: Node, error: str) -> None:
     until("the trigger is stored", lambda: error in str(read_object(f"{node.home}/gate/{TRIGGERS_FILE}")))
 
 
+def propose_rules(node: Node, project: Path, *rules: str) -> dict[str, Any]:
+    """Let a person state some rules in a session; returns the item that proposes them all."""
+    made = Claude(str(uuid.uuid4()), str(project), at_ms=int(time.time() * 1000) - 600_000)
+    for text in ("look at the cart", *rules):
+        made.prompt(text)
+        made.reply()
+    made.write(node.user / ".claude")
+    verb(node, "hive.learn")
+    (item,) = verb(node, "inbox", whole_bytes=1 << 20)
+    return item
+
+
+def in_prompt(node: Node, project: str, *texts: str) -> list[str]:
+    """List those of some texts with which an agent starts."""
+    prompt = curriculum(node, project)
+    return [text for text in texts if text in prompt]
+
+
 def write_leaky_session(node: Node, cwd: Path) -> None:
     """Write a transcript with failures, answers and a correction, which has secrets in all of them."""
     session = Claude(str(uuid.uuid4()), str(cwd), at_ms=int(time.time() * 1000) - 600_000, branch=f"fix-{SECRETS[1]}")

@@ -62,8 +62,8 @@ class Scene:
     def __init__(self, world):
         self.world, self.ana, self.cat = world, world.machines[0], world.machines[4]
         services = {
-            LESSONS: HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, ""),
-            TRUST: ViewHandlers(self.ana.curator, self.ana.replica, ""),
+            LESSONS: HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None),
+            TRUST: ViewHandlers(self.ana.curator, self.ana.replica, "", None),
         }
         self.verbs = {
             one.name: getattr(service, one.handler)

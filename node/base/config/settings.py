@@ -430,6 +430,13 @@ SETTINGS: tuple[Setting, ...] = (
         details="The agent runs without tools, at most 10 times a day. Switching `hive.lessons` off stops this too.",
     ),
     Setting(
+        "hive.read_messages",
+        "words",
+        [],
+        "Projects in which a model reads your short messages each week, and proposes lessons.",
+        details="The inbox and `hivemesh lesson distill` ask for this. Switching `hive.lessons` off stops it too.",
+    ),
+    Setting(
         "hive.memory",
         "choice",
         "off",
@@ -457,7 +464,7 @@ SETTINGS: tuple[Setting, ...] = (
     Setting(
         "hive.max_prompt_units",
         "number",
-        10,
+        20,
         "Maximum number of lessons that one session or delegated agent gets.",
         0,
         32,
@@ -892,6 +899,7 @@ class Settings:
     hive_lessons: bool
     hive_distil: bool
     hive_read_sessions: bool
+    hive_read_messages: tuple[str, ...]
     hive_memory: str
     hive_share_categories: tuple[str, ...]
     hive_exclude_tools: tuple[str, ...]

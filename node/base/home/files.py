@@ -431,6 +431,13 @@ PARTS = (
                 RENEW,
                 "which failures were distilled, and the day's runs of the agent; they are read again",
             ),
+            DataFile("gate/recurring.json", "checksum", RENEW, "which messages a model has read; it reads them again"),
+            DataFile(
+                "gate/read-messages.json",
+                "checksum",
+                RENEW,
+                "your answers about reading messages; they are asked again",
+            ),
             DataFile(
                 "gate/proposed.json",
                 "checksum",

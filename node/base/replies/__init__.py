@@ -17,6 +17,7 @@ if TYPE_CHECKING:
     from node.base.replies.action import *
     from node.base.replies.inbox_item import *
     from node.base.replies.job import *
+    from node.base.replies.lesson import *
     from node.base.replies.machine import *
     from node.base.replies.session import *
     from node.base.replies.task import *
@@ -61,6 +62,7 @@ WORKERS: Contract[list[Worker]] = Contract("workers")
 TASKS_UNCLAIMED: Contract[Unclaimed] = Contract("tasks.unclaimed")
 APPLY_INTO: Contract[CopiedWork] = Contract("apply.into")
 HIVE_DEPARTED: Contract[list[SavedLesson]] = Contract("hive.departed")
+HIVE_MESSAGES: Contract[ProjectMessages] = Contract("hive.messages")
 HIVE_KEEP: Contract[KeptLessons] = Contract("hive.keep")
 QUERY_SERVER: Contract[ServerPlan] = Contract("query.server")
 QUERY_HOST_SERVER: Contract[ServerPlan] = Contract("query.host_server")

@@ -15,6 +15,7 @@ class ItemChoice(TypedDict):
     action: Annotated[str | None, "The item's action that has the same effect: `allow` or `deny`."]
     asks: Annotated[str | None, "What to ask the user for, if the choice needs words."]
     draft: Annotated[str | None, "A text for the user to edit. Send the edited text instead of the choice."]
+    quotes: NotRequired[Annotated[list[str], "For a proposed lesson, on its own machine: your messages that show it."]]
 
 
 class ItemQuestion(TypedDict):

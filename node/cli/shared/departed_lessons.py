@@ -43,4 +43,6 @@ def _keep(console: Console, rows: list[replies.SavedLesson]) -> int:
     question = f"A thief could have added lessons, which agents follow. Keep {counted(len(rows), 'lesson')} as shown?"
     each = {row["content"]: f"Keep {shown(row['line'])}?" for row in rows}
     chosen = console.ask_which(question, each, default=all(row["is_known"] for row in rows))
+    if len(chosen) < len(rows):
+        console.note("to delete a saved lesson for good: hivemesh lesson remove ID")
     return call(console.home, replies.HIVE_KEEP, {"contents": chosen}, timeout_s=None)["imported"]

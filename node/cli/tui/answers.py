@@ -20,6 +20,7 @@ from node.cli.tui.client import NodeClient
 from node.cli.tui.keys import DIGITS, Command, find_command, key_for
 from node.cli.tui.request import further_actions, numbered_actions
 from node.inbox.items.offers import action_of, answer_arguments
+from node.inbox.items.ticks import takes_ticks
 
 SETTLE_S = 1.0
 """Time for which an item must have been shown before a key answers it."""
@@ -68,7 +69,8 @@ class Answers:
         item: The shown item, with its offers.
     """
 
-    def __init__(self, client: NodeClient, asker: Asker) -> None:
+    def __init__(self, client: NodeClient, asker: Asker, on_tick: Callable[[], None] = lambda: None) -> None:
+        self._on_tick = on_tick
         self._client = client
         self._asker = asker
         self.item: replies.InboxItem | None = None
@@ -77,6 +79,7 @@ class Answers:
         self._sent: object = None
         self._answers: list[Answer] = []
         self._marked: list[int] = []
+        self._reworded: dict[int, str] = {}
 
     def show(self, item: replies.InboxItem | None) -> bool:
         """Take the item that is drawn now; True if it is not the one from before."""
@@ -85,6 +88,7 @@ class Answers:
         if is_new:
             self._answers = []
             self._marked = []
+            self._reworded = {}
             self._sent = None
             self.begin_again()
         return is_new
@@ -131,7 +135,10 @@ class Answers:
 
     def _yeses(self, item: replies.InboxItem) -> Iterator[Command]:
         allow = action_of(item, "allow")
-        if question := self.question:
+        question = self.question
+        if question and question["several"] and takes_ticks(item):
+            yield from self._ticks(item, question["choices"])
+        elif question:
             yield from self._choices(item, question)
             if allow and allow["usual"]:  # A decision whose first choice is a yes.
                 ask = partial(
@@ -175,6 +182,44 @@ class Answers:
             yield Command(
                 "say", "Answer in your own words", write, "own words" if count else hint.replace("choose", "answer")
             )
+
+    def _ticks(self, item: replies.InboxItem, choices: list[replies.ItemChoice]) -> Iterator[Command]:
+        numbers = range(1, len(choices) + 1)
+        if self._marked:
+            marked = ",".join(map(str, self._marked))
+            words = "\n".join(f"{number}: {text}" for number, text in self._reworded.items() if number in self._marked)
+            yield Command(
+                "enter", f"Accept {marked}", partial(self._add_answer, item, [], marked, words), f"accept {marked}"
+            )
+        yield Command("allow", "Tick all", partial(self._tick, set(numbers) - set(self._marked)), "tick all")
+        keys = "1" if len(choices) == 1 else f"1-{min(len(choices), len(DIGITS))}"
+        for number, choice in zip(numbers, choices, strict=True):
+            title = f"{'Untick' if number in self._marked else 'Tick'} {number}: {choice['label']}"
+            yield Command(str(number), title, partial(self._tick, {number}), "tick" * (number == 1), keys=keys)
+        ask_number = partial(self._asker.ask_text, "Reword which number?", partial(self._reword, item, choices))
+        yield Command("say", "Reword one", ask_number, "reword")
+
+    def _tick(self, numbers: set[int]) -> None:
+        self._marked = sorted({*self._marked} ^ numbers)
+        self._on_tick()
+
+    def with_tick(self, mark: str) -> str:
+        """Add a tick to the mark of a choice, such as ``[2] ``, if that is ticked."""
+        return mark.replace("] ", "]\u2713") if mark in (f"[{number}] " for number in self._marked) else mark
+
+    def _reword(self, item: replies.InboxItem, choices: list[replies.ItemChoice], typed: str) -> None:
+        number = int(typed) if typed.strip().isdecimal() else 0
+        if not 1 <= number <= len(choices):
+            self._asker.tell(f"type a number from 1 to {len(choices)}", error=True)
+            return
+
+        def take(text: str) -> None:
+            if text.strip() and identity(item) == identity(self.item):
+                self._reworded[number] = text.strip()
+                self._tick({number} - {*self._marked})
+
+        draft = self._reworded.get(number) or choices[number - 1]["label"].partition("\n")[0]
+        self._asker.ask_text(f"{number}:", take, draft)
 
     def _if_seen(self, item: replies.InboxItem, pressed_s: float, run: Callable[[], object]) -> object:
         if identity(item) != identity(self.item):

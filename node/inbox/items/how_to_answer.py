@@ -7,6 +7,7 @@ from mesh.base.ports import Member
 from node.base.messages.inbox import DECISION, DIALOG, EDIT, PASS, PROBLEM, PROPOSAL, SCREEN, SessionRequest
 from node.base.messages.tasks import WaitingBody
 from node.base.peers.rights import naming_command
+from node.inbox.items.ticks import ALL
 
 WITHHELD = {
     "secret": "it seems to contain a secret, which is not sent to other machines",
@@ -107,6 +108,8 @@ def _how_to_decide(body: WaitingBody, request: SessionRequest, me: Member, machi
         )
     if not body.complete:
         return True, f"this is only the start; before you answer, read all of it: hivemesh inbox {short}"
+    if body.kind == PROPOSAL and ALL in options:
+        return True, f'hivemesh inbox answer {short} {ALL}, or with numbers such as 1,3 and "2: NEW TEXT"'
     if body.kind == PROPOSAL and options:
         taken = [one for one in options if one != EDIT] + ["the new text"] * (EDIT in options)
         return True, f"{answer_command(short, 1)}, with {' or '.join(taken)}"

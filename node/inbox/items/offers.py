@@ -25,6 +25,7 @@ from node.base.messages.inbox import (
 )
 from node.inbox.items.call_text import ACCEPT_EDITS, PATCH_TOOL
 from node.inbox.items.choices import Asked, Choice, Spans, answers_to, check_picks, parse_older, read_spans
+from node.inbox.items.ticks import takes_ticks
 from node.inbox.items.title import item_title, item_tool
 
 SUMMARY_CHARS_MAX = 200
@@ -39,6 +40,7 @@ def with_offers(
     row: replies.InboxItem,
     spans: Spans = (),
     *,
+    quotes: Sequence[Sequence[str]] = (),
     may_deny: bool = True,
     yes_label: str = "",
     lasting: Sequence[Lasting] = (),
@@ -50,6 +52,7 @@ def with_offers(
     Args:
         row: The item.
         spans: Positions of the questions in its text.
+        quotes: For each choice of its first question, the user's own words.
         may_deny: This machine may deny it.
         yes_label: Says what a yes to a proposal does.
         lasting: The agent's own lasting choices.
@@ -62,9 +65,13 @@ def with_offers(
         no_yes = actions[0]["refused"]
         actions += [_also(choice, no_yes or no_lasting) for choice in lasting]
         always["refused"] = always["refused"] or (_NO_RULE if no_rule else no_lasting)
+    asked = [_question_json(row, one) for one in questions]
+    if asked and asked[0]["several"]:
+        for choice, words in zip(asked[0]["choices"], quotes, strict=False):
+            choice["quotes"] = list(words)
     return {
         **row,
-        "asked": [_question_json(row, one) for one in questions],
+        "asked": asked,
         "rest": rest if questions else None,
         "title": item_title(row),
         "tool": item_tool(row),
@@ -119,7 +126,7 @@ def _question_json(row: replies.InboxItem, question: Asked) -> replies.ItemQuest
         for one in question.choices
     ]
     is_decision = row.get("mode") == DECISION
-    if is_decision and choices:
+    if is_decision and choices and not question.several:
         choices[-1]["action"] = "deny"
         choices[0]["action"] = "allow"
         for choice in choices:
@@ -163,6 +170,10 @@ def _actions(row: replies.InboxItem, may_deny: bool, yes_label: str) -> list[rep
     elif not row["complete"]:
         no_yes = f"it is not shown in full; to read all of it, type on {row['name']}: hivemesh inbox {row['id'][:12]}"
     answer = _action("answer", "Answer", "text", no_yes)
+    if takes_ticks(row):
+        reject = _action("deny", "Reject all", "confirm", no_deny, warning="Reject all of them for good?")
+        accept = _action("answer", "Accept ticked", "text", no_yes)
+        return [_action("allow", "Accept all", "confirm", no_yes), accept, reject]
     if row.get("mode") == DECISION:
         options = row["options"] or ()
         first = [_action("allow", one.capitalize(), "confirm", no_yes, usual=one in _USUAL) for one in options[:1]]

@@ -80,6 +80,7 @@ class OpenItem:
         settle_remote: Applies it instead if it comes from another machine.
         wake: See :class:`node.inbox.sources.questions.Proposal`.
         decide: Applies the answer to a decision, with its machine and its words.
+        quotes: See :class:`node.inbox.sources.questions.Question`.
         dismiss: Stores the dismissal of a problem.
         press: Types the answer to a dialog that was read from a terminal; returns None if it is too late.
         send: Passes the answer on where no hook waits for it: to the agent's server, or as keys.
@@ -111,6 +112,7 @@ class OpenItem:
     settle_remote: Callable[[bool], Awaitable[str]] | None = None
     wake: Callable[[bool], Awaitable[None]] | None = None
     decide: Callable[[Member, bool, str], Awaitable[str]] | None = None
+    quotes: tuple[tuple[str, ...], ...] = ()
     dismiss: Callable[[], Awaitable[None]] | None = None
     press: Callable[[OpenItem, AnswerBody, Member], Awaitable[Answered | None]] | None = None
     send: SendDecision | None = None

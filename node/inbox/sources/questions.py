@@ -28,6 +28,7 @@ from node.inbox.items.call_text import CallText
 from node.inbox.items.choices import Spans
 from node.inbox.items.item import Item, make_item
 from node.inbox.items.open_items import OpenItem, OpenItems
+from node.inbox.items.ticks import ticks_text
 from node.inbox.sources.who_may_answer import Rights, check_decision, check_session_answer, lasting_refusal
 
 DECISIONS_MAX = 12
@@ -64,6 +65,7 @@ class Question:
         spans: Positions of the options and their explanations in the text; it then takes no other words.
         starts: See :class:`node.base.messages.inbox.SessionRequest`.
         says: See there too.
+        quotes: For each choice, words that only this machine shows beside it.
         effect: Returns what a yes causes, if an approver must be able to cause that too.
     """
 
@@ -81,6 +83,7 @@ class Question:
     spans: Spans = ()
     starts: str = ""
     says: bool = False
+    quotes: tuple[tuple[str, ...], ...] = ()
     effect: Callable[[Member, RightSettings], Effect] | None = None
 
 
@@ -162,6 +165,7 @@ class NodeQuestions:
         if isinstance(question, Question):
             one.barred, one.passes_words = one.barred or question.barred, question.passes_words
             one.decide, one.published = partial(_decide, question), question.published
+            one.quotes = question.quotes
             one.effect = question.effect
         else:
             one.settle, one.settle_remote = question.settle, question.settle_remote
@@ -195,7 +199,8 @@ class NodeQuestions:
         one, me, allowed = self._items.find(answer.request), self._directory.me, answer.decision == ALLOW
         if one is not None and one.decide is not None:
             self._check_decision(one, answer, answerer)
-            settle = partial(one.decide, answerer, allowed, answer.reason)
+            has_ticks = answer.picks and any(question.several for question in one.item.body.asked)
+            settle = partial(one.decide, answerer, allowed, ticks_text(answer.picks) if has_ticks else answer.reason)
         elif one is not None and one.settle is not None:
             check_session_answer(one.item, answer, me, answerer, self._rights.session_answerers(), self._items.now_ms())
             if one.item.request.introduces == answerer.node:

@@ -24,6 +24,7 @@ from node.base.features import Node
 from node.base.messages.agents import AgentSpec
 from node.base.messages.tasks import KIND_AGENT, TaskSpec
 from node.hooks.provider import provider_hash
+from node.learning.distil.logins import ReadingLogin
 from node.sessions.processes.process_scan import ASK_PREFIX
 from node.tasks.agent.logins import login_folder, logins_of, with_login
 from node.tasks.agent.setup import lack_of, login_here, program_of, renew_login_of
@@ -45,11 +46,29 @@ def providers_here(context: TaskContext, agent: str) -> dict[str, TaskContext]:
     without_token = replace(context.settings, token_file="")
     found: dict[str, TaskContext] = {}
     for one in (replace(one, read_settings=lambda: without_token) for one in contexts):
-        env = _variables(one, agent, login_here(one, agent))
-        env |= job_part(agent).variables_in_settings(login_folder(one, agent, ""))
-        if provider := provider_hash(agent, env):
+        if provider := provider_hash(agent, _all_variables(one, agent)):
             found.setdefault(provider, one)
     return found
+
+
+def logins_here(context: TaskContext) -> list[ReadingLogin]:
+    """List the logins of the agents that are installed here. Blocks."""
+    found = []
+    for agent in JOB_AGENTS:
+        providers = providers_here(context, agent) if program_of(context, agent) else {}
+        for provider, its_context in providers.items():
+            variables = _all_variables(its_context, agent)
+            folder = login_folder(its_context, agent, "")
+            title = (
+                f"{get_agent(agent).title}, with the login in {folder}, at {job_part(agent).provider_name(variables)}"
+            )
+            found.append(ReadingLogin(agent, provider, title, folder, variables))
+    return found
+
+
+def _all_variables(context: TaskContext, agent: str) -> dict[str, str]:
+    of_settings = job_part(agent).variables_in_settings(login_folder(context, agent, ""))
+    return {**_variables(context, agent, login_here(context, agent)), **of_settings}
 
 
 def _variables(context: TaskContext, agent: str, login: Login) -> dict[str, str]:

@@ -6,9 +6,8 @@ It stores only hashes and times. What it suggests reaches no agent before a pers
 from __future__ import annotations
 
 import logging
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import cache, partial
-from itertools import islice
 from pathlib import Path
 from typing import NamedTuple
 
@@ -22,8 +21,7 @@ from hive.distil.prompt import lessons_in, prompt_for
 from hive.distil.retries import cure_of
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
-from hive.knowledge.store import evidence_for, sessions_for
-from hive.unit import FAILURE, GLOBAL, LESSON, PERSONAL, Finding, scope_of, text_pattern
+from hive.unit import FAILURE, LESSON, Finding, text_pattern
 from mesh.base.codec import Malformed
 from mesh.base.crypto import digest
 from mesh.base.errors import Refused, Unreachable
@@ -32,9 +30,9 @@ from node.base.agents.registry import title_of
 from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
 from node.hooks.provider import provider_of
+from node.learning.distil.known_lessons import known_lessons, lessons_for_model
 from node.learning.distil.read_excerpts import read_excerpts
 from node.learning.observe.repositories import first_folders, repository_at
-from node.learning.prompts.same_repository import RepositoryLessons
 from node.sessions.transcripts.failures_and_corrections import Stored, known_failures, possible_corrections
 from node.sessions.transcripts.store import DAY_MS
 
@@ -42,7 +40,7 @@ RUNS_MAX = 10
 """Runs of an agent in 24 hours that distil sessions; further cases wait."""
 RUNS_FOR_MESSAGES = 3
 """Runs in 24 hours after which messages wait for a run about a failure, since few messages give a lesson."""
-FAILURES_AT_ONCE, MESSAGES_AT_ONCE, SESSIONS_READ, KNOWN_LESSONS = 5, 10, 3, 40
+FAILURES_AT_ONCE, MESSAGES_AT_ONCE, SESSIONS_READ = 5, 10, 3
 CASES_MAX = 1000
 """Failures, and as many messages, that are considered: the most frequent and the latest."""
 AGE_MS_MAX = 30 * DAY_MS
@@ -101,6 +99,7 @@ class SessionDistiller:
         ask: Runs the agent whose sessions are read, so that no further provider learns of them.
         may_ask: Returns the person's consent to that.
         providers: Returns the hashes of the logins and providers through which it can be asked.
+        retire: Gets the keys of the corrections that a model has put into other words.
 
     Attributes:
         troubles: By provider, the time and the cause of its last run, if that failed.
@@ -115,9 +114,10 @@ class SessionDistiller:
         ask: Ask,
         may_ask: Callable[[], bool],
         providers: Callable[[], Awaitable[set[str]]],
+        retire: Callable[[Collection[bytes]], Awaitable[None]],
     ) -> None:
         self._curator, self._sessions_db, self._ask, self._may_ask = curator, sessions_db, ask, may_ask
-        self._gate_dir, self._providers = gate_dir, providers
+        self._gate_dir, self._providers, self._retire = gate_dir, providers, retire
         self._file = StateFile(
             f"{gate_dir}/distilled.json", _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins
         )
@@ -191,30 +191,13 @@ class SessionDistiller:
         ]
 
     async def _known(self, case: _Case) -> list[Lesson]:
-        """List the user's own lessons in words, also rejected ones, so that these are not suggested again."""
-        own = RepositoryLessons(self._gate_dir, case.seen[0].project, case.repository)
-        lessons = self._curator.view.lessons(LESSON, {*map(scope_of, own.names), GLOBAL})
-        return await trio.to_thread.run_sync(
-            lambda: [one for one in lessons if one.mine and one.unit.text and own.has(one)]
-        )
+        return await known_lessons(self._curator, self._gate_dir, case.seen[0].project, case.repository)
 
     async def _texts_to_merge_with(self, case: _Case) -> list[str]:
-        """List the latest lessons for a model: accepted ones, and those that came of its own provider's sessions.
-
-        A bare correction is no lesson yet, and the model would copy it.
-        """
-
-        def is_finished(one: Lesson) -> bool:
-            if self._curator.accepted_by(one.unit):
-                return True
-            _, example = self._curator.database.read(partial(evidence_for, key=one.key))
-            sessions = self._curator.database.read(partial(sessions_for, key=one.key))
-            providers = {provider_of(self._gate_dir, *session) for session in sessions}
-            return providers == {case.provider} and (one.state != "suggested" or bool(example))
-
-        latest = sorted(await self._known(case), key=lambda one: (-one.last_observed, one.key))
-        texts = (one.unit.text for one in latest if one.unit.class_ != PERSONAL and is_finished(one))
-        return sorted(islice(texts, KNOWN_LESSONS))
+        recorded = partial(provider_of, self._gate_dir)
+        return [
+            one.unit.text for one in lessons_for_model(self._curator, await self._known(case), case.provider, recorded)
+        ]
 
     async def _cure_for(self, case: _Case) -> Lesson | None:
         for lesson in await self._known(case):
@@ -257,7 +240,7 @@ class SessionDistiller:
             excerpts = [case.excerpts for case in cases]
             prompt = await trio.to_thread.run_sync(prompt_for, excerpts, await self._texts_to_merge_with(batch[0]))
             try:
-                lessons = lessons_in(await self._run(agent, project, prompt, provider), excerpts)
+                lessons = lessons_in(await self.run(agent, project, prompt, provider), excerpts)
             except (Refused, Unreachable) as error:
                 self.troubles[provider] = self._now_ms(), "; ".join(filter(None, (error.message, error.hint)))
                 return
@@ -268,10 +251,13 @@ class SessionDistiller:
                 origin = f"{title_of(agent)} wrote it from excerpts that include the output of tools."
                 shown = next((one for one in case.excerpts if one.shows(*trigger_of(text))), case.excerpts[0])
                 await self._suggest(text, case, f"{origin}\n{shown.evidence()}")
+                source = case.seen[0]
+                if source.category == LESSON and source.topic and source.pattern != text_pattern(text):
+                    await self._retire([source.topic])
         asked = {case.name: (case.seen[0].at_ms, max(1, len(case.seen) - 1)) for case in batch}
         await self._file.change(lambda state: replace(state, asked=state.asked | asked))
 
-    async def _run(self, agent: str, project: str, prompt: str, provider: str) -> str:
+    async def run(self, agent: str, project: str, prompt: str, provider: str) -> str:
         """Ask an agent; the run is counted first, so that no crash lifts the cap."""
         before = self.runs()
         await self._file.change(lambda state: replace(state, runs=[*before, self._now_ms()]))

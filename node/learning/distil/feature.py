@@ -1,21 +1,36 @@
-"""Declaration of the distiller of sessions and of its proposals."""
+"""Declaration of the distillers of sessions and of their proposals."""
 
 from __future__ import annotations
 
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import partial
 from typing import Any
 
 import trio
 
+from hive.advice.curriculum import Work
+from mesh.base.clock import rfc3339
+from mesh.base.errors import Refused
+from node.base import replies
 from node.base.agents.catalog import JOB_AGENTS
+from node.base.config.settings import add_to_setting, set_setting
 from node.base.features import Feature, Node
 from node.base.operations.call import Call
+from node.base.operations.operation import Operation
 from node.base.operations.server import OperationHandler
 from node.base.supervisor import Supervisor, require_own_files
 from node.inbox.feature import INBOX
+from node.learning.distil.consent import MessageConsent, Readable
 from node.learning.distil.distiller import RUNS_MAX, SessionDistiller
-from node.learning.distil.proposals import LessonProposals
+from node.learning.distil.history import PastSessions, Project, project_at
+from node.learning.distil.logins import ReadingLogin
+from node.learning.distil.proposals import WEEK_MS, LessonProposals
+from node.learning.distil.recurring import RecurringLessons
 from node.learning.feature import HIVE
+from node.learning.lessons.wording import left_out_note
 from node.learning.observe.feature import OBSERVER
+from node.learning.prompts.feature import TEACHER
 from node.sessions.feature import WATCHER
 from node.tasks.feature import TASKS
 
@@ -25,18 +40,44 @@ LOOK_S = 3600
 """Time between two looks without a change, for what waits for the next day or week."""
 
 
+@dataclass(frozen=True, slots=True)
+class _Switches:
+    """The settings of the consent."""
+
+    node: Node
+
+    def projects(self) -> Sequence[str]:
+        return self.node.live.current.hive_read_messages if self.node.live.current.hive_lessons else ()
+
+    def reads_excerpts(self) -> bool:
+        return self.node.live.current.hive_read_sessions
+
+    async def agree(self, project: str, *, to_excerpts: bool) -> None:
+        live, home = self.node.live, self.node.home
+        if project not in live.current.hive_read_messages:
+            await live.edit(partial(add_to_setting, home, "hive.read_messages", project))
+        if to_excerpts:
+            await live.edit(partial(set_setting, home, "hive.read_sessions", "on"))
+
+
 class _Distilling:
-    """Runs distiller and proposals as observations, lessons and settings change."""
+    """Runs distillers and proposals as observations, lessons and settings change."""
 
     def __init__(self, node: Node, nursery: Supervisor) -> None:
         self._node, self._curator, self._observed = node, node.get(HIVE), node.get(OBSERVER).observed
         folder, sessions_db = node.home.gate_dir, node.get(WATCHER).database.path
+        self._questions = node.get(INBOX).questions
+        self._proposals = LessonProposals(self._curator, self._questions, f"{folder}/proposed.json", self._left_out)
         self._distiller = SessionDistiller(
-            self._curator, sessions_db, folder, self._ask, self._may_ask, self._providers
+            self._curator, sessions_db, folder, self._ask, self._may_ask, self._providers, self._proposals.retire
         )
-        self._proposals = LessonProposals(
-            self._curator, node.get(INBOX).questions, f"{folder}/proposed.json", self._may_ask
+        past = PastSessions(sessions_db, folder)
+        self._consent = MessageConsent(
+            past, folder, self._questions, _Switches(node), self._logins, node.replica.now_ms, self._look_now
         )
+        self._recurring = RecurringLessons(self._curator, past, folder, self._distiller, self._proposals)
+        self._readable: list[Readable] = []
+        self._reading = trio.Lock()
         self._settling, self._is_wanted = trio.CancelScope(), False
         node.live.on_reload(self._observed.set)
         node.warnings.append(self._warnings)
@@ -57,52 +98,145 @@ class _Distilling:
             lambda: {one for agent in JOB_AGENTS for one in providers_here(context, agent)}
         )
 
+    async def _logins(self) -> list[ReadingLogin]:
+        require_own_files()
+        from node.learning.distil.agent import logins_here
+
+        return await trio.to_thread.run_sync(logins_here, self._node.get(TASKS).context)
+
     async def _ask(self, agent: str, project: str, prompt: str, provider: str) -> str:
         require_own_files()
         from node.learning.distil.agent import ask_agent  # Most nodes never need it.
 
         return await ask_agent(self._node, agent, project, prompt, provider)
 
+    async def _left_out(self, project: str, repository: str) -> str:
+        found = await self._node.get(TEACHER).curriculum(lambda: Work(project, repository=repository))
+        return left_out_note(found.left_out)
+
     def _warnings(self) -> list[str]:
         troubles = self._distiller.troubles.values() if self._may_ask() else ()
-        return [f"hive.read_sessions gives no lessons now: {why}" for _, why in troubles]
+        warnings = [f"hive.read_sessions gives no lessons now: {why}" for _, why in troubles]
+        for row in self._message_rows():
+            if row["trouble"]:
+                warnings.append(f"your messages in {row['project']} give no lessons now: {row['trouble']}")
+        return warnings
+
+    def _message_rows(self) -> list[replies.MessagesRead]:
+        rows: list[replies.MessagesRead] = []
+        for readable in self._readable:
+            progress = self._recurring.progress(readable)
+            if self._consent.is_given(readable.project):
+                rows.append(
+                    {
+                        "project": readable.project.name,
+                        "agent": readable.login.agent,
+                        "last_run": rfc3339(progress.run_ms or None),
+                        "next_run": rfc3339(progress.run_ms + WEEK_MS if progress.run_ms else None),
+                        "messages": progress.messages,
+                        "sessions_left_out": progress.left_out,
+                        "trouble": progress.trouble or None,
+                    }
+                )
+        return rows
 
     async def _distil(self, age_s_min: int) -> None:
         if self._node.live.current.hive_lessons:
             await self._distiller.distil(age_s_min * 1000)
         await self._proposals.show(is_on=self._node.live.current.hive_lessons)
 
+    async def _offer(self) -> list[Project]:
+        """Ask for the consents that would pay now, and return this machine's projects."""
+        history = await self._consent.history()
+        await self._consent.show(history, is_on=self._node.live.current.hive_lessons)
+        return list(history.projects.values())
+
+    async def _read_messages(self, projects: Sequence[Project]) -> None:
+        self._readable = [readable for project in projects for readable in await self._consent.readable(project)]
+        for readable in self._readable:
+            await self._read(readable, is_asked_for=False)
+
+    async def _read(self, readable: Readable, *, is_asked_for: bool) -> None:
+        async with self._reading:
+            if self._consent.is_given(readable.project):  # It may have ended during the run before.
+                await self._recurring.distil(readable, is_asked_for=is_asked_for)
+            await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+
+    def _look_now(self) -> None:
+        self._is_wanted = True
+        self._settling.cancel()
+        self._observed.set()
+
     async def _run_distilling(self) -> None:
         while True:
             with trio.CancelScope() as self._settling:
                 await trio.sleep(0 if self._is_wanted else SETTLE_S)
             is_wanted, self._is_wanted = self._is_wanted, False
+            # An offer in the middle of the first scan would cover only a part of the history.
+            is_scanning = self._node.get(WATCHER).progress is not None
+            if not is_scanning:
+                await self._read_messages(await self._offer())
             await self._distil(0 if is_wanted else SETTLE_S)
-            await self._observed.wait(LOOK_S)
+            await self._observed.wait(0 if is_scanning else LOOK_S)
 
     async def _run_proposing(self) -> None:
         with self._curator.changes() as changes:
             while True:
-                await self._proposals.show(is_on=self._node.live.current.hive_lessons)
+                if not self._reading.locked():  # Else an item would appear with a part of a model's proposals.
+                    await self._proposals.show(is_on=self._node.live.current.hive_lessons)
                 await trio.sleep(1)
                 await changes.receive()
 
     async def _learn(self, learn: OperationHandler, call: Call) -> object:
         """Distil at once what ``hive learn`` has read; a model takes too long to wait for."""
         found = await learn(call)
+        await self._offer()
         if self._may_ask():
-            self._is_wanted = True
             self._distiller.troubles.clear()
-            self._settling.cancel()
-            self._observed.set()
         else:
             await self._distil(0)
+        if self._may_ask() or _Switches(self._node).projects():
+            self._look_now()
         return found
 
     async def _status(self, status: OperationHandler, call: Call) -> object:
         found: Any = await status(call)
+        rows = [] if call.agent is not None else self._message_rows()
         found["sessions_without_model"] = self._distiller.without_model if self._may_ask() else None
-        return found | {"model_runs_left": max(0, RUNS_MAX - len(self._distiller.runs())) if self._may_ask() else None}
+        runs_left = max(0, RUNS_MAX - len(self._distiller.runs()))
+        return found | {"model_runs_left": runs_left if self._may_ask() or rows else None, "messages_read": rows}
+
+    async def messages(self, call: Call) -> replies.ProjectMessages:
+        """Open the offer for the project of ``cwd``, or else of the latest session. With ``read``, let the model read
+        what the consent covers instead, if that is due.
+        """
+        if not self._node.live.current.hive_lessons:
+            raise Refused("lessons are off here", reason="lessons_off", hint="hivemesh config set hive.lessons on")
+        await self._node.get(OBSERVER).learn()
+        history = await self._consent.history()
+        project = await trio.to_thread.run_sync(project_at, history, call.text("cwd", bytes_max=4096))
+        if project is None:
+            return {"project": None, "offer": None, "proposals": None, "read": []}
+        offer = None
+        if call.flag("read"):
+            others = [readable for readable in self._readable if readable.project.key != project.key]
+            readables = await self._consent.readable(project)
+            self._readable = others + readables
+            for readable in readables:
+                await self._read(readable, is_asked_for=True)
+        else:
+            offer = await self._consent.offer_now(project)
+        key = self._proposals.key_of_item(project.name)
+        return {
+            "project": project.name,
+            "offer": offer,
+            "proposals": None if key is None else self._questions.id_of(key),
+            "read": [row for row in self._message_rows() if row["project"] == project.name],
+        }
 
 
-DISTILLER: Feature[_Distilling] = Feature("learning", _Distilling)
+DISTILLER: Feature[_Distilling] = Feature(
+    "learning",
+    _Distilling,
+    operations=(Operation(replies.HIVE_MESSAGES, "messages", agents="refused", command="lesson distill"),),
+)

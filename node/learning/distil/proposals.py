@@ -1,13 +1,14 @@
-"""Keeps the best few of this machine's suggested lessons in the inbox, and applies the answers."""
+"""Keeps this machine's suggested lessons in the inbox, in one item for each project, and applies the answers."""
 
 from __future__ import annotations
 
-from collections.abc import Callable
+from collections.abc import Awaitable, Callable, Collection, Sequence
 from functools import partial
 from typing import NamedTuple, Protocol
 
 import msgspec
 import trio
+from msgspec.structs import replace
 
 from hive.advice.trigger import trigger_of, with_trigger
 from hive.knowledge import store
@@ -20,17 +21,31 @@ from mesh.base.db import Connection
 from mesh.base.errors import Refused
 from mesh.base.names import base32
 from node.base.messages.inbox import EDIT, PROPOSAL
+from node.base.projects.identity import short_id
 from node.base.storage.state_file import StateFile
+from node.inbox.items.choices import Asked, Choice, as_lines
+from node.inbox.items.ticks import ALL, read_ticks
 from node.inbox.sources.questions import Question
 
 WEEKLY_MAX = 5
-"""Suggested lessons that enter the inbox in seven days; each yes makes room for one more, up to twice as many."""
+"""Lessons from failures and corrections that enter the inbox in seven days; each yes makes room for one more, up to
+twice as many.
+"""
 FOR_SINGLE_SESSIONS = 3
 """The first places of a week, which a lesson from a single session may take."""
+IN_ONE_ITEM_MAX = 16
+"""Proposals in one item; further ones come after its answer."""
+QUOTES_MAX = 2
+"""Messages that are shown beside a proposal."""
 WEEK_MS = 7 * store.DAY_MS
 EDIT_BYTES_MIN = 12
 """Bytes from which an answer is a new text; a shorter one, such as "yes", was not meant as that."""
 ACCEPT, REJECT = "accept", "reject"
+TYPED = "you typed: "
+"""Start of an example that quotes a message. It is shown only on this machine, and so is in no item's text."""
+
+LeftOut = Callable[[str, str], Awaitable[str]]
+"""Says, given a project and its repository, which accepted lessons have no room in a prompt; else returns nothing."""
 
 
 class Box(Protocol):
@@ -43,107 +58,269 @@ class Box(Protocol):
         """Close a question."""
 
 
+class _TakenBack(msgspec.Struct, frozen=True):
+    """An accepted lesson that a later message contradicts; ``successor`` is the id of its new text, or empty."""
+
+    key: bytes
+    successor: str
+    project: str
+    quote: str
+
+
+class _State(msgspec.Struct, frozen=True):
+    """The state of the proposals, by the ids of their lessons.
+
+    Attributes:
+        lessons: The time at which each took one of a week's places.
+        retired: Those that are proposed no further.
+    """
+
+    lessons: dict[str, int] = {}
+    retired: frozenset[str] = frozenset()
+    taken_back: dict[str, _TakenBack] = {}
+
+
 class _Candidate(NamedTuple):
+    """A proposal.
+
+    Attributes:
+        example: Evidence that other machines may see.
+        quotes: The person's own messages.
+        ends: The accepted lesson that a yes ends; ``unit`` itself if nothing takes its place.
+    """
+
     unit: Unit
     sessions: int
     example: str
+    quotes: tuple[str, ...] = ()
+    ends: Unit | None = None
+
+    @property
+    def only_ends(self) -> bool:
+        """It proposes to end a lesson, and nothing in its place."""
+        return self.ends is self.unit
 
 
 class LessonProposals:
-    """Proposes each lesson once, for a week.
+    """Proposes each lesson once. One from the person's messages stays until it is answered, any other for a week.
 
     Args:
         curator: Has the lessons.
         box: Shows the proposals.
-        path: File with the time at which each lesson was proposed.
-        has_model: Tells whether a model reads corrections; then they are proposed only in its words.
+        path: File with the state.
+        left_out: Is asked after a yes.
     """
 
-    def __init__(self, curator: Curator, box: Box, path: str, has_model: Callable[[], bool]) -> None:
-        self._curator, self._box, self._has_model = curator, box, has_model
-        self._file = StateFile[dict[str, int]](
-            path,
-            {},
-            lambda fields: msgspec.convert(fields["lessons"], dict[str, int]),
-            lambda times: {"lessons": times},
-        )
-        self._open: dict[str, bytes] = {}
+    def __init__(self, curator: Curator, box: Box, path: str, left_out: LeftOut) -> None:
+        self._curator, self._box, self._left_out = curator, box, left_out
+        self._file = StateFile(path, _State(), partial(msgspec.convert, type=_State), msgspec.to_builtins)
+        self._open: dict[str, tuple[object, Question]] = {}
         self._lock = trio.Lock()
+
+    async def retire(self, keys: Collection[bytes]) -> None:
+        """Propose some lessons no further; they stay suggested."""
+        names = set(map(_short, keys))
+
+        def retired(state: _State) -> _State:
+            taken_back = {name: change for name, change in state.taken_back.items() if name not in names}
+            return replace(state, retired=state.retired | names, taken_back=taken_back)
+
+        await self._file.change(retired, if_changed=True)
+
+    async def take_back(self, unit: Unit, successor: bytes | None, project: str, quote: str) -> None:
+        """Propose to end a lesson, or to put another in its place."""
+        if not self._curator.accepted_by(unit):
+            await self.retire([unit.topic.key])
+            return
+        change = {_id(unit): _TakenBack(unit.topic.key, _short(successor or b""), project, quote)}
+        await self._file.change(lambda state: replace(state, taken_back=state.taken_back | change))
+
+    def key_of_item(self, project: str) -> str | None:
+        """Return the key of the question with a project's proposals."""
+        return next((key for key, (_, question) in self._open.items() if question.project == project), None)
 
     async def show(self, *, is_on: bool = True) -> None:
         """Bring the inbox up to date."""
         async with self._lock:
-            own = {_id(unit): unit for unit in self._curator.own_units() if unit.category == LESSON and unit.text}
-            units = [unit for unit in own.values() if is_on and self._waits(unit)]
-            waiting = await self._curator.database.write(partial(self._candidates, units)) if units else {}
-            now_ms, times = self._curator.view.viewpoint().now_ms, self._file.state
-            recent = [name for name, at_ms in times.items() if abs(now_ms - at_ms) < WEEK_MS]
-            accepted = sum(bool(self._curator.accepted_by(own[name])) for name in recent if name in own)
-            places, new = WEEKLY_MAX + min(accepted, WEEKLY_MAX), list[str]()
-            for name, one in waiting.items():
-                if name not in times and len(recent) + len(new) < (places if one.sessions > 1 else FOR_SINGLE_SESSIONS):
-                    new.append(name)
-            kept = {name: at_ms for name, at_ms in times.items() if name in own or name in recent}
-            await self._file.save(kept | dict.fromkeys(new, now_ms), if_changed=True)
-            wanted = {name: waiting[name] for name in (*recent, *new) if name in waiting}
-            for name in self._open.keys() - wanted.keys():
-                self._box.withdraw(f"lesson {name}")
-                del self._open[name]
-            for name, one in wanted.items():
-                if self._open.get(name) != one.unit.content_id:  # A new count alone must not change the item's id.
-                    await self._box.ask_person(self._question(one))
-                    self._open[name] = one.unit.content_id
+            wanted = await self._by_project(is_on)
+            for key in self._open.keys() - wanted.keys():
+                self._box.withdraw(key)
+                del self._open[key]
+            for key, (project, group) in wanted.items():
+                # A new count alone must not change the item's id.
+                content = {(one.unit.content_id, one.ends and one.ends.content_id) for one in group}
+                if key not in self._open or self._open[key][0] != content:
+                    question = self._question(key, project, group)
+                    await self._box.ask_person(question)
+                    self._open[key] = content, question
+
+    async def _by_project(self, is_on: bool) -> dict[str, tuple[str, list[_Candidate]]]:
+        candidates = {_id(one.unit): one for one in await self._chosen(is_on)}
+        projects = {name: one.unit.topic.project for name, one in candidates.items()}
+
+        def without_ended(state: _State) -> _State:
+            return replace(
+                state, taken_back={name: one for name, one in state.taken_back.items() if self._in_use(one.key)}
+            )
+
+        await self._file.change(without_ended, if_changed=True)
+        for name, change in self._file.state.taken_back.items() if is_on else ():
+            old = self._in_use(change.key)
+            if change.successor in candidates:
+                candidates[change.successor] = candidates[change.successor]._replace(ends=old)
+            elif old is not None and not change.successor:
+                candidates[name] = _Candidate(old, 1, "", (change.quote,), old)
+                projects[name] = change.project
+        groups: dict[str, tuple[str, list[_Candidate]]] = {}
+        for name, one in candidates.items():
+            key = f"lessons {projects[name]} {short_id(one.unit.repository)}"
+            group = groups.setdefault(key, (projects[name], []))[1]
+            if len(group) < IN_ONE_ITEM_MAX:
+                group.append(one)
+        return groups
+
+    def _in_use(self, key: bytes) -> Unit | None:
+        lesson = self._curator.view.lesson(key)
+        if lesson is None or lesson.state in ("muted", "contested") or not self._curator.accepted_by(lesson.unit):
+            return None
+        return lesson.unit
+
+    async def _chosen(self, is_on: bool) -> list[_Candidate]:
+        """List the lessons that belong in the inbox now, the best supported first."""
+        own = {_id(unit): unit for unit in self._curator.own_units() if unit.category == LESSON and unit.text}
+        retired = self._file.state.retired
+        units = [unit for name, unit in own.items() if is_on and name not in retired and self._waits(unit)]
+        waiting = await self._curator.database.write(partial(_candidates, units)) if units else {}
+        now_ms, times = self._curator.view.viewpoint().now_ms, self._file.state.lessons
+        recent = [name for name, at_ms in times.items() if abs(now_ms - at_ms) < WEEK_MS]
+        accepted = sum(bool(self._curator.accepted_by(own[name])) for name in recent if name in own)
+        places, new = WEEKLY_MAX + min(accepted, WEEKLY_MAX), list[str]()
+        for name, one in waiting.items():
+            has_room = len(recent) + len(new) < (places if one.sessions > 1 else FOR_SINGLE_SESSIONS)
+            if name not in times and not one.quotes and has_room:
+                new.append(name)
+
+        def updated(state: _State) -> _State:
+            kept = {name: at_ms for name, at_ms in state.lessons.items() if name in own or name in recent}
+            return replace(state, lessons=kept | dict.fromkeys(new, now_ms), retired=state.retired & set(own))
+
+        await self._file.change(updated, if_changed=True)
+        return [one for name, one in waiting.items() if one.quotes or name in recent or name in new]
 
     def _waits(self, unit: Unit) -> bool:
         lesson = self._curator.view.lesson(unit.topic.key)
         return lesson is not None and lesson.state in ("suggested", "trial") and not self._curator.accepted_by(unit)
 
-    def _candidates(self, units: list[Unit], connection: Connection) -> dict[str, _Candidate]:
-        """Rank lessons by their sessions. A bare correction needs two, or words that make it a lasting rule."""
-        found = [_Candidate(unit, *store.evidence_for(connection, unit.topic.key)) for unit in units]
-        found.sort(key=lambda one: (-one.sessions, -one.unit.last_observed_ms, one.unit.text))
-        return {
-            _id(one.unit): one
-            for one in found
-            if one.example or (not self._has_model() and one.sessions + is_lasting(one.unit.text) > 1)
-        }
-
-    def _question(self, one: _Candidate) -> Question:
-        unit, project = one.unit, one.unit.topic.project
-        seen = f"Seen in {one.sessions} sessions. " * (one.sessions > 1)
-        files = "".join(f"file: {path}\n" for path in unit.files)
+    def _question(self, key: str, project: str, group: Sequence[_Candidate]) -> Question:
+        policy = self._curator.peers.sharing.policy()
+        units = [unit for one in group for unit in (one.unit, one.ends) if unit is not None]
+        published = not any(reason_to_stay(unit, policy) for unit in units)
+        first, where = group[0], project or "every project"
+        if len(group) == 1 and not first.quotes:
+            seen = f"Seen in {first.sessions} sessions. " * (first.sessions > 1)
+            evidence = first.example or "A transcript has it as your own words."
+            return Question(
+                key,
+                PROPOSAL,
+                f"tell your agents in {where} this lesson ({_id(first.unit)})?",
+                f"{first.unit.text}\n{_files(first.unit)}\n{seen}{evidence}",
+                partial(self._settle_one, first),
+                (ACCEPT, EDIT, REJECT),
+                project,
+                passes_words=True,
+                published=published,
+            )
+        text, spans = as_lines([Asked("Tick those that hold.", tuple(map(_choice, group)), True)], numbered=True)
         return Question(
-            f"lesson {_id(unit)}",
+            key,
             PROPOSAL,
-            f"tell your agents in {project or 'every project'} this lesson ({_id(unit)})?",
-            f"{unit.text}\n{files}\n{seen}{one.example or 'A transcript has it as your own words.'}",
-            partial(self._settle, unit),
-            (ACCEPT, EDIT, REJECT),
+            f"Tell your agents in {where} these lessons?",
+            text,
+            partial(self._settle_ticks, group),
+            (ALL, REJECT),
             project,
             passes_words=True,
-            published=not reason_to_stay(unit, self._curator.peers.sharing.policy()),
+            published=published,
+            spans=spans,
+            quotes=tuple(one.quotes for one in group),
         )
 
-    async def _settle(self, unit: Unit, option: str, words: str) -> str:
-        key = unit.topic.key
+    async def _settle_one(self, one: _Candidate, option: str, words: str) -> str:
         if option == REJECT:
-            await self._curator.set_rejected(key, rejected=True)
-            return f"lesson {_id(unit)} is rejected, and is not proposed again"
-        if option == ACCEPT:
-            await self._curator.accept(key, unit.content_id)
-        elif len(words.encode()) < EDIT_BYTES_MIN:
+            await self._curator.set_rejected(one.unit.topic.key, rejected=True)
+            return f"lesson {_id(one.unit)} is rejected, and is not proposed again"
+        if option != ACCEPT and len(words.encode()) < EDIT_BYTES_MIN:
             raise Refused(f"answer with {ACCEPT}, {REJECT}, or the lesson's new text", reason="answers")
-        else:
+        unit = await self._accept(one, "" if option == ACCEPT else words)
+        here = self._curator.view.me().name
+        note = f"agents get lesson {_id(unit)} on {here}, and on the machines whose agents it may answer"
+        return "; ".join(filter(None, (note, await self._left_out(unit.topic.project, unit.repository))))
+
+    async def _settle_ticks(self, group: Sequence[_Candidate], option: str, words: str) -> str:
+        ticks = {} if option == REJECT else read_ticks(option or words, len(group))
+        if any(0 < len(text.encode()) < EDIT_BYTES_MIN for text in ticks.values()):
+            raise Refused("a lesson's new text must be a whole sentence", reason="answers")
+        async with self._lock:  # Else the first acceptance would open an item for the others.
+            for number, one in enumerate(group, 1):
+                if number in ticks:
+                    await self._accept(one, ticks[number])
+                elif option == REJECT and not one.only_ends:
+                    await self._curator.set_rejected(one.unit.topic.key, rejected=True)
+            await self.retire([unit.topic.key for one in group for unit in (one.unit, one.ends) if unit is not None])
+        if option == REJECT:
+            return "they are rejected, and are not proposed again"
+        left_out = await self._left_out(group[0].unit.topic.project, group[0].unit.repository)
+        others = "for the others, see: hivemesh lesson --state suggested" if len(ticks) < len(group) else ""
+        return "; ".join(filter(None, (f"accepted {len(ticks)} of {len(group)}", left_out, others)))
+
+    async def _accept(self, one: _Candidate, words: str) -> Unit:
+        """Accept a proposal as it was shown, or in the person's own words."""
+        unit, shown_key = one.unit, one.unit.topic.key
+        if words:
             text = words if any(trigger_of(words)) else with_trigger(*trigger_of(unit.text), words)
             statement = Statement(
                 text, project=unit.topic.project, files=unit.files, class_=unit.class_, repository=unit.repository
             )
             unit = (await self._curator.teach(statement)).unit
-            if unit.topic.key != key:
-                await self._curator.set_rejected(key, rejected=True)
-        here = self._curator.view.me().name
-        return f"agents get lesson {_id(unit)} on {here}, and on the machines whose agents it may answer"
+            if unit.topic.key != shown_key:
+                await self._curator.set_rejected(shown_key, rejected=True)
+        elif not one.only_ends:
+            await self._curator.accept(shown_key, unit.content_id)
+        if one.ends is not None and not (words and one.ends.topic.key in (shown_key, unit.topic.key)):
+            await self._curator.set_rejected(one.ends.topic.key, rejected=True)
+        return unit
+
+
+def _candidates(units: list[Unit], connection: Connection) -> dict[str, _Candidate]:
+    """Rank lessons by their sessions. A bare correction needs two, or words that make it a lasting rule."""
+    found = []
+    for unit in units:
+        sessions, example = store.evidence_for(connection, unit.topic.key)
+        subjects = (row["subject"] for row in store.examples(connection, unit.topic.key)) if example else ()
+        quotes = dict.fromkeys(subject.removeprefix(TYPED) for subject in subjects if subject.startswith(TYPED))
+        if example or sessions + is_lasting(unit.text) > 1:
+            public = "" if example.startswith(TYPED) else example
+            found.append(_Candidate(unit, sessions, public, tuple(quotes)[:QUOTES_MAX]))
+    found.sort(key=lambda one: (-one.sessions, -one.unit.last_observed_ms, one.unit.text))
+    return {_id(one.unit): one for one in found}
+
+
+def _choice(one: _Candidate) -> Choice:
+    if one.only_ends:
+        return Choice(f"End this lesson: {one.unit.text}", "a later message takes it back")
+    about = [f"{'seen' if one.example else 'said'} in {one.sessions} session{'s' * (one.sessions != 1)}"]
+    if one.ends is not None:
+        about.append(f"in place of: {one.ends.text}")
+    return Choice(f"{one.unit.text}\n{_files(one.unit)}".strip(), "\n".join(filter(None, (*about, one.example))))
+
+
+def _files(unit: Unit) -> str:
+    return "".join(f"file: {path}\n" for path in unit.files)
+
+
+def _short(key: bytes) -> str:
+    return base32(key)[:SHORT_CHARS]
 
 
 def _id(unit: Unit) -> str:
-    return base32(unit.topic.key)[:SHORT_CHARS]
+    return _short(unit.topic.key)

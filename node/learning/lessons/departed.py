@@ -15,9 +15,9 @@ import trio
 from msgspec.structs import replace
 
 from hive.knowledge.curator import Curator
-from hive.unit import APPROVE, LESSON, NOTE, Unit
+from hive.unit import APPROVE, LESSON, NOTE, SHORT_CHARS, Unit
 from mesh.base.clock import rfc3339
-from mesh.base.names import NodeId, name_key
+from mesh.base.names import NodeId, base32, name_key
 from mesh.base.ports import Member
 from node.base import replies
 from node.base.features import Node
@@ -152,6 +152,10 @@ class DepartedLessons:
     def _orphans(self) -> list[Saved]:
         return sorted((saved for saved in self._file.state.values() if saved.is_orphaned), key=lambda s: s.at_ms)
 
+    def starting_with(self, prefix: str) -> list[Unit]:
+        """List the saved lessons that are out of use, by the start of their ids."""
+        return [saved.unit for saved in self._orphans() if base32(saved.unit.topic.key).startswith(prefix.lower())]
+
     async def listed(self, call: Call) -> list[replies.SavedLesson]:
         """List the lessons that went with some ``machines``, each given by its name or title, or as ``all``."""
         await self.save()
@@ -205,7 +209,7 @@ class DepartedLessons:
 def _line(saved: Saved) -> str:
     """Describe all that keeping a lesson accepts."""
     unit = saved.unit
-    words = [str(rfc3339(saved.at_ms))[:10], f"({unit.scope})"]
+    words = [base32(unit.topic.key)[:SHORT_CHARS], str(rfc3339(saved.at_ms))[:10], f"({unit.scope})"]
     if unit.category != LESSON:
         words.append(f"{unit.category if unit.stance == NOTE else unit.stance} {unit.tool}({unit.pattern})")
     return " ".join(" ".join([*words, unit.text, *unit.files]).split())

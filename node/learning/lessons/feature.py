@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+from hive.unit import Unit
 from node.base import replies
 from node.base.features import Feature, Node
 from node.base.operations.operation import Operation
@@ -31,6 +32,13 @@ def _open_departed(node: Node, nursery: Supervisor) -> DepartedLessons:
     return departed
 
 
+def _open_lessons(node: Node, nursery: Supervisor) -> HiveHandlers:
+    def saved(prefix: str) -> list[Unit]:
+        return node.get(DEPARTED_LESSONS).starting_with(prefix)
+
+    return HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir, saved)
+
+
 DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(
     "lessons",
     _open_departed,
@@ -41,7 +49,7 @@ DEPARTED_LESSONS: Feature[DepartedLessons] = Feature(
 )
 LESSONS: Feature[HiveHandlers] = Feature(
     "lessons",
-    lambda node, _: HiveHandlers(node.get(HIVE), node.get(OBSERVER), node.replica, node.home.gate_dir),
+    _open_lessons,
     operations=(
         Operation("hive.status", "status", agents="allowed"),
         Operation("hive.stats", "stats", agents="allowed"),

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 from collections import Counter
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any
 
@@ -13,7 +14,7 @@ from hive.knowledge import store
 from hive.knowledge.by_hand import Statement
 from hive.knowledge.curator import Curator
 from hive.knowledge.lessons import Lesson
-from hive.unit import CATEGORIES, CLASSES, PERMISSION
+from hive.unit import CATEGORIES, CLASSES, PERMISSION, SHORT_CHARS, Unit
 from mesh.base.clock import rfc3339
 from mesh.base.errors import Usage
 from mesh.base.names import base32, project_from
@@ -42,6 +43,7 @@ class HiveHandlers:
     observer: Observer
     replica: Replica
     gate_dir: str
+    saved: Callable[[str], list[Unit]]
 
     async def status(self, call: Call) -> object:
         """Count the decisions and lessons, and list who contributes and what was rejected."""
@@ -153,7 +155,7 @@ class HiveHandlers:
             | {"id": base32(lesson.key), "stance": lesson.unit.stance, "content": lesson.unit.content_id.hex()}
             | {"owner": peers.owner_name(lesson.owner), "name": peers.node_name(lesson.author)}
             | {"quotes": self._quotes(lesson)}
-            for lesson in self._named(call)
+            for lesson in self._named(call, self._resolve_saved_too)
         ]
 
     def _quotes(self, lesson: Lesson) -> list[str]:
@@ -186,16 +188,21 @@ class HiveHandlers:
         """Delete lessons on all of the user's machines; the argument ``lesson`` gives one row instead of a list."""
         if call.flag("reset"):
             return {"reset": await self.curator.lift_forgettings()}
-        lessons = self._named(call)
+        lessons = self._named(call, self._resolve_saved_too)
         await self.curator.forget_all(lessons)
         rows = [_row(lesson) | {"state": "muted"} for lesson in lessons]
         return rows if call.args.get("lessons") else rows[0]
 
-    def _named(self, call: Call) -> list[Lesson]:
+    def _resolve_saved_too(self, prefix: str) -> Lesson:
+        """Find also a lesson that was saved at its machine's removal, so that it can go without being put in use."""
+        saved = self.curator.unused_lessons(self.saved(prefix)) if len(prefix) >= SHORT_CHARS else []
+        return saved[0] if len(saved) == 1 else self.curator.resolve(prefix)
+
+    def _named(self, call: Call, resolve: Callable[[str], Lesson] | None = None) -> list[Lesson]:
         prefixes = call.texts("lessons", count_max=NAMED_MAX, bytes_max=64 * NAMED_MAX) or [
             call.text("lesson", bytes_max=64)
         ]
-        return list({lesson.key: lesson for lesson in map(self.curator.resolve, prefixes)}.values())
+        return list({lesson.key: lesson for lesson in map(resolve or self.curator.resolve, prefixes)}.values())
 
     def _current(self, lessons: list[Lesson]) -> list[dict[str, object]]:
         current = (self.curator.view.lesson(lesson.key) or lesson for lesson in lessons)

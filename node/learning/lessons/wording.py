@@ -2,7 +2,7 @@
 
 from __future__ import annotations
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from typing import Any
 
 from mesh.base.printable import counted
@@ -15,7 +15,7 @@ WHAT_FILLS_IT = (
 )
 WAYS_TO_FILL = (
     ("To write one yourself", 'hivemesh lesson add "TEXT"'),
-    ("To let your agent find more, by sending excerpts to its provider", "hivemesh config set hive.read_sessions on"),
+    ("To have a model find what you keep telling your agents", "hivemesh lesson distill"),
 )
 _VERBS = {"Bash": "run", "Edit": "edit", "Write": "write", "Read": "read", "WebFetch": "fetch", "apply_patch": "edit"}
 
@@ -104,3 +104,10 @@ def in_words(row: Row) -> dict[str, Any]:
         "use": use_of(row) or ("" if is_rule else "not told to an agent here yet"),
         "effect": effect,
     }
+
+
+def left_out_note(lessons: Sequence[str]) -> str:
+    """Name the accepted lessons that a prompt has no room for; empty if there are none."""
+    if not lessons:
+        return ""
+    return f"a prompt has no room for {', '.join(lessons)}; to make room, mute others: hivemesh lesson mute ID"

@@ -39,5 +39,6 @@ class CurriculumHandler:
             "project": work.project or None,
             "enabled": self.teacher.count_max() > 0,
             "lessons": found.lessons,
+            "left_out": list(found.left_out),
             "text": found.text,
         }

@@ -129,6 +129,12 @@ def mute_corrections(agent: str, session: str, at_ms: int, connection: Connectio
     connection.execute("UPDATE sightings SET state=2 WHERE source=?", (source,))
 
 
+def mute_times(connection: Connection, agent: str, session: str) -> list[int]:
+    """List the times that :func:`mute_corrections` has recorded for a session."""
+    rows = connection.execute("SELECT at_ms FROM sightings WHERE topic=?", (_mute_key(agent, session),))
+    return [at_ms for (at_ms,) in rows]
+
+
 def _unless_muted(connection: Connection, row: Stored) -> Stored:
     """Empty a muted correction. Its id stays, so that a fork of the session does not bring it back."""
     if row.tool != NOTE_TOOL:

@@ -29,6 +29,7 @@ from node.base.supervisor import Supervisor, contained
 from node.base.system.open_at import inode_of
 from node.base.system.processes import start_time
 from node.base.system.remove import remove_folder, remove_parts
+from node.sessions.transcripts.given_prompts import mark_given
 from node.sessions.transcripts.workspace import read_place
 from node.tasks.agent.setup import renew_login_of
 from node.tasks.executor.main import MARK
@@ -329,6 +330,8 @@ class TerminalHost:
             if state.sandboxed and (agent := agent_of(task.spec)):
                 await renew_login_of(self.terminals.context, agent, login_in(task.spec))
             memory = await self.terminals.context.notes.give(task)
+            if prompt := self.jobs.prompt_of(task):
+                await trio.to_thread.run_sync(mark_given, self.jobs.home.gate_dir, prompt)
             job = self.jobs.build(task, setup, prefix, self.resume_options, memory)
             # With this mark the caller check takes every process below the executor for an agent's, whatever its own
             # environment.

@@ -66,6 +66,11 @@ class TerminalJobs:
     first_prompts: dict[str, str] = field(default_factory=dict)
     next_prompts: dict[str, str] = field(default_factory=dict)
 
+    def prompt_of(self, task: Task) -> str:
+        """Return the prompt with which a terminal's next start may begin, or nothing."""
+        given = self.first_prompts.get(task.text_id) or self.next_prompts.get(task.text_id)
+        return given or (task.spec.terminal.prompt if task.spec.terminal else "")
+
     def check_agent(self, spec: TerminalSpec, *, sandboxed: bool) -> None:
         """Refuse an agent that cannot start here as described; outside a sandbox its user can log it in."""
         context, agent = self.context, spec.agent

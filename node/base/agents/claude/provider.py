@@ -32,3 +32,13 @@ def provider_facts(environ: Mapping[str, str], cwd: str) -> object:
     helpers = (read_json(path).get("apiKeyHelper") for path in (*of_project, f"{folder}/settings.json"))
     account = [(state.get("oauthAccount") or {}).get(name) for name in ("accountUuid", "organizationUuid")]
     return os.path.realpath(folder), sorted(used.items()), next(filter(None, helpers), ""), account
+
+
+def provider_name(environ: Mapping[str, str]) -> str:
+    """Name the cloud or the server that the variables choose."""
+    from urllib.parse import urlsplit  # slow to import
+
+    for cloud in CLOUDS:
+        if environ.get(f"CLAUDE_CODE_USE_{cloud}"):
+            return cloud.replace("_", " ").title()
+    return urlsplit(environ.get("ANTHROPIC_BASE_URL", "")).hostname or "Anthropic"

@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Any
 from node.base.agents.catalog import HOOK, QUESTIONS
 from node.base.agents.claude.login import ADDRESS, API_SERVER, KEYS, LOGIN_FILE, claude_settings, find_login
 from node.base.agents.claude.output import read_line
+from node.base.agents.claude.provider import provider_name
 from node.base.agents.credentials import Login, LoginSource, UnusableSettings
 from node.base.agents.parts.task import Command, JobPart, Launch
 from node.base.agents.task_events import Event
@@ -104,6 +105,9 @@ class _Task(JobPart):
 
     def replaces_keys(self, login: Login) -> bool:
         return bool(login.file or login.env)
+
+    def provider_name(self, environ: Mapping[str, str]) -> str:
+        return provider_name(environ)
 
     def variables_in_settings(self, folder: Path) -> Mapping[str, str]:
         try:

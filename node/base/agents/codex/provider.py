@@ -11,15 +11,12 @@ from node.base.system.fast_json import loads
 TYPE_CHECKING = False
 if TYPE_CHECKING:
     from collections.abc import Mapping
+    from typing import Any
 
 
 def provider_facts(environ: Mapping[str, str], transcript: str) -> object:
     """List folder, keys, addresses and account; a transcript names a provider that an option chose."""
-    import tomllib  # slow to import
-
-    folder = environ.get("CODEX_HOME") or f"{environ.get('HOME', '')}/.codex"
-    config = tomllib.loads((read_start(f"{folder}/config.toml", FILE_BYTES_MAX) or b"").decode("utf-8-sig"))
-    config |= config.get("profiles", {}).get(config.get("profile"), {})
+    folder, config = _config(environ)
     name = config.get("model_provider", "openai")
     if transcript:
         first_line = (read_start(transcript, 1 << 20) or b"").partition(b"\n")[0]
@@ -34,3 +31,23 @@ def provider_facts(environ: Mapping[str, str], transcript: str) -> object:
         account = (login.get("tokens") or {}).get("account_id")
         facts.append(environ.get("CODEX_API_KEY") or account or login.get("OPENAI_API_KEY"))
     return facts
+
+
+def provider_name(environ: Mapping[str, str]) -> str:
+    """Name the server that the settings choose, or else their provider."""
+    from urllib.parse import urlsplit  # slow to import
+
+    _, config = _config(environ)
+    name = config.get("model_provider", "openai")
+    address = config.get("model_providers", {}).get(name, {}).get("base_url")
+    if name == "openai":
+        name, address = "OpenAI", environ.get("OPENAI_BASE_URL") or config.get("openai_base_url")
+    return urlsplit(str(address or "")).hostname or str(name)
+
+
+def _config(environ: Mapping[str, str]) -> tuple[str, dict[str, Any]]:
+    import tomllib  # slow to import
+
+    folder = environ.get("CODEX_HOME") or f"{environ.get('HOME', '')}/.codex"
+    config = tomllib.loads((read_start(f"{folder}/config.toml", FILE_BYTES_MAX) or b"").decode("utf-8-sig"))
+    return folder, config | config.get("profiles", {}).get(config.get("profile"), {})

@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Any
 
 from node.base.agents.codex.login import ADDRESS, KEYS, LOGIN_FILE, SERVER, find_login
 from node.base.agents.codex.output import read_line
+from node.base.agents.codex.provider import provider_name
 from node.base.agents.credentials import Login, LoginSource
 from node.base.agents.parts.plugin import BLOCK_ON_FAILURE
 from node.base.agents.parts.task import Command, Handler, JobPart, Launch
@@ -72,6 +73,9 @@ class _Task(JobPart):
         from node.base.agents.codex.ask import list_models
 
         return await list_models(program, environ, folder)
+
+    def provider_name(self, environ: Mapping[str, str]) -> str:
+        return provider_name(environ)
 
     async def without_tools(self, program: ProgramRun, login: Login, folder: Path) -> tuple[Sequence[str], str] | None:
         from node.base.agents.codex.ask import without_tools

@@ -219,6 +219,10 @@ class JobPart(TaskPart):
         """Return whether such a run must not see the API keys of the node's environment."""
         return bool(login.file)
 
+    @abstractmethod
+    def provider_name(self, environ: Mapping[str, str]) -> str:
+        """Name the company or server that such a run sends its prompt to, for a person."""
+
     def variables_in_settings(self, folder: Path) -> Mapping[str, str]:
         """Read the variables that the user's settings give such a run."""
         return {}

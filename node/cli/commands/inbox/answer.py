@@ -21,6 +21,7 @@ from node.cli.names.resolve import misfit, resolve
 from node.cli.names.targets import Target
 from node.cli.shared.tasks.task_report import answer_command
 from node.inbox.items.offers import action_of, answer_arguments, offered
+from node.inbox.items.ticks import takes_ticks
 
 ANSWER_BYTES_MAX = 4096
 """Bytes of an answer; a longer one is a usage error."""
@@ -83,7 +84,8 @@ def _answer(arguments: argparse.Namespace, console: Console) -> int:
             hint=f"hivemesh inbox answer {shown(arguments.id)} allow",
         )
     item = _find(console, arguments.id, text)
-    if len(texts) not in (1, wanted := item.get("questions") or len(item.get("asked", ())) or 1):
+    wanted = item.get("questions") or len(item.get("asked", ())) or 1
+    if len(texts) not in (1, wanted) and not takes_ticks(item):
         raise Usage(
             f"that item takes {counted(wanted, 'answer')}, not {len(texts)}",
             hint="put an answer of several words in quotes",

@@ -9,6 +9,7 @@ from typing import Any
 from node.base import replies
 from node.cli.console import age, shown
 from node.cli.text_width import width_of
+from node.inbox.items.ticks import takes_ticks
 
 START_LINES = 12
 
@@ -32,6 +33,8 @@ def text_lines(row: replies.InboxItem) -> Iterator[tuple[str, str]]:
             yield f"[{number}] | ", first
             yield from _marked("    | ", further)
             yield from _marked("    |   ", choice["about"])
+            for quote in choice.get("quotes", ()):
+                yield "    |   ", f"you: {quote}"
     yield from _marked("| ", row["rest"])
 
 
@@ -78,7 +81,8 @@ def quoted_text(row: replies.InboxItem, columns: int | None) -> list[str]:
     if not form and not has_choices(row):
         return [text if row["kind"] == "question" else f"$ {text}"] if text else []
     # The options of a decision are words, which the command below the item names.
-    lines = _marked("| ", text) if row.get("mode") == "decision" else list(text_lines(row))
+    has_words = row.get("mode") == "decision" and not (takes_ticks(row) and row["complete"])
+    lines = _marked("| ", text) if has_words else list(text_lines(row))
     if not row["complete"] and len(lines) > START_LINES:
         lines[START_LINES:] = [(lines[0][0], "...")]
     quoted = []

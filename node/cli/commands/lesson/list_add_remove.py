@@ -15,6 +15,7 @@ from node.cli.console import Console, counted, shown
 from node.cli.lists import Listing
 from node.cli.table import Column, print_fields, print_table
 from node.cli.unheard import role_note
+from node.inbox.items.ticks import takes_ticks
 from node.learning.lessons.wording import RULE, is_mere_count, is_unused, listed_as, use_of
 
 HEADS = (
@@ -225,7 +226,7 @@ def _status(arguments: argparse.Namespace, console: Console) -> int:
     fields = {
         name: value
         for name, value in found.items()
-        if value or name not in ("reading", "people", "rejected", "sessions_without_model")
+        if value or name not in ("reading", "people", "rejected", "sessions_without_model", "messages_read")
     }
     if reading := fields.get("reading"):
         fields["reading"] = f"{reading['read']} of {reading['total']} transcripts"
@@ -294,8 +295,9 @@ def _is_known(console: Console, project: str) -> bool:
 
 def _print_learned(console: Console, found: Any) -> None:
     print_fields(console, found)
-    items = call(console.home, replies.INBOX)
-    if count := sum(one["kind"] == "proposal" and "edit" in (one.get("options") or ()) for one in items):
+    items = call(console.home, replies.INBOX, {"whole_bytes": 1 << 20, "unseen": True})
+    single = sum(one["kind"] == "proposal" and "edit" in (one.get("options") or ()) for one in items)
+    if count := single + sum(len(one["asked"][0]["choices"]) for one in items if takes_ticks(one)):
         console.flush()
         console.note(f"waiting for your answer: {counted(count, 'proposed lesson')}; see hivemesh inbox")
 
@@ -391,7 +393,13 @@ def _forget(arguments: argparse.Namespace, console: Console) -> int:
 
 def _distill(arguments: argparse.Namespace, console: Console) -> int:
     found: Any = call(console.home, "hive.distill", timeout_s=SLOW_S)
-    return console.show(found, _print_distilled)
+    code = console.show(found, _print_distilled)
+    if console.asks_person():
+        from node.cli.commands.lesson.read_messages import read_messages
+
+        console.flush()
+        read_messages(console)
+    return code
 
 
 def _print_distilled(console: Console, found: Any) -> None:

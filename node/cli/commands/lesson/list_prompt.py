@@ -9,6 +9,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.cli.client import call
 from node.cli.console import Console
+from node.learning.lessons.wording import left_out_note
 
 
 def add_to(inner: argparse._SubParsersAction[argparse.ArgumentParser]) -> None:
@@ -35,6 +36,9 @@ def _curriculum(arguments: argparse.Namespace, console: Console) -> int:
 def _print_curriculum(console: Console, found: Any) -> None:
     if found["text"]:
         console.line(found["text"])
+        if note := left_out_note(found.get("left_out", ())):
+            console.flush()
+            console.note(note)
     elif found["enabled"]:
         console.note(
             f"a session in {found['project'] or 'this folder'} gets no lessons; "

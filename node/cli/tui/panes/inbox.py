@@ -83,7 +83,7 @@ class InboxPane(ListPane):
         self._whole: tuple[object, replies.InboxItem] | None = None
         """Identity and actions of the chosen item as it is listed, and its whole form."""
         self._fetching: object = None
-        self._answers = Answers(client, self)
+        self._answers = Answers(client, self, self.draw)
         self._unheard = ""
         self._ready: dict[str, Item] = {}
         self._lists_runs = False
@@ -184,6 +184,7 @@ class InboxPane(ListPane):
         self.set_title("Inbox", counted(count, "item") if count else "")
         if item is not None:
             lines = list(item_lines(item, self.machine_name(item), datetime.now(UTC)))
+            lines = [line._replace(head=self._answers.with_tick(line.head)) for line in lines]
         elif ready := self._chosen_ready():
             lines = _ready_lines(self.with_usual_project(ready), self.machine_name(ready))
         elif self.entries.item == _RUNS:
@@ -200,7 +201,7 @@ class InboxPane(ListPane):
         self._pinned.display = bool(choices) and next(islice(rows, room, None), None) is not None
         self._pinned.show(
             [
-                Line(one["label"], "", f"[{at}] ", None, mark_style("["), one_row=True)
+                Line(one["label"], "", self._answers.with_tick(f"[{at}] "), None, mark_style("["), one_row=True)
                 for at, one in enumerate(choices, 1)
             ]
         )

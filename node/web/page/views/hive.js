@@ -59,7 +59,7 @@ export function hiveView(id) {
   const none = draft("lessons") ? empty("No lesson matches", "Try fewer words.")
     : empty("No lessons yet",
       "A lesson is suggested when you correct an agent, or when the same change fixes a failed command in two sessions. To write one yourself, run ",
-      h("code", 'hivemesh lesson add "TEXT"'), ". To let your agent find more, by sending excerpts to its provider, run ", h("code", "hivemesh config set hive.read_sessions on"), ".");
+      h("code", 'hivemesh lesson add "TEXT"'), ". To have a model find what you keep telling your agents, run ", h("code", "hivemesh lesson distill"), ".");
   return [
     h("div.pane.master",
       heading("Lessons", search("lessons", "Search lessons")),

@@ -114,7 +114,42 @@ function question(/** @type {InboxItem} */ item, /** @type {ItemQuestion} */ { t
   ];
 }
 
+const takesTicks = (/** @type {InboxItem} */ item) => item.kind === "proposal" && Boolean(item.asked[0]?.several);
+const rewordingName = (/** @type {InboxItem} */ item, number) => `reword ${item.digest} ${number}`;
+
+/** Proposals that are accepted one by one, each as it is or in other words. */
+function ticks(/** @type {InboxItem} */ item) {
+  const [picked] = pickedOf(item);
+  const may = Boolean(possible(item, "answer"));
+  return h("ul.ticks", item.asked[0].choices.map((choice, index) => {
+    const number = index + 1;
+    const name = rewordingName(item, number);
+    const others = picked.filter((one) => one !== number);
+    const onchange = () => setPicked(item, 0, picked.includes(number) ? others : [...others, number]);
+    const reword = () => {
+      drafts.set(name, choice.label.split("\n")[0]);
+      setPicked(item, 0, [...others, number]);
+    };
+    return h("li", { key: number },
+      h("label", may && h("input", { type: "checkbox", checked: picked.includes(number), onchange }), h("span", choice.label)),
+      drafts.has(name) ? field("textarea", name, { "aria-label": `Your words for proposal ${number}` }) : may && button("Reword", reword, { class: "quiet" }),
+      h("span.hint", choice.about), choice.quotes?.map((quote) => h("q.hint", quote)));
+  }));
+}
+
+function tickControls(/** @type {InboxItem} */ item, /** @type {ItemAction} */ answer) {
+  const [picked] = pickedOf(item);
+  const reworded = picked.map((number) => [number, draft(rewordingName(item, number)).replace(/\s+/g, " ").trim()]).filter(([, words]) => words);
+  const body = { ...answer.send, choices: [picked.join(",")], words: [reworded.map((pair) => pair.join(": ")).join("\n")] };
+  const all = item.asked[0].choices.map((_, index) => index + 1);
+  return [
+    guardedButton(item, "accept", `Accept ${picked.length}`, () => send(item, body, "accepted"), { class: "primary", unready: !picked.length, "data-answer": picked.length ? "y" : undefined }),
+    button("Tick all", () => setPicked(item, 0, all), { "data-answer": picked.length ? undefined : "y" }),
+  ];
+}
+
 function text(/** @type {InboxItem} */ item) {
+  if (takesTicks(item)) return ticks(item);
   if (item.asked.length) return [item.asked.map((one, at) => question(item, one, at)), item.rest && h("pre.command", item.rest)];
   if (!item.command || !(item.tool || item.form === "diff") || item.tool === "Bash") return item.command && h("pre.command", item.command);
   if (!drawnTexts.get(item)) drawnTexts.set(item, callText(item));
@@ -192,7 +227,7 @@ function controls(/** @type {InboxItem} */ item, answering, box) {
       // Deny keeps its place and its colour, so that the habit of allowing never denies.
       !yes && deny && item.actions[0] !== deny && h("span.no-yes", "Not from here"),
       yes && unread && h("span.no-yes", "Read first"),
-      yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
+      answer && takesTicks(item) ? tickControls(item, answer) : yes && !unread && needsYes && guardedButton(item, yes.label, isPlan(item) ? "Approve" : yes.label, () => perform(yes, yes === answer ? { choices, words } : {}),
         { class: item.dangerous && !item.by_own_rules ? "danger" : "primary", "data-answer": "y", unready: yes === answer && !given.every(Boolean) }),
       deny && !deniesByChoice && denial(item, deny, box),
       !(unread && isPlan(item)) && further.map((one) => guardedButton(item, one.label, isPlan(item) ? one.label.replace("Allow", "Approve") : one.label, () => perform(one),

@@ -30,6 +30,12 @@ reason = "It has no summary."
 CURED = 'When `gh pr diff --stat` fails with "unknown flag": Use --name-only. It has no summary.'
 
 
+def proposed_in(question):
+    if not question.spans:
+        return [question.text.partition("\n")[0]]
+    return [question.text[choice.label.start : choice.label.end] for choice in question.spans[0].choices]
+
+
 class Learner:
     """A machine's distiller and proposals; it plays the model and the inbox."""
 
@@ -39,10 +45,13 @@ class Learner:
 
     def restart(self):
         curator, folder = self.machine.curator, self.machine.folder
+        self.proposals, self.inbox = LessonProposals(curator, self, f"{folder}/p.json", self.left_out), {}
         self.distiller = SessionDistiller(
-            curator, folder / "sessions.db", str(folder), self.ask, self.may_ask, self.providers
+            curator, folder / "sessions.db", str(folder), self.ask, self.may_ask, self.providers, self.proposals.retire
         )
-        self.proposals, self.inbox = LessonProposals(curator, self, f"{folder}/p.json", self.may_ask), {}
+
+    async def left_out(self, project, repository):
+        return ""
 
     def may_ask(self):
         return self.answer is not None
@@ -68,7 +77,7 @@ class Learner:
         await self.machine.learn(*sessions)
         await self.distiller.distil()
         await self.proposals.show()
-        return [one.text.partition("\n")[0] for one in self.inbox.values()]
+        return [text for one in self.inbox.values() for text in proposed_in(one)]
 
 
 @pytest.fixture
@@ -179,15 +188,25 @@ async def test_the_best_few_are_proposed_each_week_and_a_rejected_one_never_agai
         made.prompt(words)
     first = await learner.learn(made, *sessions(STAT, 1, 2))
     assert (len(first), first[0][:8]) == (3, "When `gh")
-    await next(iter(learner.inbox.values())).settle("reject", "")
+    curator = learner.machine.curator
+    await curator.set_rejected(next(one.key for one in curator.lessons() if one.unit.text == first[0]), rejected=True)
     learner.restart()
     assert sorted(await learner.learn(*sessions(STAT, 3, 4))) == sorted(first[1:])
     further = [one for project in "abcd" for one in sessions(STAT, 1, 2, project=project)]
     assert len(await learner.learn(*further)) == WEEKLY_MAX - 1
-    await next(iter(learner.inbox.values())).settle("accept", "")
+    await next(one for one in learner.inbox.values() if not one.spans).settle("accept", "")
     assert len(await learner.learn()) == WEEKLY_MAX - 1
-    assert await learner.learn(later_ms=WEEK_MS) == [first[0], "Never touch table 0."]
+    assert sorted(await learner.learn(later_ms=WEEK_MS)) == ["Never touch table 0.", first[0]]
     assert await learner.learn(later_ms=WEEK_MS) == []
+
+
+async def test_a_correction_stays_proposed_when_a_model_reads_and_has_no_better_words(learner):
+    made = run(session("talk"), "ls")
+    made.prompt("Never commit without signing.")
+    assert await learner.learn(made) == ["Never commit without signing."]
+    learner.answer = ""
+    assert await learner.learn() == ["Never commit without signing."]
+    assert len(learner.prompts) == 1
 
 
 @pytest.mark.parametrize(("hook", "prompts"), [("./guard.sh", 1), ("/usr/bin/hivemesh-hook", 0)])
