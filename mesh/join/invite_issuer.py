@@ -62,6 +62,9 @@ class InviteIssuer:
         keyring: The network and group keys.
         suspended: Returns whether no machine may join now, because this node was restored from a backup in
             which used invites seem unused.
+
+    Attributes:
+        ended_rules: Lists the ids of the rules that a new machine of this owner is not to take from others.
     """
 
     def __init__(
@@ -75,6 +78,7 @@ class InviteIssuer:
         suspended: Callable[[], bool] = lambda: False,
     ) -> None:
         self._suspended = suspended
+        self.ended_rules: Callable[[], tuple[bytes, ...]] = tuple
         self.codes = CodeStore(database, read_clock, entropy)
         self.meeting = PairSessions(database, read_clock, entropy)
         self.assent = JoinApprovals()
@@ -341,7 +345,10 @@ class InviteIssuer:
             raise used
         log.info("%s joined by invite %s", suffix(node_id(request.public_key)), base32(invite.body.invite)[:8])
         fleet_key = self._keyring.first_key_for(Role(invite.body.roles)) if invite.body.mine else None
-        await pipe.send(issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder))
+        ended = self.ended_rules() if invite.body.mine else ()
+        await pipe.send(
+            issuer.grant(record.wire, self._gates(), fleet_key, self._snapshot(forwarder), forwarder, ended)
+        )
 
     async def _wait_for_approval(self, pipe: JoinPipe, invite: bytes, request: JoinRequest) -> None:
         """Wait until the user approves this machine; a refusal or no answer closes the invite."""

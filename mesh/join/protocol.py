@@ -56,6 +56,8 @@ NETWORK_KEYS_MAX = 8
 """Maximum number of network keys a new machine gets; the newest are chosen."""
 SNAPSHOT_MAX = 64
 """Maximum number of records a new machine gets when it joins; it receives the others over its first link."""
+ENDED_RULES_MAX = 400
+"""Ended rules that a new machine is told of; those that some machine still has come first."""
 JOIN_MESSAGE_BYTES_MAX = 60_000
 """The largest message of the join protocol, in bytes; a longer one ends it, and no use of the invite is spent."""
 
@@ -89,6 +91,7 @@ class JoinGrant:
         fleet_key: The owner's group key; only if the new machine belongs to the issuer's owner.
         records: The most important control records; the others arrive over the first link.
         forwarder: The member to which the new machine is connected, if that is not the issuer.
+        ended_rules: Ids of the rules for all machines that have ended for the issuer.
     """
 
     certificate: Annotated[bytes, Size(1, RECORD_BYTES_MAX)]
@@ -96,6 +99,9 @@ class JoinGrant:
     fleet_key: Key32 | None
     records: Annotated[tuple[Annotated[bytes, Size(1, RECORD_BYTES_MAX)], ...], Count(SNAPSHOT_MAX)]
     forwarder: Id16 | None = field(default=None, metadata=LATER)
+    ended_rules: Annotated[tuple[Annotated[bytes, Size(8, 8)], ...], Count(ENDED_RULES_MAX)] = field(
+        default=(), metadata=LATER
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +117,7 @@ class Joined:
     issuer: Certified
     reached: NodeId
     """The machine at the address that was dialled: the issuer, or a member that forwarded the join."""
+    ended_rules: tuple[bytes, ...] = ()
 
 
 class JoinKeys:
@@ -285,7 +292,9 @@ class Joiner:
                 "the other machine sent a group key although the invite is for another person, or sent none"
             )
         reached = NodeId(grant.forwarder or self._issuer.node)
-        return Joined(mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer, reached)
+        return Joined(
+            mesh, self._genesis, own, grant.gates, grant.fleet_key, records, self._issuer, reached, grant.ended_rules
+        )
 
     def _promised(self, own: Certified) -> None:
         assert self._issuer is not None
@@ -436,12 +445,14 @@ class Issuer:
         fleet_key: bytes | None,
         records: tuple[bytes, ...],
         forwarder: NodeId | None = None,
+        ended_rules: tuple[bytes, ...] = (),
     ) -> bytes:
         """Make the last message (J6), with the new machine's certificate and keys. The certificate must have been
         stored durably before.
         """
         assert self.exchange is not None
-        return self.exchange.seal("join grant", encode(JoinGrant(certificate, gates, fleet_key, records, forwarder)))
+        grant = JoinGrant(certificate, gates, fleet_key, records, forwarder, ended_rules[:ENDED_RULES_MAX])
+        return self.exchange.seal("join grant", encode(grant))
 
 
 def _admitted_untrusted(wires: tuple[bytes, ...], genesis: Genesis, mesh: MeshId, now_ms: int) -> tuple[Record, ...]:

@@ -475,5 +475,5 @@ def discovery_tag(network_key: bytes, now: Now) -> bytes:
 
     It proves nothing.
     """
-    hour = now.wall_ms // 3_600_000
+    hour = max(0, now.wall_ms // 3_600_000)  # A board without a battery starts in 1970, which has no hour before.
     return digest(hour.to_bytes(4, "big"), size=8, key=network_key, person=b"hivemesh-lan")

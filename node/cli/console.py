@@ -348,6 +348,15 @@ class Console:
                 return "yes" if default and line.isspace() else "no"
             question = f"Please type {' or '.join(word[0] for word in words)}:"
 
+    def ask_without_default(self, question: str, *words: str, insists: bool = False) -> str:
+        """Ask a person for a word or its first letter; empty after Ctrl-D, and after Enter unless it ``insists``."""
+        while (line := self.read_answer(question)).strip() or (line and insists):
+            for word in words:
+                if line.strip().lower() in (word, word[0]):
+                    return word
+            question = f"Please type {' or '.join(word[0] for word in words)}:"
+        return ""
+
     def ask_which(self, question: str, each: Mapping[str, str], *, default: bool = False) -> list[str]:
         """Ask once about several things, or on request about ``each``; returns the keys of those that got a yes."""
         if len(each) == 1 or self.yes or not self.may_ask():

@@ -22,6 +22,7 @@ from node.machines.absences import Absences
 from node.machines.events import EventHandlers
 from node.machines.handlers import MachineHandlers
 from node.machines.introductions import Introductions
+from node.machines.invite_answers import InviteAnswers
 from node.machines.joint_introductions import JointIntroductions
 from node.machines.mesh import MESH
 from node.machines.node_handlers import NodeHandlers
@@ -107,7 +108,8 @@ def _open_trust(node: Node, nursery: Supervisor) -> TrustHandlers:
         lambda machines: {"machines": sorted(machines)},
     )
     nursery.start_soon(_note_filled, node)
-    return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, node.get(TERMINALS).fleet_access)
+    access, answers = node.get(TERMINALS).fleet_access, InviteAnswers(node.replica, node.sealer)
+    return TrustHandlers(node.home, os.environ, node.replica, node.live, decided, access, answers)
 
 
 def _open_introductions(node: Node, nursery: Supervisor) -> Introductions:

@@ -42,13 +42,18 @@ class Introductions:
         self._asked: dict[NodeId, str] = {}
 
     async def introduce(self, call: Call) -> object:
-        """Have the owner's machines ask about this one, the inviter only if told so: it may ask at its terminal."""
+        """Have the owner's machines ask about this one, the inviter only if told so: it may ask at its terminal.
+
+        Returns:
+            Those for which the inviter has not answered.
+        """
         await self._wait_for_members()
         inviter = self._replica.members_now.certificates[self._replica.me.node].issuer
         others = [member for member in self._trust.own_members() if member.node != inviter or call.flag("inviter")]
         for member in others:
             await self._publish(member.node)
-        return [base32(member.node) for member in others]
+        me = self._replica.me
+        return [base32(member.node) for member in others if not list(self._trust.answers.on(member.node, me))]
 
     async def run(self) -> None:
         """Keep the items and the records current until cancelled."""
@@ -79,8 +84,10 @@ class Introductions:
                 await self._publish(entry.key)
 
     async def _ask(self) -> None:
-        me = self._replica.me
-        introduced = {entry.author for entry in self._replica.entries(INTRODUCTION) if entry.key == me.node}
+        me, entries = self._replica.me, self._replica.entries(INTRODUCTION)
+        if entries:
+            await self._trust.follow_answers()
+        introduced = {entry.author for entry in entries if entry.key == me.node}
         if not introduced and not self._asked:
             return
         # A right that `config` gave and later takes away must not bring the item back.
@@ -115,11 +122,7 @@ class Introductions:
     async def _settle(self, machine: Member, is_allowed: bool) -> str:
         if all(member.node != machine.node for member in self._trust.undecided()):
             raise Refused(f"this was decided meanwhile, or {title(machine)} is no longer a member", reason="changed")
-        if is_allowed:
-            await self._trust.apply(machine, {"sessions": "yes"}, {})
-        else:
-            await self._trust.apply(machine, {}, dict.fromkeys(self._trust.inherited(machine), "yes"))
-            await self._trust.mark_decided(machine.node)
+        await self._trust.decide(machine, is_allowed=is_allowed)
         outcome = "" if is_allowed else f"{title(machine)} must ask from now on; "
         return f"{outcome}to see or change rights: hivemesh machine trust"
 

@@ -2,12 +2,15 @@
 
 from __future__ import annotations
 
+import logging
 from collections.abc import Callable, Mapping, Sequence
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from functools import partial
 
-from mesh.base.errors import OurFault, Refused, Usage
+import trio
+
+from mesh.base.errors import MeshError, OurFault, Refused, Usage
 from mesh.base.names import NodeId, base32, name_key, unbase32
 from mesh.base.ports import Directory, Member
 from mesh.records.kinds import Role
@@ -19,13 +22,16 @@ from node.base.operations.call import Call
 from node.base.operations.checks import Check
 from node.base.peers.approvals import may_approve
 from node.base.peers.machine_names import find_other, machine_labels
-from node.base.peers.rights import INSTALL, RUN, SHARED_RIGHTS, SPEAK, RightSettings, may, naming_command
+from node.base.peers.rights import INSTALL, RUN, SHARED_RIGHTS, SPEAK, RightSettings, in_words, may, naming_command
 from node.base.storage.state_file import StateFile
 from node.inbox.check_answer import may_answer
+from node.inbox.sources.who_may_answer import lasting_refusal
+from node.machines.invite_answers import ANSWERS_REVISION, HOSTS_MAX, InviteAnswers
 from node.terminals.rights import Access
 
 _FOR_ALL = {"runs": "runs", "terminals": "terminals.allow", "updates": "updates"}
 _BY_NAME = {"sessions": "sessions.answer_from", "approvals": "answer_from"}
+_log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +41,7 @@ class TrustHandlers:
     Attributes:
         decided: Ids of the machines about whose right ``sessions`` the person has decided; it gives no right.
         fleet_access: Returns the published settings of the owner's machines, as far as they concern this one.
+        answers: The answers about invites, which can decide for several machines.
     """
 
     home: Home
@@ -43,6 +50,8 @@ class TrustHandlers:
     live: LiveSettings
     decided: StateFile[frozenset[str]]
     fleet_access: Callable[[], Mapping[NodeId, Access]]
+    answers: InviteAnswers
+    _changing: trio.Lock = field(default_factory=trio.Lock)
 
     async def show(self, call: Call) -> object:
         """List the settings that are in force, and the rights that follow for each machine or for the named one."""
@@ -63,7 +72,11 @@ class TrustHandlers:
         }
 
     async def change(self, call: Call) -> object:
-        """Change all the given rights or none, and then list them."""
+        """Change all the given rights or none, and then list them. With ``yes_on`` or ``no_on``, answer for several
+        machines about the one of an invite.
+        """
+        if "yes_on" in call.args or "no_on" in call.args:
+            await self._answer_for(call)
         words = {name: word for name in _FOR_ALL | _BY_NAME if (word := call.optional_text(name, bytes_max=8))}
         named = self._named(call)
         noes = dict.fromkeys(call.texts("refused", count_max=len(SHARED_RIGHTS)), "yes")
@@ -71,6 +84,38 @@ class TrustHandlers:
             noes = dict.fromkeys(SHARED_RIGHTS, must_ask)
         await self.apply(named, words, noes)
         return await self.show(call)
+
+    async def _answer_for(self, call: Call) -> None:
+        named = self._named(call)
+        invite = self.answers.invite_of(named) if named else unbase32(call.text("invite", bytes_max=26))
+        yes_on, no_on = (
+            [NodeId(unbase32(text)) for text in call.texts(name, count_max=HOSTS_MAX, bytes_max=26 * HOSTS_MAX)]
+            for name in ("yes_on", "no_on")
+        )
+        if invite is not None:
+            await self.answers.publish(invite, yes_on, no_on)
+
+    async def follow_answers(self) -> None:
+        """Decide about new machines as their inviters have answered, if those could have typed that here."""
+        me = self.directory.me
+        for machine in self.undecided():
+            said = [
+                word for author, word in self.answers.on(me.node, machine) if not lasting_refusal(me, author, self.live)
+            ]
+            if not said:
+                continue
+            try:
+                await self.decide(machine, is_allowed=all(said))
+            except MeshError as error:
+                _log.warning("the answer about %s was not applied: %s", machine.name, error.message)
+
+    async def decide(self, machine: Member, *, is_allowed: bool) -> None:
+        """Give a new machine the right ``sessions``, or make it ask for what it has inherited."""
+        if is_allowed:
+            await self.apply(machine, {"sessions": "yes"}, {})
+        else:
+            await self.apply(machine, {}, dict.fromkeys(self.inherited(machine), "yes"))
+        await self.mark_decided(machine.node)
 
     async def apply(self, named: Member | None, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
         """Change all the rights or none.
@@ -80,6 +125,10 @@ class TrustHandlers:
             words: The values of the options of ``machine trust``.
             noes: For some of SHARED_RIGHTS, ``yes`` if that machine must ask from now on, and ``no`` to undo that.
         """
+        async with self._changing:
+            await self._apply(named, words, noes)
+
+    async def _apply(self, named: Member | None, words: Mapping[str, str], noes: Mapping[str, str]) -> None:
         file_hash = read_form(self.home, self.environ).file_hash
         await self.live.reload()  # The lists are rewritten, so they must be those of the file.
         me = self.directory.me
@@ -171,6 +220,31 @@ class TrustHandlers:
             rights["runs"] = "yes" if is_allowed or now.runs == "mine" else "ask"
         return [right for right in SHARED_RIGHTS if rights.get(right) == "yes"]
 
+    def describe_new(self, *, is_ephemeral: bool) -> str:
+        """Say what a new member inherits here, and which other machines are known to give it a shell."""
+        me = self.directory.me
+        new = replace(me, node=NodeId(bytes(16)), roles=frozenset({"member"}), is_ephemeral=is_ephemeral)
+        open_to_all = {node for node, access in self.fleet_access().items() if access.allow == "mine"}
+        shells = [host.unique_name for host in self._own_workers() if host.node in open_to_all]
+        sentences = ["A member reads your sessions, lessons and spending."]
+        if rights := self.inherited(new):
+            sentences.append(f"On {me.unique_name} it may {in_words(rights)}.")
+        if shells:
+            sentences.append(f"On {', '.join(shells)} it may {SHARED_RIGHTS['terminals']}.")
+        return " ".join([*sentences, "On any machine, it has the rights that you gave to all your machines there."])
+
+    def answers_for(self) -> list[Member]:
+        """List the other machines that follow this one's answer about a new machine."""
+        shells = self._terminals_on()
+        hosts = [host for host in self._own_workers() if host.node in shells]
+        return [host for host in hosts if (host.revision or 0) >= ANSWERS_REVISION][: HOSTS_MAX - 1]
+
+    def _own_workers(self) -> list[Member]:
+        return [member for member in self.own_members() if "worker" in member.roles]
+
+    def _terminals_on(self) -> list[NodeId]:
+        return [node for node, access in self.fleet_access().items() if access.allow == "mine" and access.answer_from]
+
     async def mark_decided(self, node: NodeId) -> None:
         """Store that the person is not to be asked about a machine again."""
         await self.decided.change(lambda before: before | {base32(node)}, if_changed=True)
@@ -209,14 +283,11 @@ class TrustHandlers:
     async def gaps(self, call: Call) -> object:
         """Return both lists as labels by id, the command that gives this machine the right, and what pairing asks."""
         return {
-            "undecided": self._labels(self.undecided()),
+            "undecided": self._labels([member for member in self.undecided() if not member.is_ephemeral]),
             "withholding": self._labels(self.withholding()),
             "inherited": {base32(member.node): self.inherited(member) for member in self.own_members()},
-            "terminals_on": [
-                base32(node)
-                for node, access in self.fleet_access().items()
-                if access.allow == "mine" and access.answer_from
-            ],
+            "terminals_on": [base32(node) for node in self._terminals_on()],
+            "answers_for": {base32(host.node): host.unique_name for host in self.answers_for()},
             "command": naming_command(self.directory.me),
         }
 

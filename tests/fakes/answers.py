@@ -291,7 +291,7 @@ MANY: dict[str, Any] = {
         "owner": "ana",
         "keys": ["k7q2"],
         "tasks": [HOSTILE],
-        "issued": [{"name": HOSTILE, "kept": True, "first_seen": "t"}],
+        "issued": [{"node": "b" * 26, "name": HOSTILE, "kept": True, "first_seen": "t"}],
     },
     "expel": {"name": HOSTILE, "checklist": [HOSTILE]},
     "leave": {"told": 2},

@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import re
 import shlex
+from collections import defaultdict
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass, field
@@ -21,6 +22,7 @@ from tests.process.tui import Window, open_window
 from tests.released.installation import Installation
 
 HOSTS = ("laptop", "mini", "nas", "gpu", "tower")
+SCRIPTED_HOSTS = ("vm1", "vm2", "vm3")
 WAIT_S = 90
 _OPEN_QUESTION = re.compile(r"\[[yY]/[nN][^\]]*\]$")
 
@@ -36,6 +38,10 @@ class Ledger:
         lessons: The machine that has each text in use.
         saved: For each other text, where which printed command brings it back.
         work: For each task, its worker, the printed command, and the content of its files.
+        managed: Machines that gave all rights to the admins.
+        lines: The rules and limits in force on each machine, each by its number.
+        ended: Those that have ended on each machine.
+        removed: Those that the person has removed on each machine.
     """
 
     admins: set[Node] = field(default_factory=set)
@@ -45,6 +51,23 @@ class Ledger:
     lessons: dict[str, Node] = field(default_factory=dict)
     saved: dict[str, tuple[Node, list[str]]] = field(default_factory=dict)
     work: dict[str, tuple[Node, list[str], dict[str, str]]] = field(default_factory=dict)
+    managed: set[Node] = field(default_factory=set)
+    lines: dict[Node, set[str]] = field(default_factory=lambda: defaultdict(set))
+    ended: dict[Node, set[str]] = field(default_factory=lambda: defaultdict(set))
+    removed: dict[Node, set[str]] = field(default_factory=lambda: defaultdict(set))
+
+    def admit(self, new: Node, inviter: Node) -> None:
+        self.ended[new] |= self.ended[inviter] - self.lines[new]
+
+    def spread(self, machines: list[Node]) -> None:
+        """A line goes to every machine, and its end to those that gave the right ``sessions``."""
+        for host in machines:
+            for guest in machines:
+                if guest is host or (host, guest) in self.speakers or (host in self.managed and guest in self.admins):
+                    self.ended[host] |= self.removed[guest]
+        every = {line for host in machines for line in self.lines[host]}
+        for host in machines:
+            self.lines[host] = every - self.ended[host]
 
 
 def printed(text: str, pattern: str) -> list[str]:
@@ -65,6 +88,7 @@ class FleetLife:
         self.ledger = Ledger()
         self.answers: list[str] = []
         self.fleet = [self.install("laptop")]
+        self.scripted: list[Node] = []
         self.ledger.admins.add(self.fleet[0])
 
     @property
@@ -123,8 +147,8 @@ class FleetLife:
         print(said.strip())
         return said
 
-    def pair(self, new: Node, *, is_trusted: bool = True, promotes: bool = True) -> None:
-        """Pair in the full screen; a promotion is left to the default."""
+    def pair(self, new: Node, *, is_trusted: bool = True, promotes: bool = True, replaces: Node | None = None) -> None:
+        """Pair in the full screen; a promotion is left to the default, and so is a removal without ``replaces``."""
         admin, ledger = self.admin, self.ledger
         before = len(self.answers)
         with ExitStack() as stack:
@@ -134,34 +158,67 @@ class FleetLife:
                 find(window, re.escape(FULL_SCREEN))
                 window.keys("A")
             exchange_digits(*windows)
+            self.answers += ["digits"] * 2
             replies = {"add and remove machines": "" if promotes else "n", "answer and instruct": "y"}
+            replies |= {"Remove it for good": "y" if replaces else "", "to keep?": "y", "Keep": ""}
             self._converse(windows, replies, "Paired with")
+        if replaces:
+            self._note_lessons(replaces, admin, "", is_kept=True)
         if promotes and any("add and remove" in question for question in self.answers[before:]):
             ledger.admins.add(new)
         ledger.open.add(admin)
         ledger.speakers.add((admin, new))
-        self._introduce(new, [node for node in self.fleet if node is not admin], is_trusted)
+        self._introduce(new, [node for node in self.fleet if node is not admin], is_trusted, answered=True)
 
-    def invite(self, new: Node, *, is_trusted: bool = True) -> None:
-        replies = {"at every": "n", "May ": "y"}
-        self._type(new, ["join", self.admin.ask("invite")["link"]], replies)
-        self._introduce(new, list(self.fleet), is_trusted)
+    def invite(self, new: Node, *, is_trusted: bool = True, is_typed: bool = False) -> None:
+        """Join by a link; a typed ``invite`` is answered at once, and a script's in the inbox."""
+        if is_typed:
+            said = self._type(self.admin, ["invite"], {"the new machine answer": "y" if is_trusted else "n"})
+            link = "".join(re.findall(r"hmi_\S+(?:\n\S+$)*", said, re.MULTILINE))
+        else:
+            link = self.admin.ask("invite")["link"]
+        self._type(new, ["join", link], {"Set this machine up": "n", "c to choose]": "y"})
+        self._introduce(new, list(self.fleet), is_trusted, answered=is_trusted if is_typed else None)
 
-    def _introduce(self, new: Node, hosts: list[Node], is_trusted: bool) -> None:
-        """Answer once on the admin for all machines on which it has a shell, and on each other machine for that."""
+    def join_by_script(self, new: Node, *options: str, is_managed: bool = False) -> None:
+        """Add a machine on which nothing is ever typed."""
+        new.run("join", self.admin.ask("invite", *options)["link"], *["--managed"] * is_managed)
+        self.ledger.admit(new, self.admin)
+        self.ledger.managed |= {new} if is_managed else set()
+        self.scripted.append(new)
+        until("it is linked", lambda: self.admin.sees(new), WAIT_S)
+        self.check()
+
+    def change_rules(self, node: Node) -> None:
+        """Replace a machine's limit and rules for all machines by new ones."""
+        ledger, number = self.ledger, 100 + next(self._numbers)
+        for row in reversed(node.ask("rule")):
+            if re.search(r"deploy\d+", row["rule"]):
+                node.run("rule", "remove", str(row["number"]))
+        node.run("rule", "add", f"deny command=deploy{number}", "--everywhere")
+        node.run("spend", "limit", str(number), "--per", "day")
+        ledger.removed[node] |= ledger.lines[node]
+        ledger.lines[node] |= {f"deploy{number}", f"usd={number}"}
+        self._check_rules()
+
+    def _introduce(self, new: Node, hosts: list[Node], is_trusted: bool, *, answered: bool | None) -> None:
+        """Answer once on the admin for all machines on which it has a shell, unless that is ``answered`` already, and
+        on each other machine for that.
+        """
         ledger, admin = self.ledger, self.admin
+        ledger.admit(new, admin)
         joint = [
             host
             for host in hosts
             if host is admin or (self._has_shell(host, admin) and (host, admin) in ledger.speakers)
         ]
-        if joint:
+        if joint and answered is None:
             names = ", ".join(sorted(host.name for host in joint))
             self._answer(admin, rf"May {new.name}\b.* agents on {names}, and", is_trusted)
         for host in hosts:
             if host not in joint:
                 self._answer(host, rf"May {new.name}\b.* agents on {host.name}, and", is_trusted, covered=True)
-            if is_trusted:
+            if answered if host in joint and answered is not None else is_trusted:
                 ledger.speakers.add((host, new))
             elif host in ledger.open:
                 ledger.refused.add((host, new))
@@ -182,6 +239,8 @@ class FleetLife:
         return ran.out + ran.err
 
     def _has_shell(self, host: Node, guest: Node) -> bool:
+        if host in self.ledger.managed:
+            return guest in self.ledger.admins
         return host in self.ledger.open and (host, guest) not in self.ledger.refused
 
     def start_work(self, guest: Node) -> Callable[[], None]:
@@ -216,16 +275,14 @@ class FleetLife:
         for other in self.fleet:
             until(
                 "it is missed",
-                lambda other=other: sum(p["state"] == "live" for p in other.peers()) < len(self.fleet),
+                lambda other=other: sum(p["state"] == "live" for p in other.peers()) < len(self.fleet + self.scripted),
                 WAIT_S,
             )
         return name
 
     def remove(self, node: Node, name: str, reply: str) -> None:
         admin, words = self.admin, ["machine", "remove", name]
-        if "is removed too" in (plan := admin.run(*words, code=5).err):
-            words = printed(plan, r"machine remove ('[^']+'|\S+)( --keep \S+)+")
-        said = self._type(admin, words, {"for good": "y", "Keep": reply})
+        said = self._type(admin, words, {"to keep?": "y", "for good": "y", "Keep": reply})
         self._note_work(said)
         self._note_lessons(node, admin, said, is_kept=reply != "n")
         self.check()
@@ -244,6 +301,8 @@ class FleetLife:
     def start_anew(self, lost: Node) -> None:
         """Follow the way on for a fleet without an admin."""
         first, *others = self.fleet
+        while self.scripted:
+            self.scripted.pop().end()
         printed(first.run("invite", code=5).err, "machine leave")
         printed(first.run("machine", "remove", lost.name, code=5).err, "machine leave")
         words = printed(" ".join(check["mend"] for check in ask(first, "doctor")), "machine leave")
@@ -287,7 +346,7 @@ class FleetLife:
             if random.random() < 0.5:
                 self.pair(new, is_trusted=is_yes, promotes=random.random() < 0.5)
             else:
-                self.invite(new, is_trusted=is_yes)
+                self.invite(new, is_trusted=is_yes, is_typed=len(self.fleet) % 2 == 0)
             return
         self.bring_back()
         node = random.choice(self.fleet)
@@ -305,7 +364,30 @@ class FleetLife:
             self.invite(self.install(node.name))
         self.remove(node, name, "y" if is_yes else "n")
 
+    def take_scripted_step(self, random: Random) -> None:
+        """Change the rules, and then let a machine join by script, while there is room."""
+        self.change_rules(random.choice(self.fleet))
+        if len(self.scripted) < len(SCRIPTED_HOSTS):
+            options = random.choice([(), ("--role", "worker")]) + random.choice([(), ("--ephemeral", "1h")])
+            is_managed = "worker" in options and random.random() < 0.7
+            self.join_by_script(self.install(SCRIPTED_HOSTS[len(self.scripted)]), *options, is_managed=is_managed)
+
+    def _check_rules(self) -> None:
+        machines = self.fleet + self.scripted
+        self.ledger.spread(machines)
+        for node in machines:
+            wanted = self.ledger.lines[node]
+
+            def holds(node: Node = node, wanted: set[str] = wanted) -> bool:
+                return set(re.findall(r"deploy\d+|usd=\d{3}", node.run("rule", "list").out)) == wanted
+
+            until(f"the rules of {node.name} are {sorted(wanted)}", holds, WAIT_S)
+
     def check(self) -> None:
+        self._check_rules()
+        for host in self.scripted:
+            for guest in self.fleet:
+                self._check_rights(host, guest)
         self._check_lessons()
         self._check_work()
         for host, guest in permutations(self.fleet, 2):
@@ -354,5 +436,5 @@ class FleetLife:
 
 @contextmanager
 def open_fleet_life(folder: Path, release: Installation | None = None) -> Iterator[FleetLife]:
-    with open_lab(*HOSTS) as lab, open_terminal_network(folder) as network:
+    with open_lab(*HOSTS, *SCRIPTED_HOSTS) as lab, open_terminal_network(folder) as network:
         yield FleetLife(lab, network, release)

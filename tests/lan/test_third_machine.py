@@ -13,7 +13,7 @@ from tests.process.tui import Window
 pytestmark = needs("claude", "tmux")
 
 
-def exchange_digits(*windows: Window) -> None:
+def exchange_digits(*windows: Window, chooses: bool = False) -> None:
     """A screen that has seen the other machine picks it and waits. So any window may be the only one that asks."""
     undecided = list(windows)
 
@@ -30,7 +30,7 @@ def exchange_digits(*windows: Window) -> None:
     until("each machine has chosen the other", choose, SLOW_S)
     digits = [find(window, r"type on \w+: (\d+ \d+) .* type here")[1] for window in windows]
     for window, typed in zip(windows, reversed(digits), strict=True):
-        window.keys(typed, "Enter")
+        window.keys(*["c", "Enter"] * chooses, typed, "Enter")
 
 
 def pair_on_screens(*machines: Machine) -> list[Window]:
@@ -71,10 +71,10 @@ def test_with_a_yes_to_each_question_each_machine_answers_and_teaches_both_other
         if "admin" in admin.ask("peers")[0]["roles"]:
             second, admin, third = fleet
         windows = pair_on_screens(admin, third)
+        find(windows[0], f"instruct agents here and on {second.name}, and let all")
         answer(windows[1], rf"phones.* May {second.name} answer .*\[y/N\]", "y")
         answer_promotion(windows, "n")
         close(windows)
-        admin.sh(f"hivemesh allow {item_id(admin, 'has joined')}")
 
         for machine in fleet:
             machine.sh(f"hivemesh lesson add 'Count the wombats of {machine.name}'")
@@ -93,7 +93,7 @@ def test_with_a_yes_to_each_question_each_machine_answers_and_teaches_both_other
             assert host.agents.models.heard(f"Count the wombats of {guest.name}")
 
 
-def test_the_command_asks_too_and_a_no_grants_nothing() -> None:
+def test_the_command_asks_the_same_and_each_no_holds() -> None:
     with open_machines() as machines:
         fleet = [machines[name] for name in ("laptop", "mini", "studio")]
         for machine in fleet:
@@ -101,10 +101,12 @@ def test_the_command_asks_too_and_a_no_grants_nothing() -> None:
         laptop, mini, third = fleet
         mini.join(laptop)
         here, there = (begin(machine, "hivemesh", "machine", "pair") for machine in (laptop, third))
-        exchange_digits(here, there)
-        answer(here, rf"phones.* May {third.name} answer .*\[y/N\]", "n")
+        exchange_digits(here, there, chooses=True)
+        for window in (here, there):
+            for question in ("run commands", "open terminals", "answer agents"):
+                answer(window, rf"On this machine, may [^?]*{question}[^?]*\? \[y/N\]$", "")
         answer(here, r"remove machines too\? \[y/N\]", "")
-        answer(there, r"phones.* May laptop, mini .*\[y/N, or c", "n")
+        answer(there, r"phones.* May mini .*\[y/N\]", "n")
         for window in (here, there):
             find(window, "exit=0=")
         mini.sh(f"hivemesh deny {item_id(mini, 'has joined')}")

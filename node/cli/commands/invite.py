@@ -10,8 +10,10 @@ from typing import Any
 
 from mesh.base.errors import Refused, Usage
 from mesh.base.quantities import parse_duration_s
+from node.base.peers.rights import SPEAK_WARNING, speak_question
 from node.cli.client import call
-from node.cli.commands.machine.remove_leave import namesake_notes
+from node.cli.commands.machine.offered_rights import answer_for, answerable_hosts
+from node.cli.commands.machine.remove_leave import offer_removal
 from node.cli.console import Console, counted, shown
 from node.cli.since import parse_life_s
 from node.cli.table import Column, local_time, print_table
@@ -69,7 +71,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="leave out this machine's addresses; the other machine finds it on the LAN",
     )
-    parser.add_argument("--ephemeral", metavar="1h", help="end the membership after this time (1m to 7d); for CI jobs")
+    parser.add_argument("--ephemeral", metavar="1h", help="end the membership after this time (1m to 7d)")
     parser.add_argument(
         "--approve",
         action="store_true",
@@ -112,11 +114,16 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
             "--ssh-home needs --ssh, and an absolute path on that machine",
             hint="hivemesh invite --ssh USER@HOST --ssh-home /local/hivemesh",
         )
+    is_for_many = arguments.uses > 1 or arguments.ephemeral is not None
+    if is_for_many and not arguments.role and arguments.person is None and console.asks_person():
+        args["roles"] = _ask_roles(console)
     if arguments.ssh is not None:
         from node.cli.commands.machine.invite_ssh import invite_by_ssh
 
         return invite_by_ssh(arguments, args, console)
     found: Any = call(console.home, "invite", args, on_event=console.show_event)
+    if found.get("own_member") and not is_for_many and console.asks_person():  # An older node does not say it.
+        _answer_beforehand(console, found["id"])
     if console.as_json:
         console.json(found)
         return 0
@@ -133,6 +140,26 @@ def _invite(arguments: argparse.Namespace, console: Console) -> int:
         return _wait_for_use(found["id"], console, asks=arguments.approve) if console.may_ask() else 0
     _show_link(found, about, console, qr=arguments.qr)
     return 0
+
+
+def _ask_roles(console: Console) -> list[str]:
+    """Ask what the machines of an invite are for, which no person may watch joining."""
+    console.warn("What are these machines for?")
+    console.warn("  w  Workers run your tasks, and receive their files. They get no right on any other machine.")
+    console.warn("  m  Members read your sessions, and get what all your machines may do on each other, even a shell.")
+    console.warn("For a CI job that sends runs, press Ctrl-C, and see: hivemesh invite --help")
+    return [] if console.ask_without_default("Worker or member? [W/m]", "worker", "member") == "member" else ["worker"]
+
+
+def _answer_beforehand(console: Console, invite: str) -> None:
+    """Ask what the new machine may do on those for which this one may answer, in place of their items in the inbox."""
+    status: Any = call(console.home, "status")
+    hosts = {status["node"]["id"]: shown(status["node"]["name"])} | answerable_hosts(console)
+    guest = "the new machine"
+    console.warn(f"{SPEAK_WARNING} After a no, it must ask. Enter leaves the question to the inbox.")
+    question = f"{speak_question(guest, ', '.join(hosts.values()))} [y/n, or c to choose]"
+    if word := console.ask_without_default(question, "yes", "no", "choose"):
+        answer_for(console, {"invite": invite}, guest, hosts, word)
 
 
 def _show_link(found: Mapping[str, Any], about: str, console: Console, *, qr: bool) -> None:
@@ -209,7 +236,7 @@ def _wait_for_use(invite: str, console: Console, *, asks: bool) -> int:
             found: Any = call(console.home, "invite.state", {"id": invite})
             if found["joined"]:
                 console.note(f"{shown(', '.join(found['joined']))} joined")
-                for note in namesake_notes(found):
+                for note in offer_removal(console, found):
                     console.note(note)
                 return 0
             if found.get("asks"):

@@ -5,13 +5,18 @@ from __future__ import annotations
 import argparse
 import os
 import sys
+import time
+from contextlib import suppress
 from typing import Any
 
-from mesh.base.errors import Usage
+from mesh.base.errors import MeshError, Unreachable, Usage
+from mesh.base.quantities import parse_duration_s
 from node.cli.client import call
 from node.cli.console import Console, age, shown
 from node.cli.hidden_input import hidden_input
 
+RETRY_S = 5.0
+"""Pause between two tries with ``--keep-trying``."""
 PASTE_CHARS_MAX = 64 * 1024
 """Characters of stdin that are read for an invite; the rest is ignored."""
 JOIN_S = 180.0
@@ -32,6 +37,10 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         action="store_true",
         help="leave the present fleet even if it has other machines, or tasks are unfinished",
     )
+    parser.add_argument(
+        "--managed", action="store_true", help="give all rights on this machine to your admin machines, and to no other"
+    )
+    parser.add_argument("--keep-trying", metavar="1h", help="try for this long while the inviting machine is off")
     parser.set_defaults(act=_join)
 
 
@@ -39,17 +48,22 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     from mesh.base.names import fingerprint_text
     from mesh.records.invite import PREFIX, read_link_untrusted
     from mesh.records.kinds import Role, role_names
-    from node.cli.commands.self.service import offer_service, start_node
-    from node.cli.shared.right_questions import introduce, settle_answer_from, settle_runs
+    from node.cli.commands.init.first_start import offer_setup
+    from node.cli.commands.machine.offered_rights import ask_after_join
+    from node.cli.commands.self.service import offer_service, start_first_node
+    from node.cli.shared.right_questions import settle_answer_from, settle_runs
 
+    until_s = time.monotonic() + (parse_duration_s(arguments.keep_trying) if arguments.keep_trying else 0)
     text = _code(" ".join(arguments.code), console)
     args: dict[str, object] = {"invite": text, "leave_current": arguments.leave_current}
     if PREFIX in text:
         read_link_untrusted(text)
-        start_node(console)
+        start_first_node(console)
     else:
-        args |= _opened(text, console)
+        args |= _opened(text, console, until_s)
     invite = read_link_untrusted(str(args["invite"]))
+    if arguments.managed and not invite.mine:
+        raise Usage("--managed needs an invite for a machine of your own, without --for", hint="leave out --managed")
     whose = (
         f"one more machine of {shown(invite.owner_name)}" if invite.mine else f"a machine of {shown(invite.owner_name)}"
     )
@@ -62,7 +76,7 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
     if PREFIX not in text and console.may_ask() and not console.ask("Join it?", default=True):
         console.note("not joined")
         return 5
-    found: Any = call(console.home, "join", args, timeout_s=JOIN_S, on_event=console.show_event)
+    found = _call_until(console, "join", args, until_s)
     console.show(
         found,
         lambda *_: console.text(
@@ -70,30 +84,61 @@ def _join(arguments: argparse.Namespace, console: Console) -> int:
             f"{shown(', '.join(found['roles']))}; invited by {shown(found['via'])}"
         ),
     )
-    if invite.mine:
-        if not invite.roles & (Role.MEMBER | Role.VIEWER):
-            console.note("with these roles it reads no sessions, lessons or spending of the other machines")
-        if invite.roles & Role.MEMBER and invite.life_s is None and console.asks_person():
-            introduce(console, to_inviter=True)
+    console.flush()
+    if invite.mine and not invite.roles & (Role.MEMBER | Role.VIEWER):
+        console.note("with these roles it reads no sessions, lessons or spending of the other machines")
+    is_guided = invite.roles & Role.MEMBER and invite.life_s is None and console.asks_person()
+    if arguments.managed:
+        _make_managed(console)
+    elif invite.mine and is_guided:
+        ask_after_join(console)
+    elif invite.mine:  # A script keeps the questions that it has always had.
         if invite.roles & Role.WORKER:
             settle_runs(console)
         if invite.roles & Role.MEMBER:
             settle_answer_from(console)
-    offer_service(console)
+    if invite.mine and console.asks_person():
+        offer_setup(console)
+    else:
+        offer_service(console)
     return 0
 
 
-def _opened(text: str, console: Console) -> dict[str, object]:
+def _call_until(console: Console, operation: str, args: dict[str, object], until_s: float) -> Any:
+    """Call the node, and again while the inviting machine is not reached and there is time left."""
+    while True:
+        try:
+            return call(console.home, operation, args, timeout_s=JOIN_S, on_event=console.show_event)
+        except MeshError as error:
+            # A machine that many join at once refuses as one without the invite does.
+            may_pass = error.kind == Unreachable.kind or error.reason == "no_open_invite"
+            if not may_pass or time.monotonic() + RETRY_S > until_s:
+                raise
+            console.note(f"{shown(error.message)}; trying again")
+        time.sleep(RETRY_S)
+
+
+def _make_managed(console: Console) -> None:
+    with suppress(MeshError):  # A node that has joined opens its new mesh, which can cut the first call off.
+        call(console.home, "status")
+    call(console.home, "config.set", {"key": "managed", "value": "on"})
+    console.warn(
+        "your admin machines, also later ones, may now run tasks, open terminals as you, update HiveMesh, approve "
+        "tasks and instruct agents here without asking; to end that: hivemesh config set managed off"
+    )
+
+
+def _opened(text: str, console: Console, until_s: float) -> dict[str, object]:
     """Fetch the link for a code or phrase from the machine that created it; typing errors are found before anything is
     sent.
     """
     from mesh.join.short_code import read_code_untrusted
-    from node.cli.commands.self.service import start_node
+    from node.cli.commands.self.service import start_first_node
 
     read_code_untrusted(text)
-    start_node(console)
+    start_first_node(console)
     console.note("looking for the machine that created this code; this can take half a minute")
-    found: Any = call(console.home, "join.open", {"code": text}, timeout_s=JOIN_S, on_event=console.show_event)
+    found = _call_until(console, "join.open", {"code": text}, until_s)
     return {"invite": found["link"], "address": found["address"]}
 
 

@@ -47,7 +47,7 @@ def settle_answer_from(console: Console) -> None:
     console.warn(SPEAK_WARNING)
     question = "May {} allow their prompts and control them?"
     if console.is_typed():
-        agreed = _ask_once(console, question, _undecided(console, own))
+        agreed = _ask_once(console, question, undecided_machines(console))
     else:  # A script counts on one question for each machine.
         agreed = [peer["node"] for peer in labelled(console, own) if console.ask(question.format(_label(peer)))]
     # A machine that has just joined may only now have heard who has left.
@@ -59,8 +59,9 @@ def settle_answer_from(console: Console) -> None:
         call(console.home, "config.set", {"key": "terminals.allow", "value": "mine"})
 
 
-def _undecided(console: Console, own: list[replies.Peer]) -> dict[str, str]:
+def undecided_machines(console: Console) -> dict[str, str]:
     """Label the machines that neither have the right ``sessions`` here nor got a no, without absent namesakes."""
+    own = _own_members(console)
     with suppress(MeshError):  # The running node may be older.
         gaps: Any = call(console.home, "trust.gaps")
         own = [peer for peer in own if peer["node"] in gaps["undecided"]]
@@ -82,7 +83,7 @@ def ask_speakers(console: Console, labels: Mapping[str, str], host: str) -> dict
 
 def ask_about_machines(console: Console) -> None:
     """On a new machine, ask which others get the right ``sessions`` here."""
-    labels = _undecided(console, _own_members(console))
+    labels = undecided_machines(console)
     for node, word in ask_speakers(console, labels, "this machine").items():
         try:
             call(console.home, "trust.change", {"machine": node, "sessions": word})
@@ -96,8 +97,8 @@ def inherited_by(console: Console, node: str) -> list[str]:
     return list(gaps.get("inherited", {}).get(node, ()))
 
 
-def ask_about_new(console: Console, node: str, name: str) -> bool:
-    """Ask whether a new machine gets ``sessions`` here, and keeps what it inherits; returns whether it has a shell."""
+def ask_about_new(console: Console, node: str, name: str) -> None:
+    """Ask whether a new machine gets ``sessions`` here, and keeps what it inherits."""
     inherited = inherited_by(console, node)
     console.warn(SPEAK_WARNING)
     if inherited:
@@ -109,7 +110,6 @@ def ask_about_new(console: Console, node: str, name: str) -> bool:
     if not is_allowed:
         console.note(f"{name} must ask here; to undo that:")
         console.note(f"  hivemesh machine trust {quote(name)}~{node[:4]} --must-ask no --sessions yes")
-    return is_allowed and has_shell
 
 
 @contextmanager
@@ -123,13 +123,10 @@ def after_joining(console: Console) -> Iterator[None]:
         console.warn(f"warning: {shown(error.message)}; to see or change rights: hivemesh machine trust")
 
 
-def introduce(console: Console, *, to_inviter: bool = False) -> None:
-    """Have the person's machines ask about this new one, and ask about them, unless ``settle_answer_from`` will."""
-    with after_joining(console):
-        if call(console.home, "pair.introduce", {"inviter": to_inviter}, timeout_s=None):
-            console.warn("Your other machines ask what this one may do on them; answer there: hivemesh inbox")
-        if KEY in load_settings(console.home, console.environ).stated:
-            ask_about_machines(console)
+def announce(console: Console, *, to_inviter: bool) -> None:
+    """Have the person's machines ask about this new one, as far as its inviter has not answered for them."""
+    if call(console.home, "pair.introduce", {"inviter": to_inviter}, timeout_s=None):
+        console.warn("Your other machines ask what this one may do on them; answer there: hivemesh inbox")
 
 
 def _label(peer: replies.Peer) -> str:

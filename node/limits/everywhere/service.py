@@ -168,6 +168,21 @@ class Everywhere:
         for event, line in changes(before.texts, state.texts):
             self.journal.record(event, rule=line, by=by, everywhere=True)
 
+    def ended_ids(self) -> tuple[bytes, ...]:
+        """List the lines that have ended here: first those that another machine keeps, then the latest."""
+        kept = {id_ for theirs in self._published.values() for id_ in theirs.lines}
+        return tuple(map(bytes.fromhex, sorted(reversed(list(self.state.ended)), key=lambda id_: id_ not in kept)))
+
+    async def skip(self, ended: Collection[bytes]) -> None:
+        """Never take the lines that had ended for this machine's inviter; those that are in force here stay.
+
+        Raises:
+            OurFault: It could not be stored.
+        """
+        async with self._lock:
+            known = self.state.lines.keys() | self.state.ended.keys()
+            await self._store(self.state.without([id_.hex() for id_ in ended if id_.hex() not in known], 0), "machine")
+
     def granted(self, key: str) -> int:
         """Return the bound that a machine which may speak here has allowed for a count; 0 if none."""
         return self._granted.get(short_hash(by_date(key)), 0) if self._granted else 0

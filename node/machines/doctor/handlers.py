@@ -74,7 +74,7 @@ class DoctorHandler:
                 if why
                 else Check("work", "ok", f"other machines can delegate to {agent} here")
             )
-        checks += [*self.node.get(MACHINE_TRUST).checks(), *self._admins(), *self._root()]
+        checks += [*self.node.get(MACHINE_TRUST).checks(), *self._admins(), *self._root(), *self._lost_root()]
         said = ("discovery is off", *_OF_HOOKS, *sandbox_warnings(self.node))
         checks += [judge_warning(text) for text in status["warnings"] if not text.startswith(said)]
         return [check._asdict() for check in checks]
@@ -164,3 +164,24 @@ class DoctorHandler:
                 "root", "ok", found, "after `machine key promote`, move it to paper: hivemesh machine key root export"
             )
         ]
+
+    def _lost_root(self) -> list[Check]:
+        """Say what it means that the machine which founded the fleet, and so had the root key, is out."""
+        replica = self.machines.replica
+        if not replica.me.is_in or (self.node.home.identity_dir / "root.key").exists():
+            return []
+        members = replica.members_now
+        first = min(
+            (certified for certified in members.certificates.values() if certified.issuer == members.root),
+            key=lambda certified: certified.not_before_s,
+        )
+        founder = replica.member(members.current(first.node))
+        if founder is None or founder.is_in:
+            return []
+        found = f"it went with {title(founder)}, so no further admin can be made, unless you have its 24 words"
+        mend = (
+            "with the words: hivemesh machine key root sign admin MACHINE --out FILE; without them, back up each "
+            "admin: hivemesh self backup FILE; or for a new root key, on each machine: hivemesh machine leave, and "
+            "then pair them again"
+        )
+        return [Check("root", "warn", found, mend)]

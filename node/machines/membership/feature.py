@@ -22,7 +22,9 @@ from node.base.peers.purposes import PURPOSE_INVITES, PURPOSE_JOIN, PURPOSE_UNCL
 from node.base.supervisor import Supervisor
 from node.inbox.feature import INBOX
 from node.learning.lessons.feature import DEPARTED_LESSONS
+from node.limits.everywhere.feature import EVERYWHERE
 from node.machines.access.feature import ACCESS
+from node.machines.feature import MACHINE_TRUST
 from node.machines.membership.change_mesh import MeshMove
 from node.machines.membership.forwarders import Forwarders
 from node.machines.membership.invites import InviteHandlers
@@ -30,6 +32,7 @@ from node.machines.membership.key_rotation import KeyRotationHandlers
 from node.machines.membership.members import MemberHandlers
 from node.machines.membership.pair import PairHandlers
 from node.machines.membership.promote import PromoteHandlers
+from node.machines.membership.scripted_joins import ScriptedJoins
 from node.machines.mesh import MESH
 from node.tasks.feature import TASKS
 from node.tasks.handlers import busy
@@ -53,6 +56,11 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         mesh.issuer, node.replica, node.channels, node.overlay.links, mesh.reach.addresses, read_clock
     )
     nursery.keep_running(INVITES.name, forwarders.run)
+    scripted = ScriptedJoins(
+        node.databases["mesh.db"], node.replica, mesh.issuer, node.get(MACHINE_TRUST), node.get(INBOX).questions
+    )
+    nursery.keep_running(INVITES.name, scripted.run)
+    mesh.issuer.ended_rules = node.get(EVERYWHERE).ended_ids
     return InviteHandlers(
         node.identity.mesh,
         node.replica,
@@ -66,6 +74,8 @@ def _open_invites(node: Node, nursery: Supervisor) -> InviteHandlers:
         mesh.reopen.set,
         node.get(ACCESS).try_publish,
         forwarders,
+        scripted,
+        node.get(EVERYWHERE).skip,
     )
 
 

@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Awaitable, Callable, Iterable
+from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass, replace
 from itertools import count
 from typing import TYPE_CHECKING
@@ -43,6 +43,7 @@ from node.base.operations.call import AfterReply, Call
 from node.base.peers.machine_names import may_replace
 from node.machines.diagnosis import denial_hint
 from node.machines.membership.forwarders import Forwarders
+from node.machines.membership.scripted_joins import ScriptedJoins
 
 if TYPE_CHECKING:
     from mesh.discovery.discovery import Discovery
@@ -83,6 +84,7 @@ class InviteHandlers:
         move: Stores a new identity, which is used after ``reopen``, and notifies the members of the old mesh.
         reopen: Restarts the parts of the node within the process.
         hide_grants: Encrypts the names in this machine's grant records, once another person is invited.
+        skip_rules: Stores the ids of the rules for all machines that this one is not to take.
     """
 
     mesh: MeshId
@@ -97,6 +99,8 @@ class InviteHandlers:
     reopen: Callable[[], None]
     hide_grants: Callable[[], Awaitable[None]]
     forwarders: Forwarders
+    scripted: ScriptedJoins
+    skip_rules: Callable[[Collection[bytes]], Awaitable[None]]
 
     async def invite(self, call: Call) -> object:
         """Create an invite; returns its link, and a code or phrase if requested."""
@@ -141,6 +145,7 @@ class InviteHandlers:
             life_s=life_s,
             asks=call.flag("approve"),
         )
+        await self.scripted.watch(body)
         if forwarders:
             await self.forwarders.announce()
         if not body.mine:
@@ -161,10 +166,14 @@ class InviteHandlers:
             "forwarders": [{"name": name, "address": address} for address, name in forwarders.items()],
             "ephemeral_s": body.life_s,
             "asks": call.flag("approve"),
+            "own_member": body.mine and bool(roles & Role.MEMBER),
         }
 
     async def _warn(self, call: Call, invite: InviteBody, *, admin: bool) -> None:
-        """Name what an invite does not do although its options suggest it."""
+        """Name the rights that an invite gives, and what it does not do although its options suggest it."""
+        if invite.mine and invite.roles & Role.MEMBER:
+            text = self.scripted.trust.describe_new(is_ephemeral=invite.life_s is not None)
+            await call.event({"kind": "note", "text": text})
         if admin:
             text = (
                 "an invite can leak, so the machine joins without the role admin; once it has joined: "
@@ -474,6 +483,8 @@ class InviteHandlers:
         """
         own, issuer = joined.certified, joined.issuer
         credentials = replace(credentials, addresses=tuple((joined.reached, address) for address in addresses))
+        if own.owner == issuer.owner:
+            await self.skip_rules(joined.ended_rules)
         await self.move(credentials)
         return {
             "mesh": base32(joined.mesh),

@@ -15,13 +15,14 @@ from mesh.base.clock import Now, rfc3339
 from mesh.base.codec import encode
 from mesh.base.db import Database
 from mesh.base.errors import MeshError, Refused
-from mesh.base.names import base32, fingerprint_text
+from mesh.base.names import NodeId, base32, fingerprint_text
 from mesh.base.ports import Member
 from mesh.link.ticks import next_tick
 from mesh.overlay.overlay import Overlay
 from mesh.records.certificates import KEEP_MAX, Certified, Expulsion, mesh_id, renewal
-from mesh.records.kinds import CERTIFICATE, EXPULSION, Role
+from mesh.records.kinds import CERTIFICATE, EXPULSION, Role, rule_of
 from mesh.replica import store
+from mesh.replica.directory import is_over
 from mesh.replica.group_keys import GroupKeys
 from mesh.replica.join_credentials import JoinCredentials, founding
 from mesh.replica.keystore import Identity
@@ -153,13 +154,34 @@ class MemberHandlers:
 
     async def run_renewals(self) -> None:
         """Renew the certificates of machines this admin is linked to when they are due, until cancelled."""
+        looked_at = None
         while True:
             for certified in self._due() if self.replica.may(Role.ADMIN) else ():
                 try:
                     await self._renew(certified)
                 except MeshError as fault:
                     log.error("a certificate was not renewed: %s", fault.message)
+            if self.replica.members_now is not looked_at:
+                looked_at = self.replica.members_now
+                await self._keep_certificates()
             await trio.sleep_until(next_tick(RENEW_LOOK_S))
+
+    async def _keep_certificates(self) -> None:
+        """Publish old certificates of members again, so that a full quota pushes out only those that have ended."""
+        quota = rule_of(CERTIFICATE).quota
+        if len(self.replica.members_now.certificates) <= quota // 2:
+            return
+        current = self._current_certificates()
+        own = store.records_of(self.database.reader, CERTIFICATE, self.read_clock().wall_ms, self.replica.me.node)
+        # With more members than that, each would push the next one into the older part.
+        if sum(record.body in current for record, _ in own) > quota // 2:
+            return
+        for record, _ in own[3 * quota // 4 :]:
+            if record.body in current:
+                try:
+                    await self.replica.publish(CERTIFICATE, record.key, record.body)
+                except MeshError as fault:
+                    log.error("a certificate was not published again: %s", fault.message)
 
     def _due(self) -> list[Certified]:
         """List the certificates to issue again now: of linked machines, and after a promotion of all members of that
@@ -249,12 +271,12 @@ class MemberHandlers:
         """List the valid certificates that a machine has issued with any of its keys, as far as this machine knows
         them.
         """
-        members = self.replica.members_now
+        members, now_ms = self.replica.members_now, self.read_clock().wall_ms
         lineage = self._certified(member).lineage
+        current = self._current_certificates()
         found: list[Issued] = []
-        for record, seen_ms in store.records_of(self.database.reader, CERTIFICATE, self.read_clock().wall_ms):
-            author = members.certificates.get(record.author)
-            certified = next((c for c in members.certificates.values() if c.wire == record.body), None)
+        for record, seen_ms in store.records_of(self.database.reader, CERTIFICATE, now_ms):
+            author, certified = members.certificates.get(record.author), current.get(record.body)
             if (
                 author is not None
                 and author.lineage == lineage
@@ -262,7 +284,18 @@ class MemberHandlers:
                 and certified.lineage != lineage
             ):
                 found.append(Issued(certified, seen_ms))
-        return [issued for issued in found if not members.is_out(issued.certified)]
+        return found
+
+    def _current_certificates(self) -> dict[bytes, Certified]:
+        """Return the certificates of the memberships that have not ended, by their bytes."""
+        members, now_s = self.replica.members_now, self.read_clock().wall_ms // 1000
+        # A replaced key counts as having left, but the records that it signed still need its certificate.
+        left = members.left - members.retired.keys()
+        return {
+            certified.wire: certified
+            for certified in members.certificates.values()
+            if not (members.is_out(certified) or is_over(certified, now_s) or certified.node in left)
+        }
 
     def _kept(self, member: Member, call: Call) -> list[Issued]:
         """Choose which of the machines that the expelled one let in remain members."""
@@ -303,15 +336,7 @@ class MemberHandlers:
             "owner": member.owner_name,
             "mine": member.mine,
             "keys": [fingerprint_text(certified.public_key) for certified in keys],
-            "issued": [
-                {
-                    "node": base32(issued.certified.node),
-                    "name": issued.certified.name,
-                    "first_seen": rfc3339(issued.seen_ms),
-                    "kept": issued.certified.node in keeping,
-                }
-                for issued in self._issued(member)
-            ],
+            "issued": [self._issued_json(issued, keeping) for issued in self._issued(member)],
             "tasks": [
                 base32(task.key.task)
                 for task in self.tasks.listed()
@@ -319,6 +344,20 @@ class MemberHandlers:
             ],
             "lessons": [base32(saved.unit.topic.key)[:SHORT_CHARS] for saved in self.lessons.only_from(leaving)],
             "checklist": _checklist(member, bool(let_in - keeping)),
+        }
+
+    def _issued_json(self, issued: Issued, keeping: set[NodeId]) -> dict[str, object]:
+        certified = issued.certified
+        member = self.replica.member(certified.node)
+        assert member is not None
+        return {
+            "node": base32(certified.node),
+            "name": certified.name,
+            "label": member.unique_name,
+            "joined": rfc3339(certified.not_before_s * 1000),
+            "first_seen": rfc3339(issued.seen_ms),
+            "linked": member.linked or member.state == "live",
+            "kept": certified.node in keeping,
         }
 
 

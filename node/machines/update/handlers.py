@@ -33,12 +33,15 @@ class UpdateHandler:
             if len(wheel) > WHEEL_BYTES_MAX:
                 raise Usage(f"the program is larger than {WHEEL_BYTES_MAX >> 20} MiB")
         members = self._choose(call)
+        left_out = [member for member in members if call.flag("all") and member.state in ("gone", "expired")]
+        members = [member for member in members if member not in left_out]
         package = await trio.to_thread.run_sync(read_wheel_untrusted, bytes(wheel))
         release, rows = Release(package.version, package.build, bytes(wheel)), []
         if members:
             await call.event({"kind": "offer", "version": package.label, "sha256": package.digest})
         for member in members:
-            on_start = partial(call.event, {"kind": "started", "name": member.name})
+            names = {"name": member.name, "label": member.unique_name}
+            on_start = partial(call.event, {"kind": "started", **names})
             state, detail = await self.sender.update(member, release, older=call.flag("older"), on_start=on_start)
             row = {
                 "node": base32(member.node),
@@ -50,16 +53,17 @@ class UpdateHandler:
                 row
                 | {"item": detail if state == "asked" else None, "reason": None if state == "asked" else detail or None}
             )
-            await call.event({"kind": "machine", **rows[-1]})
-        return {"version": package.label, "sha256": package.digest, "machines": rows}
+            await call.event({"kind": "machine", **rows[-1], **names})
+        if left_out:
+            labels = ", ".join(f"{member.unique_name} ({member.state})" for member in left_out)
+            await call.event({"kind": "warning", "text": f"left out: {labels}"})
+        absent = [{"node": base32(member.node), "name": member.name} for member in left_out]
+        return {"version": package.label, "sha256": package.digest, "machines": rows, "left_out": absent}
 
     def _choose(self, call: Call) -> list[Member]:
         me, others = self.directory.me, [member for member in self.directory.members() if member.is_in]
         if call.flag("all"):
-            return sorted(
-                (member for member in others if member.mine and member.state not in ("gone", "expired")),
-                key=lambda member: member.name,
-            )
+            return sorted((member for member in others if member.mine), key=lambda member: member.name)
         named = [find_machine(name, [me, *others]) for name in call.texts("nodes", count_max=256, bytes_max=16_384)]
         for member in named:
             if member.node == me.node:

@@ -57,7 +57,7 @@ class Candidate:
     """One of the user's machines, with its reported capacity.
 
     Attributes:
-        name: Display name.
+        name: Display name, with a suffix beside a namesake.
         capacity: Reported capacity, or None if the machine was not asked or did not answer.
         why_not: Reason why there is no capacity.
         is_silent: It is a worker that could not be reached or did not answer.
@@ -311,7 +311,9 @@ class Placement:
                 break
         if asks_all:
             asked, why = {one.node for one in found}, "too many machines to ask; name it in a list"
-            found += [Candidate(one.node, one.name, None, why, is_silent=True) for one in mine if one.node not in asked]
+            found += [
+                Candidate(one.node, one.unique_name, None, why, is_silent=True) for one in mine if one.node not in asked
+            ]
         return choose(sorted(found, key=lambda one: one.name), requirements)
 
     async def _ask(self, member: Member, request: AskCapacity, found: list[Candidate], new_option: str) -> None:
@@ -335,7 +337,7 @@ class Placement:
             is_silent = capacity is None
         if capacity is not None and not capacity.braked:
             capacity = replace(capacity, braked=self._why_not_offered(member, request))
-        found.append(Candidate(member.node, member.name, capacity, why_not, is_silent))
+        found.append(Candidate(member.node, member.unique_name, capacity, why_not, is_silent))
 
     def _why_not_offered(self, member: Member, request: AskCapacity) -> str:
         """Return why this machine would keep the task back, as it does under a hold from a machine that is too old to

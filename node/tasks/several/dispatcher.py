@@ -75,11 +75,11 @@ async def run_parts(commands: TaskHandlers, call: Call, plan: Plan, count: int) 
         post, events = trio.open_memory_channel[PartEvent](0)
         dispatcher = _Dispatcher(commands, call, series, requests[0], post)
         for part, draft in zip(plan.parts, series.drafts, strict=True):
-            dispatcher.add_lane(part.name, draft)
+            dispatcher.add_lane(part.label, draft)
         first = series.drafts[0].task
         assert first is not None
         parts = [{"name": None, "shard": f"{index}/{count}"} for index in range(1, count + 1)]
-        names = [part.name for part in plan.parts]
+        names = [part.label for part in plan.parts]
         place = {"top": os.fsdecode(first.origin), "project": first.spec.project}
         await call.event({"kind": "schedule", "parts": parts, "names": names, **place})
         try:
@@ -156,6 +156,14 @@ class _Dispatcher:
         if note := self._commands.notes(self._call).of_parts(first_parts):
             await self._tell(note)
 
+    def _names(self, worker: _Worker) -> dict[str, str]:
+        """Return a machine's ``name``, and beside a namesake also its ``label``."""
+        request = worker.draft.request
+        member = self._context.directory.member(request.node)
+        if request.cluster or member is None or member.name == worker.name:
+            return {"name": worker.name}
+        return {"name": member.name, "label": worker.name}
+
     async def _tell(self, text: str) -> None:
         await self._post.send((None, {"kind": "told", "text": text}))
 
@@ -203,7 +211,7 @@ class _Dispatcher:
             on_event=lambda event: self._post.send((number, event)),
         )
         with self._commands.notices.watching(key):
-            await inner.event({"kind": "dealt", "name": worker.name, "task": self._commands.tasks.json(begun.task)})
+            await inner.event({"kind": "dealt", **self._names(worker), "task": self._commands.tasks.json(begun.task)})
             await self._commands.tell_sent(inner, replace(begun, untracked=(), notes=()) if worker.is_told else begun)
             worker.is_told = True
             if self._schedule.is_stopped:  # It was stopped while this task was being recorded.
@@ -345,7 +353,7 @@ class _Dispatcher:
             if task is not None and lane.part is not None:
                 tasks[lane.part] = self._commands.tasks.json(task)
             detail = worker.why_retired or (None if lane.is_reachable else "not reachable")
-            machines.append({"name": worker.name, "detail": detail})
+            machines.append({**self._names(worker), "detail": detail})
         parts = list(map(tasks.get, range(self._count)))
         changed = sorted(os.fsencode(path).decode(errors="replace") for path in self._changed_files)
         return {"tasks": parts, "machines": machines, "stopped": self._stopped, "changed_by_parts": changed}

@@ -27,11 +27,13 @@ class Part:
         name: Name of the machine or cluster.
         shard: As in ``1/2``; None without ``--split``.
         why_not: The reason why it gets no task.
+        label: The name for people, with a suffix beside a namesake.
     """
 
     name: str
     shard: str | None = None
     why_not: str = ""
+    label: str = ""
 
 
 class PartsFollower:

@@ -60,7 +60,8 @@ async def make_plan(commands: TaskHandlers, call: Call) -> Plan:
     for number, (member, cluster) in enumerate(workers, 1):
         shard = (number, len(workers)) if splits else None
         plan.requests.append(replace(request_of(call, argv, member, cluster), shard=shard))
-        plan.parts.append(Part(cluster or member.name, f"{number}/{len(workers)}" if splits else None))
+        text = f"{number}/{len(workers)}" if splits else None
+        plan.parts.append(Part(cluster or member.name, text, label=cluster or member.unique_name))
     plan.parts.extend(missing)
     return plan
 
@@ -69,17 +70,20 @@ async def _all_workers(commands: TaskHandlers, call: Call) -> tuple[list[tuple[M
     choice = await commands.pick(call, asks_all=True)
     chosen = [one for one in choice.candidates if not one.why_not]
     left_out = [one for one in choice.candidates if one.why_not]
+    members = {member.node: member for member in commands.replica.members()}
+    # Nobody waits for an ephemeral machine that has gone.
+    has_gone = {node for node, member in members.items() if member.is_ephemeral and member.state != "live"}
     missing = []
     if not call.flag("split"):
         # With --split the other machines run the whole suite. Without it, a result is missing.
-        missing = [Part(one.name, why_not=one.why_not) for one in left_out if one.is_silent]
-        left_out = [one for one in left_out if not one.is_silent]
+        silent = [one for one in left_out if one.is_silent and one.node in members.keys() - has_gone]
+        missing = [Part(members[one.node].name, why_not=one.why_not, label=one.name) for one in silent]
+        left_out = [one for one in left_out if one not in silent]
     elif any(not one.why_waits for one in chosen):
         left_out += [one for one in chosen if one.why_waits]
         chosen = [one for one in chosen if not one.why_waits]
     for one in left_out:
         await call.event({"kind": "note", "text": f"not on {one.name}: {one.why_not or one.why_waits}"})
-    members = {member.node: member for member in commands.replica.members()}
     return [(members[one.node], "") for one in chosen], missing
 
 
@@ -93,6 +97,7 @@ async def start_plan(commands: TaskHandlers, call: Call, plan: Plan) -> PartsFol
             await commands.tell_sent(call, one)
         parts = [
             {"name": part.name, "shard": part.shard, "task": task, "detail": part.why_not or None}
+            | ({"label": part.label} if part.label != part.name else {})
             for part, task in zip(plan.parts, follower.tasks_json(), strict=True)
         ]
         await call.event({"kind": "parts", "parts": parts, "top": os.fsdecode(submitted[0].task.origin)})

@@ -16,9 +16,9 @@ from node.base.operations.caller import refuse_agents_here
 from node.cli.client import call
 from node.cli.commands.init.folder_role import ask_role, bind_folder
 from node.cli.commands.init.trusted_plugins import settle_trusted
-from node.cli.commands.init.weekly_cap import ask_cap, cap_line, set_cap
-from node.cli.commands.rule.everywhere import change_everywhere, print_local, print_reach
-from node.cli.commands.self.service import install_service, offer_service, start_node
+from node.cli.commands.init.weekly_cap import cap_line, offer_cap, set_cap
+from node.cli.commands.rule.everywhere import print_local
+from node.cli.commands.self.service import install_service, offer_service, start_first_node
 from node.cli.console import Console, shown
 from node.cli.shared.agents.coverage import print_coverage
 from node.cli.shared.agents.further_logins import choose_logins, settings_with
@@ -288,12 +288,9 @@ def install_hooks(console: Console, plugins: list[Plugin]) -> None:
 
 
 def _settle_cap(console: Console, line: str | None, *, has_hooks: bool) -> None:
-    """Set the weekly cap of the option; without one it is offered where hooks can keep it."""
-    if line is None and has_hooks and console.may_ask() and not console.yes:
-        if answer := ask_cap(console):
-            machines = change_everywhere(console, [answer])
-            _print(console, f"weekly cap: {answer}")
-            print_reach(console, machines)
+    """Set the weekly cap of the option; without one a script is asked as ever, and a person later, by ``spend``."""
+    if line is None and has_hooks and console.may_ask() and not console.yes and not console.is_typed():
+        offer_cap(console)
     elif line is not None:
         _print(console, set_cap(console, line))
         if line:
@@ -305,17 +302,17 @@ def _ask_rest(arguments: argparse.Namespace, console: Console, *, has_hooks: boo
     if arguments.service is None:
         offer_service(console)
     # Not for scripts: they go on with `up` and its options, or build an image that must not contain a machine's key.
-    start_node(console)
+    start_first_node(console)
     settle_runs(console)
     if arguments.answer_from is None:
         settle_answer_from(console)
-    if has_hooks:
-        _offer_memory(console)
+    if has_hooks and not console.is_typed():  # A person is asked later, by `lesson memory`.
+        offer_memory(console)
     if has_hooks and (bound := ask_role(console)):
         _print(console, bound)
 
 
-def _offer_memory(console: Console) -> None:
+def offer_memory(console: Console) -> None:
     """Ask about shared memory, unless the person has decided, and store the answer."""
     if "hive.memory" in _settings(console).stated or console.yes:
         return

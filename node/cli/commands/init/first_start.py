@@ -8,7 +8,7 @@ from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
 from node.base.system.processes import DARWIN
 from node.cli.commands.init.command import install_hooks, summarise_hooks
-from node.cli.commands.self.service import find_service, install_service, warn_without_service
+from node.cli.commands.self.service import find_service, install_service, note_network, warn_without_service
 from node.cli.console import Console, shown
 from node.cli.shared.agents.further_logins import describe_login
 from node.cli.shared.agents.hook_checks import plugins_of
@@ -31,6 +31,7 @@ def offer_setup(console: Console) -> str:
     # macOS keeps a launchd agent from the local network, and not a node that a terminal has started.
     at_login = is_wanted and not DARWIN and service.available().works
     stays_off = warn_without_service(console) if is_wanted and not at_login else ""
+    note_network(console)
     if not plugins and not at_login:
         return stays_off  # Without a question, the TUI covers the warning at once.
     steps = []

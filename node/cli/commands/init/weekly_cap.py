@@ -10,7 +10,7 @@ from mesh.base.errors import Usage
 from node.base.config.gate_rules import InvalidRule, format_rule, parse_rule_untrusted
 from node.cli.amounts import typed_usd
 from node.cli.commands.rule.command import add_rule, remove_own_rule
-from node.cli.commands.rule.everywhere import shared_lines
+from node.cli.commands.rule.everywhere import change_everywhere, print_reach, shared_lines
 from node.cli.console import Console
 from node.inbox.notices.rule_handlers import own_lines
 
@@ -36,6 +36,14 @@ def _caps(lines: Iterable[str]) -> list[str]:
         for line, rule in rules.items()
         if rule.pairs.keys() == {"usd", "per", "then"} and rule.pairs["per"] == "week"
     ]
+
+
+def offer_cap(console: Console) -> None:
+    """Ask for a cap, and set it for all machines."""
+    if line := ask_cap(console):
+        machines = change_everywhere(console, [line])
+        console.text(f"weekly cap: {line}")
+        print_reach(console, machines)
 
 
 def ask_cap(console: Console) -> str | None:

@@ -6,6 +6,8 @@ import argparse
 from shlex import quote
 from typing import Any
 
+from node.base import replies
+from node.base.operations.caller import agents_behind_me
 from node.base.projects.work_tree import working_folder
 from node.cli.client import call
 from node.cli.console import Console, shown
@@ -31,8 +33,19 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _memory(arguments: argparse.Namespace, console: Console) -> int:
     args = {"project": arguments.project, "cwd": working_folder()}
     if arguments.restore is None:
+        _offer_sharing(console)
         return console.show(call(console.home, "hive.memory", args), _print_list, arguments.project)
     return console.show(call(console.home, "hive.memory.restore", args | {"name": arguments.restore}), _print_restored)
+
+
+def _offer_sharing(console: Console) -> None:
+    """Ask a person about sharing when they first look at the memory, and have a machine to share it with."""
+    if not (console.on_terminal and console.asks_person()) or agents_behind_me():
+        return
+    if any(peer["mine"] and "member" in peer["roles"] for peer in call(console.home, replies.PEERS, {"members": True})):
+        from node.cli.commands.init.command import offer_memory
+
+        offer_memory(console)
 
 
 def _print_restored(console: Console, found: Any) -> None:

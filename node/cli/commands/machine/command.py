@@ -88,6 +88,8 @@ def _peers(arguments: argparse.Namespace, console: Console) -> int:
 
     def fetch() -> tuple[Any, list[str]]:
         args = {"rights": arguments.rights, "explain": explain}
+        if console.on_terminal and not arguments.state:  # People need not see the memberships that have ended.
+            args["members"] = True
         return call(console.home, replies.PEERS, args, on_event=on_event), []
 
     code = MACHINES.show(console, arguments, fetch, lambda _, found: _print_peers(console, found, arguments))

@@ -33,15 +33,17 @@ from node.cli.commands.init.first_start import offer_setup
 from node.cli.commands.machine.connect import add_ssh_route
 from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
-    LATER_MACHINES,
+    CHOICES,
+    answer_for,
+    answerable_hosts,
     change_here,
     choose,
-    describe,
+    consent,
     grant,
     offered_rights,
     store_answers,
 )
-from node.cli.commands.machine.remove_leave import namesake_notes
+from node.cli.commands.machine.remove_leave import offer_removal
 from node.cli.commands.machine.server_address import resolve, to_advertise
 from node.cli.commands.self.service import LINGER, judge, start_node
 from node.cli.console import Console, counted, shown
@@ -172,6 +174,10 @@ class RemoteMachine:
         self._command = ""
         """Path of ``hivemesh`` there; empty if it is not installed."""
         self._home = ""
+        self._answered: dict[str, str] = {}
+        """By id, whether the person's other machines get the right ``sessions`` there, if one answer has said it."""
+        self._answered_for: set[str] = set()
+        """Ids of the other machines that were told what the new one may do on them."""
 
     def choose_home(self, folder: str) -> None:
         """Make a folder the home of HiveMesh on that machine, also for later commands."""
@@ -519,7 +525,7 @@ class RemoteMachine:
         console = self._console
         own: Any = call(console.home, "status")
         name = shown(added["name"])
-        for note in namesake_notes(call(console.home, "invite.state", {"id": invite})):
+        for note in offer_removal(console, call(console.home, "invite.state", {"id": invite})):
             console.note(note)
         if not is_guided:
             ask_about_new(console, added["node"], name)
@@ -530,9 +536,11 @@ class RemoteMachine:
         labels = {peer["node"]: shown(machine(peer)) for peer in undecided}
         if not is_guided:
             labels[own["node"]["id"]] = shown(own["node"]["name"])
-        for node, word in ask_speakers(console, labels, name).items():
+        words = {node: self._answered[node] for node in labels if node in self._answered}
+        unasked = {node: label for node, label in labels.items() if node not in words}
+        for node, word in (words | ask_speakers(console, unasked, name)).items():
             self._try("machine", "trust", node, "--sessions", word)
-        if undecided:
+        if {peer["node"] for peer in undecided} - self._answered_for:
             console.note(f"your other machines ask what {name} may do on them: hivemesh inbox")
 
     def _offer_rights(self, added: Mapping[str, Any], *, has_sandbox: bool) -> bool:
@@ -542,14 +550,18 @@ class RemoteMachine:
         here, there = shown(own["node"]["name"]), shown(added["name"])
         rights_there = offered_rights(has_sandbox=has_sandbox)
         rights_here = offered_rights(has_sandbox=own["sandbox"] != "none")
-        console.warn(f"\nYou can let {here} and {there} work on each other.")
-        describe(console, rights_there, here, there)
-        describe(console, rights_here, there, here)
-        console.warn(LATER_MACHINES)
+        # A script's answer covers these two machines, as it always did.
+        hosts = answerable_hosts(console, there) if console.is_typed() else {}
+        guests = self._other_members(added) if console.is_typed() else {}
+        on_new = consent([here, *guests.values()], [f"on {there}"], has_sandbox=has_sandbox)
+        console.warn(f"\nA yes would {on_new}.")
+        console.warn(f"It would {consent([there], ['here', *hosts.values()], has_sandbox=own['sandbox'] != 'none')}.")
         inherited = inherited_by(console, added["node"])
         if inherited and console.is_typed():
             console.warn(inherited_text(inherited, here))
-        answer = console.ask_word("Allow this in both directions? [y/N, or c to choose]", "choose")
+        answer = console.ask_word(f"Allow this in both directions? {CHOICES}", "choose")
+        if answer != "choose":
+            self._answered = dict.fromkeys(guests, answer)
         if answer == "choose":
             rights_there = choose(console, rights_there, here, there)
             rights_here = choose(console, rights_here, there, here, inherited)
@@ -559,8 +571,17 @@ class RemoteMachine:
             store_answers(console, rights_here, added["node"], inherited)
         grant(console, rights_there, own["node"]["id"], partial(self._call, "config"))
         grant(console, [right for right in rights_here if not right.is_by_name], added["node"], change_here(console))
+        if answer != "no":  # After Enter the others ask for themselves.
+            answer_for(console, {"machine": added["node"]}, there, hosts, answer)
+            self._answered_for = set(hosts)
         console.note("to see or change the rights, on each machine: hivemesh machine trust")
         return sum(right.option == "terminals" for right in (*rights_here, *rights_there)) == 2
+
+    def _other_members(self, added: Mapping[str, Any]) -> dict[str, str]:
+        """Label the machines that may answer agents here; a yes lets them do that on the new one too."""
+        peers = labelled(self._console, call(self._console.home, replies.PEERS, {"members": True}))
+        speakers = [peer for peer in peers if "speak" in peer["may"] and peer["name"] != added["name"]]
+        return {peer["node"]: shown(machine(peer)) for peer in speakers}
 
     def _offer_setup(self, name: str) -> None:
         """Ask once for the hooks and the service there."""

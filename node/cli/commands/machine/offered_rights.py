@@ -1,17 +1,18 @@
-"""The rights that a person gives to a machine that was just added, by pairing in the full screen or over ssh."""
+"""The one question about rights when a machine is added: by pairing, ``join`` or ``invite --ssh``."""
 
 from __future__ import annotations
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from typing import Any, NamedTuple
 
 from mesh.base.errors import MeshError
 from node.base.config.settings import load_settings
-from node.base.peers.rights import SHARED_RIGHTS, in_words
+from node.base.peers.rights import SHARED_RIGHTS, in_words, speak_question
 from node.cli.client import call
 from node.cli.console import Console, shown
+from node.cli.shared.right_questions import after_joining, announce, undecided_machines
 
-LATER_MACHINES = "Machines that you have or add later may run commands and open terminals too."
+CHOICES = "[y/N, or c to choose]"
 _WITH_SESSIONS = ("updates", "approvals")
 """Inherited rights that have no question of their own."""
 
@@ -41,11 +42,64 @@ def offered_rights(*, has_sandbox: bool) -> list[OfferedRight]:
     ]
 
 
-def describe(console: Console, rights: Sequence[OfferedRight], guest: str, host: str) -> None:
-    """Print what the machine ``guest`` would be able to do on ``host``."""
-    console.warn(f"On {host}, {guest} may then, without asking:")
-    for right in rights:
-        console.warn(f"  - {right.words}")
+def consent(guests: Iterable[str], hosts: Iterable[str], *, has_sandbox: bool, takes_updates: bool = False) -> str:
+    """Say what a yes gives on one side, in the words after "would".
+
+    Args:
+        guests: The machines that get the right ``sessions``.
+        hosts: Where they get it: first the machine that gives all rights, as ``here`` or ``on NAME``, then the names
+            of others.
+        has_sandbox: That machine has a sandbox.
+        takes_updates: It installs the updates of all machines.
+    """
+    place, *others = hosts
+    further = f" and on {', '.join(others)}" if others else ""
+    return (
+        f"let {', '.join(guests)} see, answer and instruct agents {place}{further}, and let all your machines, also "
+        f"later ones, approve tasks, {'update HiveMesh, ' if takes_updates else ''}run "
+        f"{'sandboxed commands' if has_sandbox else 'commands'} and open terminals as you"
+        f"{f' {place}' if others else ''}, with all your files, without asking"
+    )
+
+
+def answerable_hosts(console: Console, guest: str = "") -> dict[str, str]:
+    """Label the other machines that follow an answer given here, by id; without the guest's namesakes."""
+    gaps: Any = call(console.home, "trust.gaps")
+    hosts = gaps.get("answers_for", {})  # The running node may be older.
+    return {node: shown(label) for node, label in hosts.items() if shown(label).partition("~")[0] != guest}
+
+
+def answer_for(console: Console, about: Mapping[str, str], guest: str, hosts: Mapping[str, str], word: str) -> None:
+    """Answer for several machines about the ``machine`` or ``invite`` in ``about``; with ``choose``, ask for each."""
+    yes_on = [
+        node
+        for node, host in hosts.items()
+        if word == "yes" or (word == "choose" and console.ask(speak_question(guest, host)))
+    ]
+    if hosts:
+        call(console.home, "trust.change", {**about, "yes_on": yes_on, "no_on": sorted(hosts.keys() - set(yes_on))})
+
+
+def ask_after_join(console: Console) -> None:
+    """On a machine that has just joined, ask once what the person's other machines may do here."""
+    with after_joining(console):
+        announce(console, to_inviter=True)
+        status: Any = call(console.home, "status")
+        has_sandbox = status["sandbox"] != "none"
+        guests = undecided_machines(console)
+        sentence = consent(list(guests.values()) or ["no further machine"], ["here"], has_sandbox=has_sandbox)
+        word = console.ask_word(f"Will you {sentence}? {CHOICES}", "choose")
+        rights = [right for right in offered_rights(has_sandbox=has_sandbox) if not right.is_by_name]
+        if word != "yes":
+            rights = choose(console, rights, "", "this machine") if word == "choose" else []
+        grant(console, rights, "", change_here(console))
+        for node, guest in guests.items():
+            speaks = word == "yes" or (word == "choose" and console.ask(speak_question(guest, "this machine")))
+            call(console.home, "trust.change", {"machine": node, "sessions": "yes" if speaks else "no"})
+        if "runs" not in load_settings(console.home, console.environ).stated:  # So that `init` does not ask again.
+            call(console.home, "config.set", {"key": "runs", "value": "ask"})
+        if word != "yes" and (kept := inherited_rights(console)):
+            console.note(f"your machines may {' and '.join(kept)} here; to change that: hivemesh machine trust")
 
 
 def choose(

@@ -16,21 +16,24 @@ from node.base.config.settings import load_settings
 from node.cli.client import Conversation, NodeError, call, stream
 from node.cli.commands.machine.key_promote import offer_promotion
 from node.cli.commands.machine.offered_rights import (
+    answer_for,
+    answerable_hosts,
     change_here,
     choose,
+    consent,
     grant,
     inherited_rights,
     offered_rights,
     store_answers,
 )
-from node.cli.commands.machine.remove_leave import namesake_notes, offer_to_leave
-from node.cli.commands.self.service import start_node
+from node.cli.commands.machine.remove_leave import namesake_notes, offer_removal, offer_to_leave
+from node.cli.commands.self.service import start_first_node
 from node.cli.console import Console, shown
 from node.cli.shared.right_questions import (
     after_joining,
-    ask_about_new,
+    announce,
+    ask_about_machines,
     inherited_by,
-    introduce,
     settle_answer_from,
     settle_runs,
 )
@@ -53,31 +56,29 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def _pair(arguments: argparse.Namespace, console: Console) -> int:
     if not console.may_ask() and not console.as_json:
         raise Refused("pair needs a terminal", reason="needs_terminal", hint="in a script use `hivemesh invite`")
-    start_node(console)
+    start_first_node(console)
+    # A script's digits give no right, and it keeps its questions.
+    screen = _RightsScreen(console) if console.asks_person() else _Screen(console)
     try:
-        found: Any = _run_dialog(console, _Screen(console))
+        found: Any = _run_dialog(console, screen)
     except KeyboardInterrupt:
         console.warn("stopped")
         return 130
     console.show(found, _print_paired)
-    if not console.as_json:
-        console.flush()
-        console.note(_admin_text(found))
-    if found["role"] == "issuer":
-        if console.asks_person():
-            with after_joining(console):
-                has_shell = ask_about_new(console, found["node"], shown(found["name"]))
-                offer_promotion(console, found["node"], gave_terminals=has_shell)
+    console.flush()
+    if isinstance(screen, _RightsScreen):
+        console.note(_settle_rights(console, screen, found))
         return 0
-    if console.asks_person():
-        introduce(console)
-    settle_runs(console)
-    settle_answer_from(console)
+    if not console.as_json:
+        console.note(" ".join([*namesake_notes(found), _admin_text(found)]))
+    if found["role"] != "issuer":
+        settle_runs(console)
+        settle_answer_from(console)
     return 0
 
 
 def pair_with_rights(console: Console, offered: str) -> str:
-    """Pair for the full screen, where typing the digits also gives the other machine its rights here.
+    """Pair for the full screen.
 
     Args:
         console: The console.
@@ -87,13 +88,18 @@ def pair_with_rights(console: Console, offered: str) -> str:
         A sentence about the outcome, also for a failure.
     """
     try:
-        screen = _RightsScreen(console, offered)
+        screen = _RightsScreen(console, offered, is_full_screen=True)
         found: Any = _run_dialog(console, screen)
     except KeyboardInterrupt:
         return "The pairing was stopped."
     except MeshError as error:
         hint = error.hint or "to try again, press A on both machines"
         return console.advice(shown(f"Not paired: {error.message}; {hint}"))
+    return console.advice(_settle_rights(console, screen, found))
+
+
+def _settle_rights(console: Console, screen: _RightsScreen, found: Any) -> str:
+    """Give the rights for which the digits stood, and ask what is left; returns sentences about the outcome."""
     is_issuer = found["role"] == "issuer"
     name = shown(found["name" if is_issuer else "via"])
     guest_id = found["node"] if is_issuer else screen.issuer_key
@@ -103,20 +109,26 @@ def pair_with_rights(console: Console, offered: str) -> str:
     rights = choose(console, screen.rights, name, "this machine", inherited or ()) if screen.chooses else screen.rights
     is_whole = store_answers(console, rights, guest_id, inherited)
     is_whole &= grant(console, [right for right in rights if not right.is_by_name], guest_id, change_here(console))
+    notes = namesake_notes(found)
     with suppress(KeyboardInterrupt):
         if is_issuer:
+            with after_joining(console):
+                answer_for(console, {"machine": guest_id}, name, screen.hosts, "choose" if screen.chooses else "yes")
+            notes = offer_removal(console, found)
             offer_promotion(console, guest_id, gave_terminals=any(right.option == "terminals" for right in rights))
         else:
-            introduce(console)
+            with after_joining(console):
+                announce(console, to_inviter=False)
+                ask_about_machines(console)
     outcome = f"Paired with {name}" + ", but not all rights were set" * (not is_whole)
-    return console.advice(f"{outcome}. {_admin_text(found)} To see or change rights: hivemesh machine trust")
+    return " ".join([f"{outcome}.", *notes, _admin_text(found), "To see or change rights: hivemesh machine trust"])
 
 
 def _admin_text(found: Any) -> str:
-    """Name the admin, since either of two new machines may have become it, and what is left to do there."""
-    if found["role"] == "issuer":
-        return " ".join([*namesake_notes(found), "Add further machines on an admin, such as this one."])
-    return f"Add further machines on an admin, such as {shown(found['via'])}."
+    """Name the admin, since either of two new machines may have become it."""
+    return (
+        f"Add further machines on an admin, such as {'this one' if found['role'] == 'issuer' else shown(found['via'])}."
+    )
 
 
 def _print_paired(console: Console, found: Any) -> None:
@@ -247,15 +259,18 @@ class _RightsScreen(_Screen):
     Attributes:
         chooses: The person wants to be asked about each right instead.
         issuer_key: Fingerprint of the inviting machine, which the digits confirm.
+        hosts: The other machines for which the digits answer too.
     """
 
-    def __init__(self, console: Console, offered: str) -> None:
+    def __init__(self, console: Console, offered: str = "", *, is_full_screen: bool = False) -> None:
         super().__init__(console)
         status: Any = call(console.home, "status")
         self._has_sandbox = status["sandbox"] != "none"
         self.rights = offered_rights(has_sandbox=self._has_sandbox)
         self.chooses, self.issuer_key = False, ""
+        self.hosts: dict[str, str] = {}
         self._offered = offered
+        self._is_full_screen = is_full_screen
 
     def picks(self, event: Mapping[str, Any]) -> bool:
         is_first = event.get("kind") == "found" and event["number"] == 1
@@ -269,7 +284,7 @@ class _RightsScreen(_Screen):
         return True
 
     def show(self, event: Mapping[str, Any]) -> None:
-        if event.get("kind") == "looking":
+        if event.get("kind") == "looking" and self._is_full_screen:
             self._console.warn("\nOn the other machine, run `hivemesh` and press A. Ctrl-C goes back.", quotes=True)
         else:
             super().show(event)
@@ -277,13 +292,10 @@ class _RightsScreen(_Screen):
     def _show_digits(self, event: Mapping[str, Any], name: str) -> None:
         self.preset, self.issuer_key = "", event["fingerprint"]
         takes_updates = load_settings(self._console.home, self._console.environ).updates == "mine"
-        effect = (
-            "let it see, answer and instruct agents here, and let all your machines, also later ones, approve tasks, "
-            f"{'update HiveMesh, ' if takes_updates else ''}run "
-            f"{'sandboxed commands' if self._has_sandbox else 'commands'} and open terminals as you, "
-            "with all your files, without asking. For fewer rights, type c."
-        )
-        self._ask_digits(str(event["digits"]), name, effect)
+        self.hosts = answerable_hosts(self._console, name) if event["role"] == "issuer" else {}
+        hosts = ["here", *self.hosts.values()]
+        effect = consent(["it"], hosts, has_sandbox=self._has_sandbox, takes_updates=takes_updates)
+        self._ask_digits(str(event["digits"]), name, f"{effect}. For fewer rights, type c.")
 
 
 class TypedLines:

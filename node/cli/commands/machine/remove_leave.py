@@ -3,11 +3,13 @@
 from __future__ import annotations
 
 import argparse
+from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from shlex import quote
 from typing import Any
 
-from mesh.base.errors import MeshError, Refused
+from mesh.base.errors import MeshError, Refused, Usage
 from node.base import replies
 from node.base.operations.unheard import machine_label
 from node.cli.client import call
@@ -24,7 +26,7 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
     if name == "leave":
         parser.set_defaults(act=_leave)
         return
-    parser.add_argument("node", metavar="MACHINE", help="name or fingerprint of a machine")
+    parser.add_argument("nodes", metavar="MACHINE", nargs="+", help="names or fingerprints of machines")
     parser.add_argument(
         "--keep",
         metavar="MACHINE",
@@ -32,25 +34,101 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
         default=[],
         help=(
             "keep this machine, which the removed one let in; repeatable; `none` keeps none; default: "
-            "those known for a day"
+            "those known for a day, and a typed command asks about the others"
         ),
     )
     parser.set_defaults(act=_expel)
 
 
 def _expel(arguments: argparse.Namespace, console: Console) -> int:
-    args: dict[str, object] = {"node": arguments.node, "keep": arguments.keep}
-    plan: Any = call(console.home, "expel.plan", args)
-    name = shown(machine_label(plan, known_machines(console)))
-    if not console.as_json:
-        _show_plan(console, plan, name)
-    if not console.ask(f"Remove {name} for good?"):
-        raise Refused(f"{name} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
-    console.show(call(console.home, "expel", args), _print_expelled, name, plan)
-    removed = [plan, *(issued for issued in plan["issued"] if not issued["kept"])]
+    if arguments.keep and len(arguments.nodes) > 1:
+        raise Usage("--keep needs a single machine to remove", hint="remove the admin by itself, then the others")
+    removals = _plan_removals(console, arguments.nodes, arguments.keep)
+    names = ", ".join(removal.name for removal in removals)
+    if arguments.keep != ["none"]:
+        _ask_who_stays(console, removals)
+    if not console.ask(f"Remove {names} for good?"):
+        raise Refused(f"{names} was not removed", reason="needs_yes", hint="to confirm, answer y or add --yes")
+    _remove(console, removals, is_list=len(arguments.nodes) > 1)
+    return 0
+
+
+@dataclass(slots=True)
+class _Removal:
+    """One machine to remove: its label, the arguments of the node's operation, and what that would do."""
+
+    name: str
+    args: dict[str, object]
+    plan: Any
+
+
+def _plan_removals(console: Console, names: Sequence[str], keep: Sequence[str] = ()) -> list[_Removal]:
+    """Find all machines before any is removed, and print what would happen."""
+    machines, removals = known_machines(console), {}
+    for name in names:
+        args: dict[str, object] = {"node": name, "keep": list(keep)}
+        plan: Any = call(console.home, "expel.plan", args)
+        removals[plan["node"]] = _Removal(shown(machine_label(plan, machines)), args, plan)
+    for removal in removals.values():
+        removal.plan["issued"] = [issued for issued in removal.plan["issued"] if issued["node"] not in removals]
+        if len(removals) > 1:
+            removal.args["node"] = removal.plan["node"]
+        if not console.as_json:
+            _show_plan(console, removal.plan, removal.name)
+    return list(removals.values())
+
+
+def _ask_who_stays(console: Console, removals: Sequence[_Removal]) -> None:
+    """Ask a person about each machine that would go too. There is no default, since a thief may have added it."""
+    for removal in removals if console.asks_person() else ():
+        going = [issued for issued in removal.plan["issued"] if not issued["kept"]]
+        for issued in going:
+            joined = local_time(issued.get("joined") or issued["first_seen"])
+            link = "is linked" if issued.get("linked") else "is not linked"
+            question = f"{removal.name} let {_label(issued)} in at {joined}; it {link} now. Is it yours, to keep? [y/n]"
+            if not (word := console.ask_without_default(question, "yes", "no", insists=True)):
+                raise Refused("nothing was removed", reason="needs_yes", hint="answer y or n, or use --keep")
+            issued["kept"] = word == "yes"
+        if going:
+            removal.args["keep"] = [issued["node"] for issued in removal.plan["issued"] if issued["kept"]] or ["none"]
+
+
+def _remove(console: Console, removals: Sequence[_Removal], *, is_list: bool = False) -> None:
+    # Admins go last: the machines that they let in would go with them, and could no longer be named.
+    members = call(console.home, replies.PEERS, {"members": True}) if is_list else []
+    admins = {member["node"] for member in members if "admin" in member["roles"]}
+    results, removed = [], []
+    for removal in sorted(removals, key=lambda removal: removal.plan["node"] in admins):
+        results.append(call(console.home, "expel", removal.args))
+        others = [issued for issued in removal.plan["issued"] if not issued["kept"]]
+        removed += [removal.plan, *others]
+        if not console.as_json:
+            console.line(f"removed {', '.join([removal.name, *map(_label, others)])}")
+    console.show(results if is_list else results[0], lambda *_: _print_next_steps(console, results))
     _name_work(console, [row["node"] for row in removed])
     _offer_lessons(console, [f"{row['name']}~{row['node'][:4]}" for row in removed], may_ask=console.asks_person())
-    return 0
+
+
+def _label(issued: Any) -> str:
+    return shown(issued.get("label") or issued["name"])  # The running node may be older.
+
+
+def offer_removal(console: Console, joined: Any) -> list[str]:
+    """Offer a person to remove the absent machines whose name a new one has taken; returns a sentence about each."""
+    notes = []
+    for older in joined.get("namesakes", ()):
+        [note] = namesake_notes({"namesakes": [older]})
+        name = shown(machine(older))
+        try:
+            if console.asks_person() and console.ask(f"{note} Remove it for good, now?"):
+                removals = _plan_removals(console, [older["node"]])
+                _ask_who_stays(console, removals)
+                _remove(console, removals)
+                note = f"Your older {name} is removed; replace the keys and passwords that were on it."
+        except MeshError as error:
+            console.warn(f"warning: {shown(error.message)}")
+        notes.append(note)
+    return notes
 
 
 def _name_work(console: Console, going: list[str]) -> None:
@@ -75,11 +153,9 @@ def _offer_lessons(console: Console, machines: list[str], *, may_ask: bool) -> N
         console.warn(f"warning: {shown(error.message)}; for its lessons: hivemesh lesson import --from all")
 
 
-def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
-    console.line(
-        f"removed {', '.join([name, *(shown(issued['name']) for issued in plan['issued'] if not issued['kept'])])}"
-    )
-    for one in found.get("unpublished", ()):
+def _print_next_steps(console: Console, results: Sequence[Any]) -> None:
+    console.flush()
+    for one in (one for found in results for one in found.get("unpublished", ())):
         project, host = shown(one["project"]), shown(one["node"])
         if one["problem"]:
             console.warn(
@@ -89,7 +165,7 @@ def _print_expelled(console: Console, found: Any, name: str, plan: Any) -> None:
         else:
             console.line(f"{host} no longer serves {project}")
     console.note("next steps:")
-    for line in found["checklist"]:
+    for line in dict.fromkeys(line for found in results for line in found["checklist"]):
         console.note(f"  - {shown(line)}")
 
 
@@ -163,12 +239,11 @@ def _show_plan(console: Console, plan: dict[str, Any], name: str) -> None:
         )
     if lessons := plan.get("lessons"):  # The running node may be older.
         console.note(f"only it has {counted(len(lessons), 'lesson')}, which you can keep afterwards")
+    asks = console.asks_person()
     for issued in plan["issued"]:
-        outcome = "stays a member" if issued["kept"] else "is removed too"
-        console.note(
-            f"  {shown(issued['name'])}, which it let in, {outcome} (first seen {local_time(issued['first_seen'])})"
-        )
-    if not all(issued["kept"] for issued in plan["issued"]):
+        outcome = "stays a member" if issued["kept"] else "would be removed too" if asks else "is removed too"
+        console.note(f"  {_label(issued)}, which it let in, {outcome} (first seen {local_time(issued['first_seen'])})")
+    if not asks and not all(issued["kept"] for issued in plan["issued"]):
         # --keep replaces the default, so it must name the machines that would stay too.
-        keep = " ".join(f"--keep {shown(issued['name'])}" for issued in plan["issued"])
+        keep = " ".join(f"--keep {quote(_label(issued))}" for issued in plan["issued"])
         console.note(f"to keep machines that are yours: hivemesh machine remove {quote(name)} {keep}")

@@ -52,14 +52,16 @@ def _update(arguments: argparse.Namespace, console: Console) -> int:
         raise
     if console.as_json:
         console.json(found)
-    elif not found["machines"]:
+    elif not found["machines"] and not found.get("left_out"):
         console.text("you have no other machine in this mesh")
     return min(filter(None, (EXIT_CODES.get(row["state"], 1) for row in found["machines"])), default=0)
 
 
 def _show(console: Console, event: Mapping[str, Any]) -> None:
+    console.show_event(event)
     if console.as_json:
         return
+    event = {**event, "name": event.get("label") or event.get("name")}
     if event["kind"] == "offer":
         console.line(f"offering {shown(event['version'])}")
         console.line(f"sha256   {shown(event['sha256'])}")

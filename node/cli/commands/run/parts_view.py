@@ -26,6 +26,7 @@ class Part(TypedDict, total=False):
     """A part of a run, as ``--json`` prints it; ``name`` and ``task`` are None until a machine has taken it."""
 
     name: str | Any
+    label: str | None
     shard: str
     task: replies.Task | Any
     detail: str | None
@@ -79,7 +80,7 @@ class PartsView:
         elif kind == "install":
             self._outputs[self._current].installs.extend_to(event["until"])
         else:
-            print_event(self._console, event, {"name": self.parts[self._current]["name"]})
+            print_event(self._console, event, {"name": machine_of(self.parts[self._current])})
 
     def _begin(self, event: Mapping[str, Any]) -> None:
         self.parts = event["parts"]
@@ -162,18 +163,23 @@ class PartsView:
             self._console.warn(f"hivemesh: not started on {_label(part)}: {shown(part['detail'])}")
         elif task["state"] in FINAL:
             notes = task.get("notes") or []
-            if sum(other["name"] == part["name"] for other in self.parts) > 1:  # The notes name only the machine.
+            if sum(machine_of(other) == machine_of(part) for other in self.parts) > 1:  # Notes name only the machine.
                 notes = [f"part {part['shard']}: {note}" for note in notes]
-            end({**task, "name": part["name"], "notes": notes}, self._console, tree=tree)
+            end({**task, "name": machine_of(part), "notes": notes}, self._console, tree=tree)
         else:
             self._console.warn(
-                f"hivemesh: {shown(part['name'])} is not reachable, and its task may still run; "
+                f"hivemesh: {shown(machine_of(part))} is not reachable, and its task may still run; "
                 f"to wait for it: hivemesh logs {shown(task['task'][:12])} -f"
             )
 
 
+def machine_of(part: Part) -> str:
+    """Name a part's machine for people; beside a namesake it has a label."""
+    return str(part.get("label") or part["name"])
+
+
 def _label(part: Part) -> str:
-    return shown(f"{part['name']} {part['shard']}" if part["shard"] else part["name"])
+    return shown(f"{machine_of(part)} {part['shard']}" if part["shard"] else machine_of(part))
 
 
 def exit_of_part(task: replies.Task | None) -> int:

@@ -12,7 +12,15 @@ from typing import Any
 
 from node.base import replies
 from node.base.operations.protocol import FINAL, NOTE
-from node.cli.commands.run.parts_view import Part, PartsView, exit_of_part, exit_of_run, is_missing, state_of
+from node.cli.commands.run.parts_view import (
+    Part,
+    PartsView,
+    exit_of_part,
+    exit_of_run,
+    is_missing,
+    machine_of,
+    state_of,
+)
 from node.cli.console import Console, columns_of, counted, shown
 from node.cli.shared.tasks import task_report
 from node.cli.shared.tasks.left_output import output_lines
@@ -68,7 +76,10 @@ class ScheduleView(PartsView):
         elif kind == "dealt" and self._current is not None:
             part = self.parts[self._current]
             part |= {"name": event["name"], "task": event["task"]}
-            name = shown(event["name"])
+            part.pop("label", None)  # Another machine may have given the part back.
+            if "label" in event:
+                part["label"] = event["label"]
+            name = shown(machine_of(part))
             self._name_width = max(self._name_width, width_of(name))
             padding = " " * (self._name_width - width_of(name) + len(self.parts[-1]["shard"]) - len(part["shard"]))
             self._open_output(self._current, f"{name} {padding}{part['shard']}")
@@ -86,7 +97,7 @@ class ScheduleView(PartsView):
         if failed := sum(task["state"] in FINAL and task["state"] != "done" for task in tasks):
             text += f", {failed} failed"
         running = [
-            f"{shown(part['name'])} has {number}"
+            f"{shown(machine_of(part))} has {number}"
             for number, part in enumerate(self.parts, 1)
             if part["task"] and part["task"]["state"] not in FINAL
         ]
@@ -111,7 +122,8 @@ class ScheduleView(PartsView):
         for note in dict.fromkeys(note for part in self.parts if part["task"] for note in _notes(part, tree)):
             console.note(note)
         rows = [
-            (machine["name"], machine["parts"], machine["failed"], elapsed(machine["busy_s"])) for machine in machines
+            (machine.get("label", machine["name"]), machine["parts"], machine["failed"], elapsed(machine["busy_s"]))
+            for machine in machines
         ]
         # On stderr, since stdout belongs to the command.
         for line in ("", *table_lines(_MACHINE_HEADS, rows, columns=columns_of(sys.stderr))):
@@ -130,17 +142,17 @@ class ScheduleView(PartsView):
 
     def _machines(self, lanes: Sequence[Mapping[str, Any]]) -> list[dict[str, Any]]:
         machines = []
-        for name, detail in {lane["name"]: lane["detail"] for lane in lanes}.items():
-            tasks = [part["task"] for part in self.parts if part["name"] == name]
+        for label, lane in {lane.get("label", lane["name"]): lane for lane in lanes}.items():
+            tasks = [part["task"] for part in self.parts if part["task"] and machine_of(part) == label]
             failed = sum(task["state"] not in ("done", "cancelled") for task in tasks)
             busy_s = round(sum(map(_took_s, tasks)))
-            machines.append({"name": name, "parts": len(tasks), "failed": failed, "busy_s": busy_s, "detail": detail})
+            machines.append({**lane, "parts": len(tasks), "failed": failed, "busy_s": busy_s})
         return machines
 
     def _print_part(self, part: Part) -> None:
         """Print a line for a part that is red or has a result."""
         task = part["task"]
-        where = f"part {part['shard']} on {shown(part['name'])}"
+        where = f"part {part['shard']} on {shown(machine_of(part))}"
         named = shown(task["task"][:12])
         if task["state"] not in FINAL:
             self._console.warn(f"{where}: unreachable, may still run; hivemesh logs {named} -f")
@@ -196,7 +208,7 @@ def _notes(part: Part, tree: object) -> Iterator[str]:
     if task["state"] != "cancelled":
         causes.append(detail.strip())
     for cause in filter(None, causes):
-        yield f"{shown(part['name'])}: {shown(cause)}"
+        yield f"{shown(machine_of(part))}: {shown(cause)}"
     yield from output_lines(task)
     if tree and not task["tree"]:
         yield NO_FILES

@@ -17,7 +17,9 @@ from typing import Any
 
 from mesh.base.errors import MeshError, OurFault, Usage
 from node.base.agents.all_records import FOLDER_VARIABLES, PROGRAMS
+from node.base.config.addresses import is_loopback
 from node.base.config.file import Value
+from node.base.config.settings import load_settings
 from node.base.home.lock import lock_holder, make_home, write_note
 from node.base.home.paths import Home
 from node.base.home.service_proxy import store_proxy
@@ -248,6 +250,19 @@ def start_node(console: Console) -> None:
             f"started this machine's node in the background ({shown(facts['name'])}); "
             "`hivemesh down` stops it, `hivemesh self service install` starts it at every login"
         )
+
+
+def start_first_node(console: Console) -> None:
+    """Start the node for a setup."""
+    note_network(console)
+    start_node(console)
+
+
+def note_network(console: Console) -> None:
+    """On a new machine, say what the network will see of its node."""
+    settings = load_settings(console.home, console.environ)
+    if not console.home.identity_dir.exists() and not all(is_loopback(endpoint.host) for endpoint in settings.listen):
+        console.note(f"HiveMesh listens on the network{', and announces itself there' if settings.discovery else ''}.")
 
 
 def warn_without_service(console: Console) -> str:

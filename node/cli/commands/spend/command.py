@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import argparse
+import os
 import time
 from collections.abc import Mapping, Sequence
 from typing import Any
@@ -10,6 +11,8 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base.config.gate_rules import parse_rule_untrusted
 from node.base.config.shared_rules import read_shared
+from node.base.home.lock import write_note
+from node.base.operations.caller import agents_behind_me
 from node.cli.client import call
 from node.cli.console import Console, age, dollars, shown
 from node.cli.names.labels import usual_names
@@ -43,7 +46,23 @@ def _spend(arguments: argparse.Namespace, console: Console) -> int:
             f"--since {arguments.since[:40]!r} is in the future", hint="write an age such as 24h, or an earlier date"
         )
     by = "node" if arguments.by == "machine" else arguments.by
-    return console.show(call(console.home, "spend", {"since_ms": since_ms, "by": by}), print_spend)
+    found: Any = call(console.home, "spend", {"since_ms": since_ms, "by": by})
+    console.show(found, print_spend)
+    if console.on_terminal and found["total_usd"] and not found["limits"]:
+        _offer_limit(console)
+    return 0
+
+
+def _offer_limit(console: Console) -> None:
+    """Ask a person once for a limit, when they first see what their agents cost."""
+    asked = os.path.join(console.home.data_dir, "run", "limit.asked")
+    if os.path.exists(asked) or not console.asks_person() or agents_behind_me():
+        return
+    from node.cli.commands.init.weekly_cap import offer_cap
+
+    write_note(asked, "")
+    console.flush()
+    offer_cap(console)
 
 
 def token_count(count: int) -> str:

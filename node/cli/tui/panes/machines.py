@@ -56,7 +56,7 @@ class MachinesPane(ListPane):
     async def follow(self) -> None:
         """Read the machines again and again."""
         while True:
-            status, peers = await self.client.call("status"), await self.client.call(replies.PEERS)
+            status, peers = await self.client.call("status"), await self.client.call(replies.PEERS, {"members": True})
             with suppress(MeshError):  # A node that still runs an older version lacks it.
                 self._quota = await self.client.call("quota")
             own = {

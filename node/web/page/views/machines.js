@@ -28,7 +28,7 @@ function cells(/** @type {Peer & {self?: boolean}} */ machine) {
 
 export function machinesView() {
   const { node } = state.status;
-  const /** @type {Peer[]} */ all = [{ ...node, node: node.id, version: [node.version, node.build?.slice(0, 8)].filter(Boolean).join("+"), self: true, state: "live" }, ...state.peers];
+  const /** @type {Peer[]} */ all = [{ ...node, node: node.id, version: [node.version, node.build?.slice(0, 8)].filter(Boolean).join("+"), self: true, state: "live" }, ...state.peers.filter((peer) => peer.state !== "expelled")];
   const key = (kind, text) => h("span", h("svg.map", { viewBox: "0 0 28 4", "aria-hidden": true }, h("path.edge.own", { class: kind, d: "M1 2h26" })), text);
   return h("div.pane",
     heading("Machines", meta(`${all.filter((one) => one.state === "live").length} of ${counted(all.length, "machine")} live`)),

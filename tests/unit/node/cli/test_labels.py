@@ -90,7 +90,11 @@ def test_the_shown_project_selects_its_clones_and_a_pipe_keeps_the_stored_names(
 
 
 def test_spend_adds_up_the_clones_of_a_repository(daemon: FakeDaemon):
-    assert on_terminal(daemon, "spend")[1:3] == [["shop", "$2.50", "20", "2"], []]
+    with Terminal([*PROGRAM, "spend"], environ_of(daemon.home.data_dir)) as first:
+        first.until("Pause agents after how many dollars a week?")
+        first.say("\n")
+        assert first.end() == 0
+    assert on_terminal(daemon, "spend")[1:3] == [["shop", "$2.50", "20", "2"], []], "it asks only once"
     assert call_here(daemon.home.data_dir, "spend").out.count("$1.25") == 2
 
 

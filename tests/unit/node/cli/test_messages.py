@@ -15,7 +15,7 @@ from tests.fakes.commands import PROGRAM, call_here, environ_of
 from tests.fakes.daemon import FakeDaemon
 from tests.fakes.screens import Terminal
 
-ISSUED = [{"name": name, "kept": name == "old", "first_seen": None} for name in ("tower", "old", "attic")]
+ISSUED = [{"node": name, "name": name, "kept": name == "old", "first_seen": None} for name in ("tower", "old", "attic")]
 CASES = [
     (
         "inbox",

@@ -15,7 +15,7 @@ from node.base.home.paths import find_home
 from tests.fakes.answers import STATUS
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.fakes.screens import Terminal, in_script
 
 JOINED = {"mesh": "m", "node": "n", "name": "mini", "via": "laptop", "owner": "ana", "roles": ["member"]}
 
@@ -229,23 +229,23 @@ def test_approve_is_for_a_terminal(tmp_path):
     [
         ("none", b"\n", "ask"),
         ("none", b"y\n", "mine"),
-        ("bwrap, network host", b"\n", "ask"),
+        ("bwrap, network host", b"\n", "mine"),
         ("bwrap, network host", b"y\n", "mine"),
         ("bwrap, network host", b"n\n", "ask"),
     ],
 )
-def test_a_person_is_told_whether_there_is_a_sandbox_and_no_is_the_default(tmp_path, sandbox, typed, runs):
+def test_a_script_on_a_terminal_keeps_its_question_about_runs(tmp_path, sandbox, typed, runs):
     with a_daemon(tmp_path, sandbox) as daemon:
         ours, theirs = pty.openpty()
         process = subprocess.Popen(
-            [*PROGRAM, "join", LINK], env=environ_of(tmp_path), stdin=theirs, stdout=theirs, stderr=theirs
+            in_script([*PROGRAM, "join", LINK]), env=environ_of(tmp_path), stdin=theirs, stdout=theirs, stderr=theirs
         )
         os.close(theirs)
         asked = b""
         while b"] " not in asked:
             asked += os.read(ours, 1000)
         assert asked.endswith(
-            b"can do everything that you can. [y/N] " if sandbox == "none" else b"cannot read your files. [y/N] "
+            b"can do everything that you can. [y/N] " if sandbox == "none" else b"cannot read your files. [Y/n] "
         )
         os.write(ours, typed)
         assert process.wait(10) == 0

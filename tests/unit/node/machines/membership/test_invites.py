@@ -137,9 +137,7 @@ class Issuer:
         invite = write_link(KEY, body)
         me = SimpleNamespace(name="mini", state="live")
         replica: Any = SimpleNamespace(me=me, members=list)
-        verbs = InviteHandlers(
-            b"other", replica, None, None, tuple, lambda: 0, lambda: NOW, self.dial, None, None, None, None
-        )  # type: ignore[arg-type]
+        verbs = InviteHandlers(b"other", replica, None, None, tuple, lambda: 0, lambda: NOW, self.dial, *[None] * 6)  # type: ignore[arg-type]
 
         async def event(said: dict[str, str]) -> None:
             await trio.lowlevel.checkpoint()

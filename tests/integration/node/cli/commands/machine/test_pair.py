@@ -13,7 +13,7 @@ from node.cli.commands.machine.pair import pair_with_rights
 from node.cli.console import Console
 from tests.fakes.commands import PROGRAM, call_here, call_process, environ_of, interrupt
 from tests.fakes.daemon import FakeDaemon
-from tests.fakes.screens import Terminal
+from tests.fakes.screens import Terminal, in_script
 
 DIGITS = {
     "kind": "digits",
@@ -59,9 +59,12 @@ async def right_in_the_end(call) -> object:
     return JOINED
 
 
-def test_a_person_is_led_through_and_the_other_question_comes_behind(tmp_path):
+def test_a_script_on_a_terminal_is_led_through_and_keeps_its_question(tmp_path):
     script = {"pair": right_in_the_end, "config.set": {"key": "runs", "value": "ask", "applied": True}}
-    with FakeDaemon(find_home(str(tmp_path), {}), script) as daemon, terminal(tmp_path) as screen:
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), script) as daemon,
+        Terminal(in_script([*PROGRAM, "pair"]), environ_of(tmp_path)) as screen,
+    ):
         screen.until("Enter for 1")
         assert "On the other machine, run `hivemesh machine pair` and choose mini." in screen.text
         assert "  1  studio   10.0.0.1:9847" in screen.text
@@ -90,7 +93,10 @@ def test_two_machines_are_chosen_by_number_and_a_borrowed_name_is_marked(tmp_pat
         assert await call.signals.receive() == "choose 2"
         raise Unreachable("stud did not begin within two minutes", hint="run `hivemesh machine pair` on both machines")
 
-    with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}), terminal(tmp_path) as screen:
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}),
+        terminal(tmp_path) as screen,
+    ):
         screen.until("Its number: ")
         assert "stud\\x1bio" in screen.text
         assert "warning: it is called like this machine" in screen.text
@@ -108,7 +114,10 @@ def test_ctrl_c_and_the_end_of_what_is_typed_give_it_up(tmp_path):
         word = await call.signals.receive()
         raise Refused(f"given up: {word}", reason="given_up")
 
-    with FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair}) as daemon, terminal(tmp_path) as screen:
+    with (
+        FakeDaemon(find_home(str(tmp_path), {}), {"pair": pair, "status": {"sandbox": "none"}}) as daemon,
+        terminal(tmp_path) as screen,
+    ):
         screen.until("Enter for 1")
         interrupt(screen.process)
         assert screen.end() == 130

@@ -1,0 +1,73 @@
+"""A person's answer about the machines of one invite, for several of their machines at once.
+
+The inviter publishes it, so that it reaches machines that are off, and can precede the join. A record gives nothing:
+each machine follows it only if its author could have typed the answer there.
+"""
+
+from __future__ import annotations
+
+from collections.abc import Iterable, Iterator
+from contextlib import suppress
+from dataclasses import dataclass
+from typing import Annotated
+
+from mesh.base.codec import Count, Malformed, Size, decode_untrusted, encode
+from mesh.base.names import NodeId
+from mesh.base.ports import Entry, Member, Sealer
+from mesh.records.kinds import INTRODUCTION, rule_of
+from mesh.replica.replica import Replica
+
+ANSWERS_REVISION = 8
+"""Revision of the machines that follow such answers."""
+HOSTS_MAX = 32
+"""Machines for which one answer is given; further ones ask in the inbox."""
+_KEY = b"i"
+"""Precedes the id of the invite; an introduction, which has the same kind of record, has a machine's id."""
+_Hosts = Annotated[tuple[Annotated[bytes, Size(4, 4)], ...], Count(HOSTS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class InviteAnswer:
+    """The machines, by the start of their ids, on which the new ones get ``sessions``, and on which they must ask."""
+
+    yes_on: _Hosts
+    no_on: _Hosts
+
+
+@dataclass(frozen=True, slots=True)
+class InviteAnswers:
+    """Publishes and reads the answers."""
+
+    replica: Replica
+    sealer: Sealer
+
+    async def publish(self, invite: bytes, yes_on: Iterable[NodeId], no_on: Iterable[NodeId]) -> None:
+        """Publish the answer about an invite of this machine."""
+        answer = InviteAnswer(tuple(node[:4] for node in yes_on), tuple(node[:4] for node in no_on))
+        await self.replica.publish(INTRODUCTION, _KEY + invite, self.sealer.seal(encode(answer)))
+
+    def invite_of(self, machine: Member) -> bytes | None:
+        """Return the id of the invite with which a machine has joined."""
+        return self.replica.members_now.certificates[machine.node].invite
+
+    def on(self, host: NodeId, machine: Member) -> Iterator[tuple[Member, bool]]:
+        """Yield the answers about a machine for one host, each with its author.
+
+        Only the issuer of the machine's certificate can say yes, since another admin could copy the id of its invite. A
+        no outlasts a renewal by another admin.
+        """
+        certified = self.replica.members_now.certificates[machine.node]
+        for entry in self.replica.entries(INTRODUCTION) if certified.invite else ():
+            author = self.replica.member(entry.author) if entry.key == _KEY + (certified.invite or b"") else None
+            if author is None or "admin" not in author.roles or (answer := self._read(entry)) is None:
+                continue
+            if host[:4] in answer.no_on:
+                yield author, False
+            elif host[:4] in answer.yes_on and author.node == certified.issuer:
+                yield author, True
+
+    def _read(self, entry: Entry) -> InviteAnswer | None:
+        if (plain := self.sealer.unseal(entry.body, entry.author)) is not None:
+            with suppress(Malformed):
+                return decode_untrusted(InviteAnswer, plain, bytes_max=rule_of(INTRODUCTION).body_bytes_max)
+        return None

@@ -1,0 +1,238 @@
+"""Machines that join by script: what an invite says and gives, and how they come and go."""
+
+from __future__ import annotations
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+
+from mesh.base.clock import Now
+from mesh.link.handshake import discovery_tag
+from mesh.records import kinds
+from tests.fakes.screens import Terminal, in_script
+from tests.features.fleet import open_network
+from tests.features.machines.test_introductions import only_item, rights, speakers
+from tests.process.nodes import Network, Node, until
+from tests.process.terminals import ask
+
+ASKS = ["ask", "ask", "ask", "no", "no"]
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    with open_network(tmp_path) as network:
+        yield network
+
+
+@pytest.fixture
+def paired(network: Network) -> list[Node]:
+    """Two machines with the rights that pairing gives."""
+    nodes = network.mesh("laptop", "mini", options=())
+    for node, other in (nodes, nodes[::-1]):
+        node.run("machine", "trust", other.name, "--runs", "mine", "--terminals", "mine", "--sessions", "yes")
+    until("the laptop may answer for mini", lambda: ask(nodes[0], "trust.gaps")["answers_for"])
+    return nodes
+
+
+def join(admin: Node, name: str, link: str, *options: str) -> Node:
+    new = admin.network.node(f"{name}{len(admin.network.nodes)}")
+    new.name = name
+    new.up().run("join", link, *options)
+    until("they are linked", lambda: admin.sees(new) and new.sees(admin))
+    return new
+
+
+def typed(node: Node, words: list[str], *dialog: tuple[str, str], code: int = 0) -> str:
+    with Terminal(node.words(*words), node.environ) as screen:
+        for question, line in dialog:
+            screen.until(question)
+            screen.say(line)
+        assert screen.end() == code, screen.text
+        return screen.text
+
+
+def link_in(text: str) -> str:
+    return next(word for word in text.split() if word.startswith("hmi_"))
+
+
+def test_a_typed_invite_for_many_makes_workers_and_a_script_is_told_the_rights(paired: list[Node]) -> None:
+    laptop, _ = paired
+    said = typed(laptop, ["invite", "--ephemeral", "1h", "--uses", "50"], ("[W/m]", "\n"))
+    assert "receive their files" in said
+    runner = join(laptop, "runner", link_in(said))
+    assert runner.run("run", "laptop", "--as-me", "--no-tree", "--", "true", code=None).code != 0
+    assert rights(laptop, runner) == ["no"] * 5
+    assert "as member" in typed(laptop, ["invite", "--uses", "2"], ("[W/m]", "x\n"), ("Please type", "m\n"))
+
+    with Terminal(in_script(laptop.words("invite", "--uses", "2")), laptop.environ) as screen:
+        assert screen.end() == 0
+    assert "as member" in screen.text
+    ran = laptop.run("invite", "--uses", "2", "--json")
+    assert "On laptop it may run tasks, open terminals as you, approve tasks. On mini it may open" in ran.err
+    assert json.loads(ran.out)["roles"] == ["member", "relay", "worker"]
+    assert not laptop.ask("inbox")
+
+
+@pytest.mark.parametrize("options", [(), ("--ephemeral", "1h")])
+def test_one_item_names_the_rights_of_an_invite_and_a_no_ends_them(paired: list[Node], options: tuple[str, ...]):
+    laptop, mini = paired
+    link = laptop.ask("invite", "--uses", "5", *options)["link"]
+    runners = [join(laptop, name, link) for name in ("one", "two")]
+    only_item(laptop, "open terminals as you")
+    laptop.end()
+    item = only_item(laptop.up(), "must ask on laptop, mini")
+    assert not runners[0].ask("inbox")
+    mini.end()
+
+    laptop.run("deny", item["id"])
+    assert [rights(laptop, runner)[:4] for runner in runners] == [ASKS[:4]] * 2
+    assert laptop.ask("invite", "list") == laptop.ask("inbox") == []
+    mini.up()
+    until("mini, which was off, follows", lambda: [rights(mini, runner)[:4] for runner in runners] == [ASKS[:4]] * 2)
+
+
+def test_after_a_yes_the_same_invite_asks_no_more(paired: list[Node]) -> None:
+    laptop, _ = paired
+    link = laptop.ask("invite", "--uses", "5")["link"]
+    join(laptop, "one", link)
+    laptop.run("allow", only_item(laptop, "keep their rights")["id"])
+    second = join(laptop, "two", link)
+    assert (rights(laptop, second)[1], laptop.ask("inbox")) == ("yes", [])
+
+
+def test_an_answer_at_the_invite_holds_only_where_its_machine_may_answer(paired: list[Node]) -> None:
+    laptop, mini = paired
+    question = "agents on laptop, mini, and teach"
+    waits = join(laptop, "waits", link_in(typed(laptop, ["invite"], (question, "\n"))))
+    nas = join(laptop, "nas", link_in(typed(laptop, ["invite"], (question, "y\n"))))
+    for host, other in (paired, paired[::-1]):
+        until("it has the right", lambda host=host, other=other: speakers(host) == {other.id, nas.id})
+    assert rights(mini, waits)[:4] == ["yes", "yes", "ask", "no"], "Enter neither gives nor takes"
+
+    link = link_in(typed(laptop, ["invite"], (question, "y\n")))
+    mini.run("machine", "trust", "laptop", "--sessions", "no")
+    late = join(laptop, "late", link)
+    until("the laptop follows", lambda: late.id in speakers(laptop))
+    ask(late, "pair.introduce")
+    only_item(mini, "May late")
+    assert speakers(mini) == {nas.id}
+
+
+def test_a_managed_machine_gives_all_rights_to_admins_and_none_to_others(paired: list[Node]) -> None:
+    laptop, mini = paired
+    link = laptop.ask("invite", "--uses", "2")["link"]
+    one, two = (join(laptop, name, link, "--managed") for name in ("one", "two"))
+    until("it knows all", lambda: one.sees(two, mini))
+    assert rights(one, laptop) == ["yes"] * 5
+    assert rights(one, two)[:4] == rights(one, mini)[:4] == ASKS[:4]
+    assert laptop.run("run", "one", "--as-me", "--no-tree", "--", "echo", "hi").out == "hi\n"
+    laptop.run("lesson", "add", "Count the wombats first")
+    until("it is in use", lambda: [row["in_use"] for row in one.ask("lesson", "list")] == [True])
+
+    laptop.run("machine", "key", "promote", "mini", "--yes")
+    until("a later admin has them too", lambda: rights(one, mini) == ["yes"] * 5)
+    one.run("machine", "trust", "mini", "--must-ask", "yes")
+    assert rights(one, mini) == ASKS
+    assert one.fault("join", link, "--managed", code=5)["reason"] == "member"
+    guest = laptop.network.node("guest").up()
+    guest.run("join", laptop.ask("invite", "--for", "ben")["link"], "--managed", code=2)
+    assert guest.peers() == []
+
+
+def test_a_join_keeps_trying_until_its_inviter_is_back(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("node.machines.membership.invites.JOIN_TIMEOUT_S", 3.0)
+    laptop, vm = (network.node(name).up() for name in ("laptop", "vm"))
+    invite = laptop.ask("invite")
+    laptop.end()
+    vm.run("join", invite["link"], code=4)
+    joining = vm.begin("join", invite["link"], "--keep-trying", "5m")
+    assert any(b"trying again" in line for line in joining.stderr)
+    laptop.up(listen=invite["addresses"][0])
+    vm.finish(joining)
+    until("they are linked", lambda: laptop.sees(vm))
+
+
+def test_a_ci_machine_of_its_own_person_runs_by_a_line_and_has_no_other_right(paired: list[Node]) -> None:
+    laptop, _ = paired
+    runner = join(laptop, "runner", laptop.ask("invite", "--for", "ci")["link"])
+    run = "run", "laptop", "--yes", "--no-tree"
+    assert runner.run(*run, "--", "true", code=None).code == 125
+    laptop.run("config", "add", "policy", "allow owner=ci")
+    assert rights(laptop, runner) == ["yes", "no", "no", "no", "no"]
+    assert runner.run(*run, "--as-me", "--", "true", code=None).code == 125
+
+
+def test_all_names_what_it_leaves_out_and_namesakes_have_labels(network: Network) -> None:
+    laptop = network.node("laptop").up()
+    link = laptop.ask("invite", "--role", "worker", "--uses", "3")["link"]
+    first, second = (join(laptop, "ubuntu", link, "--managed") for _ in range(2))
+    job = join(laptop, "job", laptop.ask("invite", "--role", "worker", "--ephemeral", "1h")["link"], "--managed")
+    labels = [f"ubuntu~{node.id[:4]}" for node in (first, second)]
+    run = "run", "any", "--all", "--no-tree"
+
+    def stop(node: Node) -> None:
+        gone = node.id
+        node.end()
+        until("it is missed", lambda: any(row["node"] == gone and row["state"] != "live" for row in laptop.peers()))
+
+    ids = [job.id, second.id]
+    stop(job)
+    ran = laptop.run(*run, "--", "echo", "hi")
+    assert sorted(ran.out.splitlines()) == sorted(f"{label} | hi" for label in labels)
+    assert "not on job: " in ran.err
+    assert all(label in laptop.run(*run, "--split", "--parts", "4", "--", "true").err for label in labels)
+    parts = json.loads(laptop.run(*run, "--json", "--", "true").out.splitlines()[-1])["parts"]
+    assert [part["name"] for part in parts] == ["ubuntu"] * 2
+    stop(second)
+    assert f"missing: {labels[1]}" in laptop.run(*run, "--", "true", code=125).err
+
+    laptop.run("machine", "remove", "job", "nobody", "--yes", code=2)
+    removed = laptop.ask("machine", "remove", "job", labels[1], "--yes")
+    assert [row["node"] for row in removed] == ids
+    assert "expelled" not in typed(laptop, ["machine", "list"])
+    assert typed(laptop, ["machine", "list", "--state", "expelled"]).count("expelled") == 2
+    assert len(laptop.peers()) == 3
+    stop(first)
+    laptop.run(*run, "--", "true", code=125)
+
+
+def test_a_typed_removal_asks_about_each_machine_without_a_default(paired: list[Node]) -> None:
+    laptop, mini = paired
+    laptop.run("machine", "key", "promote", "mini", "--yes")
+    until("mini is an admin", lambda: "admin" in ask(mini, "mesh.show")["members"][0]["roles"])
+    link = laptop.ask("invite", "--role", "worker", "--uses", "3")["link"]
+    nas, thief, left = (join(laptop, name, link) for name in ("nas", "thief", "left"))
+    until("mini sees them", lambda: mini.sees(nas, thief, left))
+    left.run("machine", "leave", "--yes")
+    until("an ended one does not count", lambda: len(ask(mini, "expel.plan", node="laptop")["issued"]) == 2)
+    laptop.end()
+
+    words = ["machine", "remove", "laptop"]
+    assert "nothing was removed" in typed(mini, words, ("to keep? [y/n]", "\n"), ("Please type", "\x04"), code=5)
+    order = [row["name"] for row in ask(mini, "expel.plan", node="laptop")["issued"]]
+    dialog = [(f"let {name} in at 2", "y\n" if name == "nas" else "n\n") for name in order]
+    assert "it is linked now" in typed(mini, words, *dialog, ("for good?", "y\n"))
+    assert [row["name"] for row in ask(mini, "peers", members=True)] == ["nas"]
+
+
+def test_ended_memberships_push_no_member_out_of_the_quota(network: Network, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setitem(kinds.KINDS, kinds.CERTIFICATE, replace(kinds.KINDS[kinds.CERTIFICATE], quota=4))
+    monkeypatch.setattr("node.machines.membership.members.RENEW_LOOK_S", 0.05)
+    laptop, mini = network.mesh("laptop", "mini")
+    link = laptop.ask("invite", "--role", "worker", "--uses", "6")["link"]
+    job = network.node("job").up()
+    for _ in range(6):
+        job.run("join", link)
+        until("it is linked", lambda: len([row for row in laptop.peers() if row["link"]]) == 2)
+        job.run("machine", "leave", "--yes")
+        until("it has left", lambda: job.run("status", code=None).code == 0)
+    laptop.end()
+    laptop.up()
+    assert [row["node"] for row in ask(laptop, "peers", members=True)] == [mini.id]
+
+
+def test_the_first_hour_of_1970_has_a_tag() -> None:
+    assert discovery_tag(bytes(32), Now(-1, 0)) == discovery_tag(bytes(32), Now(0, 0))
