@@ -11,7 +11,7 @@ import shlex
 from mesh.base.errors import Usage
 from node.base.operations.protocol import TREE_QUESTIONS
 from node.cli.client import NodeError, call
-from node.cli.console import Console, shown, size
+from node.cli.console import Console, counted, shown, size
 
 TYPE_CHECKING = False
 if TYPE_CHECKING:
@@ -30,10 +30,13 @@ _AS_ME = (
     "Commands of this clone can run as ssh would (--as-me): with your home and services there, and no sandbox. "
     "Run this one again that way, and all from now on?"
 )
+_FROM_NOW_ON = ". Do that from now on?"
 _FILES = {
-    "ignored": "Git ignores {}. Send {} to your own machines from now on?",
     "dependency": "The project needs {}, which git does not send. Send {} to your own machines from now on?",
-    "secret": "Git ignores {}, which may hold secrets that tasks could read. Send {} to your own machines from now on?",
+    "secret": (
+        "Git ignores {}, which may hold secrets or private data that tasks could read. "
+        "Send {} to your own machines from now on?"
+    ),
 }
 """The question for each kind of offered path."""
 
@@ -92,10 +95,12 @@ def ask_until_started(start: Callable[[], _Result], args: dict[str, object], con
     if umask & 0o055:  # With such a umask, a file that others cannot read is not meant to be private.
         args["umask"] = umask
     may_ask = console.may_ask() and not console.yes
+    declined = ""
     while True:
         try:
             return start()
         except NodeError as refusal:
+            args.pop("must_not_send", None)  # It was for the files of one question.
             if refusal.reason == "auto_setup" and args.pop("may_ask", False):
                 args.pop("ask_setup", None)  # The old answers are forgotten by now.
                 args |= _ask_for_clone(refusal.message, _file_arguments(args), console)
@@ -103,20 +108,33 @@ def ask_until_started(start: Callable[[], _Result], args: dict[str, object], con
             if refusal.reason == "ignored" and args.pop("may_offer", False):
                 where = _file_arguments(args)
                 offers: Any = call(console.home, "run.offers", where | {"later": True})
+                if offers.get("folder"):
+                    _ask_for_folder(offers["folder"], _FROM_NOW_ON, where, console)
                 call(console.home, "run.answer", where | {"send": _ask_for_files(offers["paths"], console)})
                 continue
             if refusal.reason == "auto" and args.pop("may_offer", False):
                 args["auto_answer"] = console.ask(_AUTO)
                 continue
             agreed, question = TREE_QUESTIONS.get(str(refusal.reason), ("", ""))
-            if (
-                not agreed
-                or agreed in args
-                or not may_ask
-                or not console.ask(f"{shown(refusal.message).rstrip('.')}. {question}")
-            ):
+            if not agreed or agreed in args or not may_ask or refusal.message == declined:
                 raise
-            args[agreed] = True
+            if console.ask(f"{shown(refusal.message).rstrip('.')}. {question}"):
+                args[agreed] = True
+            elif refusal.reason == "untracked" and args.get("typed"):  # The node may be able to leave them out.
+                args["must_not_send"], declined = True, refusal.message
+            else:
+                raise
+
+
+def agrees_to_folder(task: replies.Task, args: dict[str, object], console: Console) -> bool:
+    """Offer the folder as it is after a failure, in a clone that has answered the list of earlier versions."""
+    where = _file_arguments(args)
+    if not (where["typed"] and args.get("may_ask_as_me") and args["tree"]):
+        return False
+    offers: Any = call(console.home, "run.offers", where | {"later": True, "failed": True})
+    if not offers.get("folder") or task["node"] not in offers["folder"]["machines"]:
+        return False
+    return _ask_for_folder(offers["folder"], ". Run this again that way, and all from now on?", where, console)
 
 
 def agrees_to_as_me(args: dict[str, object], console: Console) -> bool:
@@ -135,14 +153,36 @@ def agrees_to_empty_folder(task: replies.Task, args: dict[str, object], console:
 def _file_arguments(args: dict[str, object]) -> dict[str, object]:
     """Return the arguments that decide which files are offered. An agent's ``--with`` may lie outside the project."""
     typed = args.get("with", []) if "argv" in args else []
-    return {"cwd": args["cwd"], "with": typed, "artifacts": args.get("artifacts", [])}
+    may_get_folder = args.get("typed") and not (args.get("ref") or args.get("isolated"))
+    return {"cwd": args["cwd"], "with": typed, "typed": bool(may_get_folder)}
+
+
+def _folder_words(folder: Any) -> str:
+    largest = ", ".join(map(_named, folder["largest"]))
+    files = f"{counted(folder['files'], 'ignored file')} ({size(folder['bytes'])}B)"
+    machines = shown(", ".join(folder["machines"].values()))
+    among = f", such as {largest}," if largest else ""
+    return f"Typed runs on {machines} can get the folder as it is, with its {files}{among} and later ones"
+
+
+def _ask_for_folder(folder: Any, ending: str, where: dict[str, object], console: Console) -> bool:
+    is_agreed = console.ask(_folder_words(folder) + ending, default=True)
+    call(console.home, "run.answer", where | {"folder": list(folder["machines"]) if is_agreed else []})
+    return is_agreed
 
 
 def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> dict[str, object]:
     """Ask the first questions of a clone, and return the arguments that store the answers."""
     offers: Any = call(console.home, "run.offers", where)
     text = shown(message)
-    if console.ask(f"{text[:1].upper()}{text[1:]}. Do that from now on?", default=True):
+    sentences = {"install": text[:1].upper() + text[1:]}
+    if folder := offers.get("folder"):
+        sentences["folder"] = _folder_words(folder)
+    each = {name: sentence + _FROM_NOW_ON for name, sentence in sentences.items()}
+    agreed = console.ask_which(". ".join(sentences.values()) + _FROM_NOW_ON, each, default=True)
+    if folder:
+        call(console.home, "run.answer", where | {"folder": list(folder["machines"]) if "folder" in agreed else []})
+    if "install" in agreed:
         answer = {
             "may_install": True,
             "always_with": _ask_for_files(offers["paths"], console),
@@ -151,7 +191,7 @@ def _ask_for_clone(message: str, where: dict[str, object], console: Console) -> 
     else:
         console.note("to be asked again, add --ask-setup")
         answer = {"must_not_install": True}
-    if any(not offer["path"].startswith("../") for offer in offers["paths"]):
+    if "install" in agreed or not agreed:  # Else the run asks about the secrets next.
         call(console.home, "run.answer", where)
     return answer
 
@@ -165,30 +205,16 @@ def _ask_for_ports(ports: list[int], console: Console) -> list[str]:
 
 
 def _ask_for_files(offers: list[Any], console: Console) -> list[str]:
-    """Ask once about each kind of offered path, and about each secret; return the paths that got a yes."""
+    """Ask once about each kind of offered path, and return those that got a yes."""
     agreed = []
     for kind, question in _FILES.items():
-        of_kind = [offer for offer in offers if offer["kind"] == kind]
-        if len(of_kind) > 1 and kind != "secret":
-            agreed += _choose(of_kind, question, console)
-        else:
-            agreed += [offer for offer in of_kind if console.ask(question.format(_named(offer), "it"))]
-    return [offer["path"] for offer in agreed]
-
-
-def _choose(offers: list[Any], question: str, console: Console) -> list[Any]:
-    """List some paths, and let the person choose all, none or some of them."""
-    numbered = {str(number): offer for number, offer in enumerate(offers, 1)}
-    for number, offer in numbered.items():
-        console.warn(f"{number:>3}  {_named(offer)}", quotes=True)
-    question = f"{question.format(f'these {len(offers)} paths', 'them')} For only some, type their numbers."
-    while True:
-        words = console.read_answer(f"{question} [y/N]").lower().replace(",", " ").split()
-        if words in (["y"], ["yes"]):
-            return offers
-        if words in (["n"], ["no"]) or all(word in numbered for word in words):
-            return [offer for number, offer in numbered.items() if number in words]
-        question = f"Type y for all, n for none, or numbers up to {len(offers)}, such as 1 2."
+        named = {offer["path"]: _named(offer) for offer in offers if offer["kind"] == kind}
+        each = {path: question.format(name, "it") for path, name in named.items()}
+        if named:
+            agreed += console.ask_which(
+                question.format(", ".join(named.values()), "them" if len(named) > 1 else "it"), each
+            )
+    return agreed
 
 
 def _named(offer: Any) -> str:

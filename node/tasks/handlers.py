@@ -11,6 +11,7 @@ from pathlib import Path
 import trio
 
 from mesh.base.errors import Refused, Usage
+from mesh.base.names import NodeId, unbase32
 from mesh.base.ports import Member
 from mesh.base.quantities import parse_duration_s
 from mesh.records.kinds import WAITING
@@ -21,6 +22,7 @@ from node.base.git.history import checked_history
 from node.base.git.untracked import ReportedFiles
 from node.base.messages.access import Access
 from node.base.messages.agents import AgentSpec
+from node.base.messages.extra_files import some_paths
 from node.base.messages.inbox import QUESTION
 from node.base.messages.place import IN_EMPTY, IN_TOP, NO_FOLDER, NOT_AT_ALL
 from node.base.messages.private_paths import USUAL_UMASK
@@ -119,13 +121,18 @@ class TaskHandlers:
     async def offers(self, call: Call) -> object:
         """List the files and ports that the question for a clone names."""
         cwd = Path(call.text("cwd", bytes_max=8192))
-        artifacts = call.texts("artifacts", count_max=ARGV_MAX, bytes_max=ARGV_BYTES_MAX)
-        return await offers_json(self.tasks.context, cwd, _with_paths(call), artifacts, is_first=not call.flag("later"))
+        context, typed, is_first = self.tasks.context, _with_paths(call), not call.flag("later")
+        return await offers_json(
+            context, cwd, typed, with_folder=call.flag("typed"), is_first=is_first, has_failed=call.flag("failed")
+        )
 
     async def answer(self, call: Call) -> None:
-        """Store which of the offered files a person has agreed to send."""
+        """Store which of the offered files a person has agreed to send, or with ``folder`` which machines get all."""
+        cwd = Path(call.text("cwd", bytes_max=8192))
+        ids = call.texts("folder", count_max=1024, bytes_max=1 << 16)
+        workers = [NodeId(unbase32(id_)) for id_ in ids] if "folder" in call.args else None
         agreed = call.texts("send", count_max=ANSWER_PATHS_MAX, bytes_max=ANSWER_PATHS_BYTES_MAX)
-        await store_sent(self.tasks.context, Path(call.text("cwd", bytes_max=8192)), _with_paths(call), agreed)
+        await store_sent(self.tasks.context, cwd, _with_paths(call), agreed, workers)
 
     async def input(self, call: Call) -> object:
         """Send a command's input; returns false if the connection to its machine was lost, and the input must be sent
@@ -230,7 +237,12 @@ class TaskHandlers:
                     "bytes": sum(one.size_bytes for one in begun.untracked),
                 }
             )
-        for note in self.notes(call).at_start(begun.task, begun.unsent, (*begun.notes, *begun.left_out)):
+        notes = self.notes(call).at_start(begun.task, begun.unsent, (*begun.notes, *begun.left_out))
+        if begun.not_in_folder is not None:
+            self.told.start_of(begun.task.key).not_in_folder = begun.not_in_folder
+        if begun.declined:
+            notes.append(f"not sent, as you answered: {some_paths(begun.declined)}; --ask-setup asks again")
+        for note in (*notes, *await self.notes(call).of_variables(begun.task)):
             await call.event({"kind": "note", "text": note})
 
     async def _tell_task(self, call: Call, task: Task) -> None:
@@ -312,6 +324,7 @@ class TaskHandlers:
             task = await self.tasks.wait_final(key)
             self.notices.mark_seen(key)
             nursery.cancel_scope.cancel()
+        not_in_folder = self.told.start_of(task.key).not_in_folder
         shown = await self.notes(call).at_end(task, self.tasks.json(task))
         if task.reason == NO_FOLDER and task.origin:
             return shown | {"hint": way_to_make_folder(task, self._run_like(call, task))}
@@ -322,7 +335,7 @@ class TaskHandlers:
         if build := missing_build(self.tasks.context, task):
             way = way_to_make_folder(task, self._run_like(call, task), build)
             return shown | {"hint": f"your {build}/ works only here; {way}"}
-        hint = await unsent_hint(self.tasks.context, task)
+        hint = await unsent_hint(self.tasks.context, task, not_in_folder)
         # A run with input cannot be repeated, and one of another commit would not get the option.
         may_offer = call.operation == "run" and call.flag("may_ask_as_me") and not call.args.get("ref")
         if may_offer and not hint and await take_as_me_offer(self.tasks.context, task):
@@ -632,6 +645,7 @@ def request_of(call: Call, argv: list[str], member: Member, cluster: str, agent:
         may_offer=call.flag("may_offer") and agent is None,
         may_offer_auto=call.flag("may_offer") and agent is not None,
         is_typed=call.flag("typed") and agent is None and call.agent is None,
+        declines=call.flag("must_not_send"),
         without_folder=IN_TOP if agent else _without_folder(call),
         shell=dict(pair.partition("=")[::2] for pair in call.texts("shell", count_max=16, bytes_max=ARGV_BYTES_MAX)),
     )

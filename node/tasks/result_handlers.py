@@ -221,7 +221,9 @@ async def apply_artifacts(tasks: Tasks, call: Call, task: Task, gate: EditGate |
     results, context = tasks.results, tasks.context
     patterns = call.texts("artifacts", count_max=ARGUMENTS_MAX, bytes_max=ARGV_BYTES_MAX)
     async with results.lock:
-        task = await results.load_ended(task.key, folder_of_call(call))
+        task = await results.load_ended(
+            task.key, folder_of_call(call), may_run=call.flag("typed") and call.agent is None
+        )
     cwd, folder = folder_of_call(call), context.folder_of(task.key)
     repository: Repository | None
     if task.origin:
@@ -264,6 +266,13 @@ async def _write_received(
         # Files that git knows came with the changes, merged with what the user has edited meanwhile.
         for path in await tasks.results.files_in_git(task):
             received.files.pop(path, None)
+    later = list(map(os.fsdecode, received.newer))
+    if later and call.flag("keep_newer"):  # The caller asks first, and then fetches them again.
+        received.files = {path: file for path, file in received.files.items() if path not in received.newer}
+    elif later:
+        more = f" and {len(later) - 1} more" if later[1:] else ""
+        text = f"written there after this task, so it may be another run's version: {later[0]}{more}"
+        await call.event({"kind": "warning", "text": text})
     known = []
     if repository:
         known = [
@@ -302,7 +311,7 @@ async def _write_received(
         "files": [{"path": os.fsdecode(path), "change": "M" if stamp else "A"} for path, stamp in plan.seen.items()],
         "unchanged": unchanged,
         "left_out": received.left_out,
-        "newer": list(map(os.fsdecode, received.newer)),
+        "newer": later,
         "older": list(map(os.fsdecode, received.older)),
         **({"kept": kept} if kept else {}),
         "foreign": list(map(os.fsdecode, plan.foreign)),

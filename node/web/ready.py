@@ -37,12 +37,13 @@ class ReadyHandlers:
         if call.flag("all"):
             candidates = tasks.listed(with_kept=True)
         else:
-            candidates = [task for task in tasks.listed() if task.state == "done"]
+            candidates = [task for task in tasks.listed() if task.state == "done" or tasks.results.output_waits(task)]
         # Only the last attempt of a task can be applied.
         results = [
-            _of_task(tasks.json(task))
+            _of_task(tasks.json(task), has_output=tasks.results.output_waits(task))
             for task in candidates
-            if tasks.results.waits(task) and task.key.attempt == tasks.task(task.text_id).key.attempt
+            if (tasks.results.waits(task) or tasks.results.output_waits(task))
+            and task.key.attempt == tasks.task(task.text_id).key.attempt
         ]
         copies = await self.node.get(COPIES).waiting()
         sessions = self.node.get(FLEET).rows() if copies else []
@@ -77,10 +78,12 @@ class ReadyHandlers:
         ]
 
 
-def _of_task(task: replies.Task) -> dict[str, object]:
+def _of_task(task: replies.Task, *, has_output: bool) -> dict[str, object]:
     title = task["prompt"] or command_title(task["argv"])
-    row = _row("result", task["task"], task, title, task["ended_at"], (task["result"] or {})["files_changed"])
-    return row | {"is_run": task["kind"] == "run"}
+    files = task["result"]["files_changed"] if task["result"] else 0
+    row = _row("result", task["task"], task, title, task["ended_at"], files)
+    left = task["left"]["paths"] if task["left"] and has_output else []
+    return row | {"is_run": task["kind"] == "run", "left_bytes": sum(path["bytes"] for path in left) if left else None}
 
 
 def _of_job(job: replies.Job) -> dict[str, object]:

@@ -10,7 +10,7 @@ import os
 import re
 import struct
 from bisect import bisect_left, bisect_right
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from functools import partial
 from pathlib import Path
 from typing import NamedTuple
@@ -50,6 +50,17 @@ def read_entries(index: Path, *, id_bytes: int) -> list[bytes]:
         entries.append(data[at:end])
         at = end
     return entries
+
+
+def update_times(index: Path, states: Mapping[bytes, os.stat_result], *, id_bytes: int) -> None:
+    """Give some entries the times that their files have now. Git would first read each, and overlook small steps."""
+    entries = read_entries(index, id_bytes=id_bytes)
+    for number, entry in enumerate(entries):
+        if state := states.get(path_of(entry, id_bytes=id_bytes)):
+            times = (*divmod(state.st_ctime_ns, 1_000_000_000), *divmod(state.st_mtime_ns, 1_000_000_000))
+            entries[number] = struct.pack(">IIII", *(field & _FIELD_MAX for field in times)) + entry[16:]
+    index.unlink()  # Ext4 writes an overwritten file to disk at once.
+    index.write_bytes(changed_index(entries, {}, id_bytes=id_bytes))
 
 
 def mode_of(entry: bytes) -> int:

@@ -87,6 +87,7 @@ class Snapshot:
         paths: Those of its files and folders that may be private.
         environments: The untracked virtual environments that were left out.
         ignored: The ignored files, and folders with a final slash; None if a commit was taken.
+        declined: The untracked files that were left out on request.
     """
 
     repository: Repository
@@ -102,6 +103,7 @@ class Snapshot:
     paths: Collection[bytes] = ()
     environments: tuple[bytes, ...] = ()
     ignored: list[str] | None = None
+    declined: tuple[str, ...] = ()
 
 
 async def take_snapshot(
@@ -118,6 +120,7 @@ async def take_snapshot(
     find_received: FindReceived | None = None,
     with_layout: bool = False,
     is_environment: Callable[[str], bool] | None = None,
+    declined: Collection[str] = (),
 ) -> Snapshot:
     """Record the work tree (HEAD, changes, and untracked files that are not ignored), or take a given commit.
 
@@ -135,6 +138,7 @@ async def take_snapshot(
         find_received: Names the files that need no yes, because the receiver has their content.
         with_layout: Also find the empty folders and the broken links; a ``ref`` has none.
         is_environment: Tells by its absolute path whether an untracked folder is left out.
+        declined: Untracked files that are left out.
 
     Returns:
         The snapshot.
@@ -160,6 +164,7 @@ async def take_snapshot(
             async with storing_tree_refs(git, repository, parent, sent):
                 await stage.prepare()
                 environments = stage.leave_out(is_environment) if is_environment else ()
+                left_out = tuple(map(os.fsdecode, stage.decline(set(map(os.fsencode, declined)))))
                 untracked = () if commit else stage.list_untracked()
                 local = stage.list_local()
                 if not yes:
@@ -188,7 +193,9 @@ async def take_snapshot(
             snapshot = Snapshot(repository, taken, untracked, tuple(notes), setup, boundary, git_state, local=local)
             if not with_layout or commit:
                 return replace(snapshot, paths=stage.list_sent())
-            snapshot = replace(snapshot, environments=environments, ignored=await stage.list_ignored())
+            snapshot = replace(
+                snapshot, environments=environments, ignored=await stage.list_ignored(), declined=left_out
+            )
             empty_folders = await stage.list_empty_folders()
             broken_links = await stage.list_broken_links(empty_folders)
             paths = await stage.list_maybe_private() + empty_folders
@@ -529,6 +536,15 @@ class _Stage:
         starts = tuple(folder + b"/" for folder in left_out)
         self._others = [path for path in self._others if not path.startswith(starts)]
         return tuple(left_out)
+
+    def decline(self, paths: set[bytes]) -> list[bytes]:
+        """Drop some untracked files of this repository and its submodules, and return those that it had."""
+        dropped = [path for path in self._others if path in paths]
+        self._others = [path for path in self._others if path not in paths]
+        for folder, stage in self._below.items():
+            inner = {path.removeprefix(folder + b"/") for path in paths if path.startswith(folder + b"/")}
+            dropped += [folder + b"/" + path for path in stage.decline(inner)]
+        return dropped
 
     def list_untracked(self) -> tuple[UntrackedFile, ...]:
         """List files that are neither tracked nor ignored, with sizes. Repositories inside this one are listed as

@@ -4,10 +4,12 @@ secret.
 
 from __future__ import annotations
 
+import operator
 import re
 import shlex
 from collections.abc import Awaitable, Callable, Collection, Iterable
 from dataclasses import dataclass
+from itertools import accumulate
 
 from mesh.base.errors import Refused
 from mesh.base.known_secrets import is_home_secret, is_secret_name
@@ -45,6 +47,14 @@ class UntrackedFile:
 
     path: str
     size_bytes: int
+
+
+class NeedsYes(Refused):
+    """Untracked files need a yes; ``declined`` are those that a no would leave out."""
+
+    def __init__(self, message: str, hint: str, declined: Iterable[str]) -> None:
+        super().__init__(message, reason="untracked", hint=hint)
+        self.declined = list(declined)
 
 
 class ReportedFiles:
@@ -122,14 +132,15 @@ def check_untracked(files: tuple[UntrackedFile, ...], local: tuple[UntrackedFile
                 f".gitignore does not hold for tracked files; to keep them here, run `{untrack}` and add them to "
                 f".gitignore; else {otherwise}"
             )
-        raise Refused(f"local files that look like secrets would be sent: {names}", reason="untracked", hint=hint)
+        raise NeedsYes(f"local files that look like secrets would be sent: {names}", hint, () if tracked else secret)
     if len(files) > UNTRACKED_FILES_MAX or total > UNTRACKED_BYTES_MAX:
-        largest = max(files, key=lambda file: file.size_bytes)
-        raise Refused(
+        by_size = sorted(files, key=lambda file: -file.size_bytes)
+        totals = accumulate((file.size_bytes for file in by_size), operator.sub, initial=total)
+        raise NeedsYes(
             f"{len(files)} untracked files ({_size(total)}) would be sent; "
-            f"the largest is {escaped_exactly(largest.path)}",
-            reason="untracked",
-            hint=hint,
+            f"the largest is {escaped_exactly(by_size[0].path)}",
+            hint,
+            (file.path for file, rest in zip(by_size, totals, strict=False) if rest > UNTRACKED_BYTES_MAX),
         )
 
 

@@ -52,7 +52,9 @@ class AutoSetup:
     Attributes:
         installs: Empty if the tree has a setup script, or nothing to install.
         python: Series of the requester's virtual environment, such as ``3.12``, for a tree without a pin.
+        goes_on: After a failed install, its environment is deleted and the command starts.
     """
 
     installs: Annotated[tuple[Install, ...], Count(INSTALLS_MAX)] = ()
     python: Annotated[str, Size(0, 8)] = field(default="", metadata=LATER)
+    goes_on: bool = field(default=False, metadata=LATER)

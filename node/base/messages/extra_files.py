@@ -20,7 +20,13 @@ EXTRA_BYTES_MAX = 1 << 30
 EXTRA_FILES_MAX = 100_000
 """Number of those files; more are refused."""
 NEWER_BYTES_MAX = 4_096
-"""Bytes of the paths that keep their order in time; the newest files come first."""
+"""Bytes of the paths that keep their order in time on a worker of version 0.7.0; the newest files come first."""
+WHOLE_FOLDER_REVISION = 8
+"""First presence revision of machines that know ``is_whole`` and ``has_times``."""
+TIMES, NO_VERSION = "times", "-"
+"""File at the top of their commit. For each file of the task it has ``TIME VERSION PATH`` and a NUL: the nanoseconds of
+its last write, and the end of git's id. The further files have no version.
+"""
 NAMED_MAX = 3
 """Files that a note names; further ones are only counted."""
 INSIDE, BESIDE = "tree", "beside"
@@ -43,7 +49,9 @@ class ExtraFiles:
         lasting: Positions of the paths that the clone's answer sends. In a kept workspace, a task's changes to them
             stay until another version is sent. Version 0.4.0 ignores this, and says that it takes the changes away.
         newer: Files of the tree that were written after those that may be built from them, each path with a final
-            NUL. Versions before 0.7.0 ignore this.
+            NUL. Only version 0.7.0 sends and needs this.
+        is_whole: The path ``.`` stands for those ignored files that the clone's answer for the folder sends.
+        has_times: The commit has the file TIMES.
     """
 
     paths: Annotated[tuple[Annotated[bytes, Size(1, EXTRA_PATH_BYTES_MAX)], ...], Count(EXTRA_PATHS_MAX)]
@@ -54,6 +62,8 @@ class ExtraFiles:
         default=(), metadata=LATER
     )
     newer: Annotated[bytes, Size(0, NEWER_BYTES_MAX)] = field(default=b"", metadata=LATER)
+    is_whole: bool = field(default=False, metadata=LATER)
+    has_times: bool = field(default=False, metadata=LATER)
 
     @property
     def names(self) -> list[str]:

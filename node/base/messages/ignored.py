@@ -63,6 +63,7 @@ class IgnoredFiles:
         builds: Once the task has ended, the build output that it left, that nearest to the top first.
         zone: Once a person's command has ended, the worker's time zone if the command had it.
         versions: The versions of the languages that it used.
+        install_failed: It went on after a failed install.
     """
 
     own: Annotated[tuple[IgnoredGroup, ...], Count(GROUPS_MAX)] = ()
@@ -72,3 +73,4 @@ class IgnoredFiles:
     builds: Annotated[tuple[Build, ...], Count(GROUPS_MAX)] = field(default=(), metadata=LATER)
     zone: Zone = field(default="", metadata=LATER)
     versions: Versions = field(default=(), metadata=LATER)
+    install_failed: bool = field(default=False, metadata=LATER)

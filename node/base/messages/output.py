@@ -10,6 +10,8 @@ from node.base.messages.transfer import ARTIFACTS_MAX
 
 OUTPUT_REVISION = 5
 """First presence revision of machines that know these messages."""
+RUNNING_REVISION = 8
+"""First presence revision of machines that send the files of a running task."""
 NAMED_MAX = 8
 """Entries of each list in a report."""
 NAME_BYTES_MAX = 256
@@ -101,11 +103,15 @@ class LeftOutput:
 
 @dataclass(frozen=True, slots=True)
 class WantFiles:
-    """Request for the files in a task's workspace that match patterns, which begin at the top of the tree."""
+    """Request for the files in a task's workspace that match patterns, which begin at the top of the tree.
+
+    With ``while_running``, the task need not have ended, and a file may be sent half written.
+    """
 
     task: Annotated[bytes, Size(16, 16)]
     attempt: Annotated[int, Range(1, 100)]
     patterns: Annotated[tuple[Annotated[bytes, Size(1, PATH_BYTES_MAX)], ...], Count(ARTIFACTS_MAX)]
+    while_running: bool = field(default=False, metadata=LATER)
 
 
 @dataclass(frozen=True, slots=True)

@@ -2,10 +2,10 @@
 
 from __future__ import annotations
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Annotated
 
-from mesh.base.codec import Count, Range, Size
+from mesh.base.codec import LATER, Count, Range, Size
 
 IN_TOP, NOT_AT_ALL, IN_EMPTY = range(3)
 """Where a command starts if the worker lacks its folder."""
@@ -33,6 +33,7 @@ class Place:
         tz: The caller's variable TZ, or empty.
         is_typed: A person typed the command, so a sandbox gets these two.
         term: The variable TERM of a typed command, or empty.
+        is_detached: Nobody follows the command, so its output is saved before a later one can overwrite it.
     """
 
     without_folder: Annotated[int, Range(0, 255)] = IN_TOP
@@ -43,6 +44,7 @@ class Place:
     is_typed: bool = False
     versions: Versions = ()
     term: Annotated[str, Size(0, 64)] = ""
+    is_detached: bool = field(default=False, metadata=LATER)
 
 
 NO_PLACE = Place()

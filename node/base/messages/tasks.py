@@ -526,8 +526,8 @@ class Capacity:
         quota_pct: Used percentage of the fullest quota of the agent's login; None without a reading.
         has_mirror: The machine has received the repository before.
         has_setup: It has a setup cache for the repository.
-        platform: System and processor, such as ``linux-x86_64``; told only for a step, and only by a version that takes
-            steps.
+        platform: System and processor, such as ``linux-x86_64``; told only to the owner, and before 0.8.0 only for a
+            step.
         has_sandbox: The step would run in a sandbox.
         network: The setting ``tasks.network``, for a step.
         brake: Code of ``braked``, for a step.

@@ -238,5 +238,6 @@ class Task(_With, total=False):
     ]
     actions: NotRequired[Annotated[list[Action], "The possible actions. Only the HTTP interface adds this field."]]
     notes: NotRequired[list[str]]
+    install_failed: NotRequired[bool]
     offers_as_me: NotRequired[bool]
     run_cancelled: NotRequired[bool]

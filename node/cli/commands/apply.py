@@ -84,6 +84,10 @@ def _apply_other(arguments: argparse.Namespace, console: Console, target: Target
 
 
 def _print_copied(console: Console, found: replies.CopiedWork) -> None:
+    if later := found.get("later"):
+        console.warn(f"not copied, since a later run has written it: {some_paths(later)}; copy that run for it")
+    if left_out := found.get("left_out"):
+        console.warn(f"not copied, since only plain files are: {some_paths(left_out)}")
     console.line(f"copied to {shown(found['folder'])}")
     if found["has_changes"]:
         console.line(f"for its changes: git -C {shown(shlex.quote(found['folder']))} diff sent result")
@@ -132,9 +136,15 @@ def _apply(arguments: argparse.Namespace, console: Console) -> int:
 def _fetch(console: Console, args: Mapping[str, object], patterns: Sequence[str]) -> int:
     """Write artifacts. The files that need a question come last, so that a no costs no second transfer."""
     asks = console.may_ask() and not console.yes and console.is_typed()
+    args = {**args, "typed": not console.as_json and console.is_typed()}
     applied = _apply_artifacts(console, {**args, "keep_newer": asks}, patterns)
     code = console.show(applied, _print_artifacts)
-    if (kept := applied.get("kept")) and console.ask(f"Yours is newer, and was kept: {some_paths(kept)}. Replace it?"):
+    doubts = []
+    if kept := applied.get("kept"):
+        doubts.append(f"Yours is newer, and was kept: {some_paths(kept)}.")
+    if later := asks and applied.get("newer"):
+        doubts.append(f"Written there after this task, so it may be another run's version: {some_paths(later)}.")
+    if doubts and console.ask(f"{' '.join(doubts)} {'Take it all the same' if later else 'Replace it'}?"):
         _print_artifacts(console, _apply_artifacts(console, args, patterns) | {"older": []})
     return code
 
@@ -195,7 +205,7 @@ def _print_artifacts(console: Console, found: Any) -> None:
     _warn_of_artifacts(console, found)
     if found["files"]:
         console.text(f"applied: {counted(len(found['files']), 'file')} in {shown(found['top'])}")
-    elif not found.get("kept"):
+    elif not (found.get("kept") or (found.get("newer") and not found.get("unchanged"))):
         console.line("this work tree already has these files")
 
 
@@ -207,11 +217,9 @@ def _warn_of_artifacts(console: Console, found: Mapping[str, Any]) -> None:
         console.warn(f"left out: {counted(count, 'path')}, since {kinds} are not sent")
     if older := found.get("older"):
         console.warn(f"warning: older than this task, which did not write it: {some_paths(older)}")
-    newer = "warning: written there after this task, so it may be another run's version"
-    for field, remark in (("newer", newer), ("foreign", "built for another system")):
-        if paths := found.get(field):
-            more = f" and {len(paths) - 1} more" if paths[1:] else ""
-            console.warn(f"{remark}: {shown(paths[0])}{more}")
+    if paths := found.get("foreign"):
+        more = f" and {len(paths) - 1} more" if paths[1:] else ""
+        console.warn(f"built for another system: {shown(paths[0])}{more}")
 
 
 def _apply_changes(console: Console, args: dict[str, Any]) -> Any:

@@ -14,7 +14,7 @@ from node.base import replies
 from node.base.agents.registry import title_of
 from node.base.operations.unheard import away_names
 from node.cli.commands.inbox.item_text import has_choices, item_notes
-from node.cli.console import age, counted, shown
+from node.cli.console import age, counted, shown, size
 from node.cli.shared.sessions.fleet_table import (
     context_text,
     cost_text,
@@ -148,6 +148,8 @@ def _asked(entry: Entry, state: FleetState, columns: int, rows: int) -> list[Lin
         return []
     if entry.kind == "ready":
         changed = entry.other["files_changed"] and f"{counted(entry.other['files_changed'], 'file')} changed"
+        if left_bytes := entry.other.get("left_bytes"):
+            changed = ", ".join(filter(None, (changed, f"{size(left_bytes)}B of output")))
         return [((changed, "bold"),)] if changed else []
     if items := state.items_of(row):
         item = offered(items[0])

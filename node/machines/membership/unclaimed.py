@@ -26,6 +26,7 @@ from node.base.features import Node
 from node.base.git.bare import cut_history, make_bare
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import TAKE_CONFIG, count_tree, index_pack, read_chunks
+from node.base.messages.extra_files import some_paths
 from node.base.messages.unclaimed import LISTED_MAX, UNCLAIMED_MESSAGES, UnclaimedList, WantUnclaimed
 from node.base.operations.call import Call
 from node.base.peers.asking import ask, ask_all
@@ -41,7 +42,7 @@ from node.tasks.state.task import WORKED, Task
 from node.tasks.worker.left_work import stored_result
 from node.tasks.worker.uncollected import is_kept
 from node.tasks.worker.workspace.output import find_output
-from node.tasks.worker.workspace.send_files import FileSender
+from node.tasks.worker.workspace.send_files import FileSender, is_later
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
 from node.terminals.host.changes import open_changes
@@ -131,15 +132,25 @@ class UnclaimedWork:
             elif stored_result(self._context.folder_of(task.key), task.inode):  # Else its tree is copied below.
                 with self._context.opened(task) as at, os.fdopen(open_file(at, "result"), "rb") as file:
                     has_changes = await self._check_out(task, file.fileno(), target)
-            await run_sync(self._copy_output, task, target)
+            later, left_out = await run_sync(self._copy_output, task, target)
         except FileExistsError:
             raise Usage(f"{target} exists", hint="name a new folder") from None
         except OSError as error:
             raise OurFault(f"the work was not all copied to {target}: {error.strerror}") from None
         if not os.listdir(target):
             os.rmdir(target)
+            if later:
+                raise Usage(
+                    f"a later run has overwritten its output: {some_paths(later)}", hint="copy that run instead"
+                )
             raise Usage("that task has no changes or output here", hint="for what was set aside: hivemesh undo")
-        return {"task": task.text_id, "folder": str(target), "has_changes": has_changes}
+        return {
+            "task": task.text_id,
+            "folder": str(target),
+            "has_changes": has_changes,
+            "later": later,
+            "left_out": left_out,
+        }
 
     async def _check_out(self, task: Task, result: int, target: Path) -> bool:
         """Make a folder a repository with a result and its artifacts; returns whether that has changes."""
@@ -169,9 +180,14 @@ class UnclaimedWork:
         (repo / "objects/info/alternates").unlink(missing_ok=True)
         return bool(head.tip)
 
-    def _copy_output(self, task: Task, target: Path) -> None:
-        """Add the files that the folder lacks. Both trees are a task's, so no link is followed."""
+    def _copy_output(self, task: Task, target: Path) -> tuple[list[str], list[str]]:
+        """Add the files that the folder lacks. Both trees are a task's, so no link is followed.
+
+        Returns:
+            The files that only a later run's version exists of, and the other paths that stay behind.
+        """
         context = self._context
+        later, left_out = set(), set()
         own = context.folder_of(task.key)
         name = workspace_name(own)
         # After this machine has left a fleet, its workspaces are in the folder of its former owner.
@@ -180,11 +196,13 @@ class UnclaimedWork:
         for tree, sent in (*trees, *former, (own / "tree", set())):
             for path, status in find_output(tree, sent.union(context.settings.carry)).items():
                 raw = os.fsencode(path)
-                if (
-                    not stat.S_ISREG(status.st_mode)
-                    or os.path.lexists(target / path)
-                    or any(map(is_git_name, raw.split(b"/")))
-                ):
+                if os.path.lexists(target / path) or any(map(is_git_name, raw.split(b"/"))):
+                    continue
+                if not stat.S_ISREG(status.st_mode):
+                    left_out.add(path)
+                    continue
+                if name and is_later(status, task):
+                    later.add(path)
                     continue
                 with (
                     opened_folder(tree) as top,
@@ -196,3 +214,4 @@ class UnclaimedWork:
                 ):
                     shutil.copyfileobj(source, copy)
                     os.fchmod(copy.fileno(), status.st_mode & 0o755)
+        return sorted(path for path in later if not os.path.lexists(target / path)), sorted(left_out)

@@ -27,10 +27,12 @@ from node.base.agents.prompt_text import as_written
 from node.base.git.bare import update_alternates
 from node.base.git.command import GitFailed, last_line
 from node.base.git.repository import Repository, find_repository
+from node.base.messages.output import RUNNING_REVISION
 from node.base.messages.tasks import is_from_plain_folder
 from node.base.system.disk import replace_file
 from node.base.system.open_at import read_file
 from node.base.system.remove import remove_parts
+from node.tasks.apply.applied_files import APPLIED_FILES
 from node.tasks.apply.change import TreeChange, Written, plan_change, write_change
 from node.tasks.apply.ignored_at_home import save_endangered
 from node.tasks.apply.merge import TreeMerge, list_changes
@@ -137,8 +139,8 @@ class Results:
             raise Usage(f"that task has no changes to show or apply{': ' * bool(why)}{why}", hint=hint)
         return task
 
-    async def load_ended(self, key: Key, cwd: Path | None) -> Task:
-        """Read a task as :meth:`load` does, also if it changed nothing."""
+    async def load_ended(self, key: Key, cwd: Path | None, *, may_run: bool = False) -> Task:
+        """Read a task as :meth:`load` does, also if it changed nothing; with ``may_run`` also a running command."""
         task = await self._read_task(key, cwd)
         if key.side != REQUESTED:
             raise Usage(
@@ -146,6 +148,10 @@ class Results:
                 hint="run the command there; if it is gone: "
                 f"hivemesh apply {task.text_id[:12]} --into {task.text_id[:12]}",
             )
+        if may_run and task.state == "running" and task.spec.agent is None and not task.spec.cluster:
+            worker = self._context.directory.member(task.worker)
+            if worker and worker.mine and (worker.revision or 0) >= RUNNING_REVISION:
+                return task
         if not task.final:
             raise Usage(f"that task has not ended yet: it is {task.state}", hint=f"hivemesh wait {task.text_id[:12]}")
         if task.result and task.result.tip and not self._context.folder_of(key).exists():
@@ -527,6 +533,14 @@ class Results:
         with self._context.opened(task) as at:
             return at >= 0 and not read_file(at, DISMISSED, 1) and self.applied_in(task) is None
 
+    def output_waits(self, task: Task) -> bool:
+        """Return whether a typed, detached run has left output of which nobody has fetched or dismissed anything."""
+        is_unseen = task.key.side == REQUESTED and task.is_detached and task.spec.place.is_typed
+        if not (is_unseen and task.left and task.left.tree.largest) or task.left.deleted:
+            return False
+        with self._context.opened(task) as at:
+            return at >= 0 and not read_file(at, DISMISSED, 1) and not read_file(at, APPLIED_FILES, 1)
+
     def must_stay(self, task: Task) -> bool:
         """Return whether a task has a kept result that waits, so that neither age nor lack of space may delete it.
 
@@ -551,7 +565,7 @@ class Results:
 
     async def dismiss(self, task: Task, version: str = "") -> None:
         """Record that a result, or one version of a terminal's changes, no longer waits; it can still be applied."""
-        if task.terminal or self.waits(task):
+        if task.terminal or self.waits(task) or self.output_waits(task):
             mark = (version or task.terminal.fetched).encode() if task.terminal else b"\n"
             with on_disk():
                 path = self._context.folder_of(task.key) / (DISMISSED_VERSION if task.terminal else DISMISSED)

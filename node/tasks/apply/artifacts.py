@@ -80,7 +80,7 @@ async def gather_artifacts(
     missing = [one for one in patterns if not (is_whole and was_asked(one) and any(map(matcher([one]), returned)))]
     received = Received(deleted=task.left.deleted if task.left and not returned else None)
     is_on_worker = task.spec.workspace or (task.left and (task.left.tree.largest or task.left.tree.more))
-    if missing and is_on_worker and may_fetch:
+    if missing and (is_on_worker or not task.final) and may_fetch:
         try:
             received = await receive_files(context, task, missing, scratch)
         except (Unreachable, Refused) as error:
@@ -92,6 +92,8 @@ async def gather_artifacts(
     received.newer = [path for path in received.newer if path not in of_result]
     received.older = {path: at_ms for path, at_ms in received.older.items() if path not in of_result}
     unmatched = [one for one in missing if not any(map(matcher([one]), map(os.fsdecode, received.files)))]
+    if received.files and not task.final:
+        notes.append("warning: the task is still running, so a file may be half written")
     if received.deleted:
         notes.append(f"that task's {deleted_words(received.deleted)}")
     notes += [f"no file of that task matches {one!r}" for one in unmatched]
@@ -101,6 +103,8 @@ async def gather_artifacts(
 
 
 def _why_nothing(task: Task, received: Received, *, may_fetch: bool) -> str:
+    if not task.final:
+        return "it is still running, and may write it later"
     if not (task.spec.workspace or task.left):
         return "it left no such files; to get caches or dependencies, run it again with --artifact"
     if not may_fetch:
@@ -186,7 +190,8 @@ async def write_artifacts(
         if copy:
             unchanged = find_unchanged(context.folder, plan.seen)
             mark_older_files(copy, {os.path.relpath(top / path, copy.path) for path in unchanged})
-        record_applied(context.folder_of(task.key), files, written)
+        if task.final:  # The last version is still to come.
+            record_applied(context.folder_of(task.key), files, written)
 
     try:
         await run_sync(write)

@@ -71,7 +71,9 @@ async def receive_files(context: TaskContext, task: Task, patterns: Sequence[str
     worker = context.directory.member(task.worker)
     if worker is None:
         raise Unreachable("the machine that ran the task has left the fleet")
-    request = WantFiles(task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)))
+    request = WantFiles(
+        task.key.task, task.key.attempt, tuple(map(os.fsencode, patterns)), while_running=not task.final
+    )
     received, matches, total_bytes = Received(), matcher(patterns), 0
     lack = "that cannot send files from a workspace"
     async with open_request(

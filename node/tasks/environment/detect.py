@@ -179,7 +179,9 @@ def plan_installs_untrusted(
     # Beside a project that contains the start folder, one below it is a side project, such as a web site.
     has_main = any(one.folder in upwards(start) for one in installs)
     return tuple(
-        replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one for one in installs
+        replace(one, may_fail=True) if has_main and one.folder not in upwards(start) else one
+        for one in installs
+        if one.tool != "go" or "modules.txt" not in folders.get(posixpath.join(one.folder, "vendor"), ())
     )
 
 

@@ -175,11 +175,12 @@ def _python_changes(tree: ChangedTree, source: str, record: Collection[str], *, 
         return [*changes, *compiled, *moved]
     copies = {basename(name) for name in record if not _REDIRECT.search(name)}
     is_built = bool(copies) or tree.was_written
-    compiles_python = is_built and re.search(r"(?i)mypyc|nuitka|pythran|cffi|\*\.py\b", recipe) is not None
+    compiles_python = is_built and re.search(r"(?i)nuitka|cffi", recipe) is not None
     has_open_version = "version" not in table(project, "project") and "version" not in table(project, "tool", "poetry")
     backends = table(project, "build-system").get("backend-path")
     of_backend = {normpath(join(source, str(one))) for one in backends} if isinstance(backends, list) else set()
     lists_modules = any(name.endswith(".py") and "/" not in name for name in record)
+    unbuilt = tuple(join(source, name, "") for name in ("tests", "test", "docs", "doc"))
 
     def counts(path: str) -> bool:
         name = basename(path)
@@ -191,13 +192,21 @@ def _python_changes(tree: ChangedTree, source: str, record: Collection[str], *, 
         return (
             path in named
             or compiles_python
+            or (is_built and _has_extension(tree, path, copies))
             or normpath(dirname(path)) in of_backend
-            or (is_built and not name.endswith(".py"))
+            or (is_built and not name.endswith(".py") and not path.startswith(unbuilt))
             or (has_open_version and not is_from_git and VERSION_FILE.fullmatch(name) is not None)
             or (lists_modules and path in tree.added and is_top_module)
         )
 
     return [*filter(counts, changes), *(compiled if is_built else ()), *moved]
+
+
+def _has_extension(tree: ChangedTree, path: str, copies: Collection[str]) -> bool:
+    """Check whether an install has made an extension module of a file's name, beside it or in the venv."""
+    stem = basename(path).partition(".")[0]
+    names = (*copies, *list_names(tree.at, dirname(path)))
+    return any(name.startswith(f"{stem}.") and name.endswith((".so", ".pyd")) for name in names)
 
 
 def _stale_in_node_modules(tree: ChangedTree, at: int, modules: str, place: str) -> Iterator[StalePackage]:

@@ -123,6 +123,14 @@ class UserShell:
         ]
         return {**found, "PATH": ":".join(dict.fromkeys((*added, *of_shell, *of_node)))}
 
+    def fresh_names(self) -> set[str]:
+        """Name the variables of a login shell that inherits none from the shell that started the node."""
+        shell = login_shell(self._own)
+        env = {name: self._own[name] for name in ("HOME", "USER", "LOGNAME", "SHELL", "PATH") if name in self._own}
+        # The answer is remembered by the command, which the space tells from the usual one.
+        listed = self._ask([shell, *start_options(shell), "-c", f"{_PRINT_VARIABLES} "], env).partition(_MARK)[2]
+        return {entry.partition("=")[0] for entry in listed.split("\0")}
+
     def forget_variables(self) -> None:
         """Have the shell read its start files again when it is next asked."""
         with self._lock:

@@ -41,7 +41,7 @@ def _paths_for(audience: str) -> tuple[str, ...]:
 SYSTEM_FILES = _paths_for(ALL)
 _LOGIN = re.compile(
     rb"(?i)(token|pass(w|wd|word|phrase)?|secret|key|[_.]pw|_pat|auth|[.]license)['\"]?[ \t]*+(?>=>|[=:])"
-    rb"[ \t'\"]*+(?!undef\b)[^\s,]|://[^/\s]*@|PRIVATE KEY"
+    rb"[ \t'\"]*+(?!undef\b|%\w\b)[^\s,]|://[^/\s]*@|PRIVATE KEY(?! BLOCK-----\")"
 )
 _SETTINGS_BYTES_MAX = 1 << 20
 CERTIFICATES = ("ssl/certs", "ssl/cert.pem", "ssl/ca-bundle.pem", "pki/tls/certs", "pki/tls/cert.pem", "pki/java")

@@ -8,12 +8,15 @@ from __future__ import annotations
 
 import os
 from collections.abc import Collection, Iterable
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Annotated, Literal
 
 from mesh.base.codec import LATER, Count, Size, decode_untrusted, encode
 from mesh.base.crypto import digest
+from mesh.base.errors import MeshError
+from mesh.base.names import NodeId
 from mesh.base.ports import Member
 from node.base.git.repository import Repository
 from node.base.messages.access import ACCESS_REVISION, Ports
@@ -140,12 +143,63 @@ async def store_file_answer(
     """Add the answer about some ignored paths. Each has a row of its own, which 0.4.0 ignores."""
     asked_start, send_start = _id(b"asked", repository), _id(b"send", repository)
     rows = [_asked_row(asked_start, path) for path in unasked(store, repository, asked)[:ASKED_MAX]]
+    if not awaits_failure(store, repository):
+        rows.append(_id(b"folder", repository))
     await store.replace_agreed_setups([], [*rows, *(send_start + b":" + os.fsencode(path) for path in agreed)])
 
 
+def folder_answer(store: TaskStore, repository: Repository, worker: NodeId) -> bool | None:
+    """Return whether typed runs on a machine get a clone's folder as it is; None if no question named that machine."""
+    start = _id(b"folder", repository)
+    rows = store.agreed_setups(start)
+    if start + b":" + worker in rows:
+        return True
+    return False if start + b":no" in rows else None
+
+
+async def store_folder_answer(store: TaskStore, repository: Repository, workers: Collection[NodeId]) -> None:
+    """Add a yes for some machines, or without any a no for all others."""
+    start = _id(b"folder", repository)
+    rows = [start + b":" + worker for worker in workers] or [start + b":no"]
+    await store.replace_agreed_setups([], [start, *rows])
+
+
+def awaits_failure(store: TaskStore, repository: Repository) -> bool:
+    """Check for a clone that has answered the list of ignored files of an earlier version, and nothing since."""
+    if store.agreed_setups(_id(b"folder", repository)):
+        return False
+    of_list = store.agreed_setups(_id(b"asked", repository)) or agreed_paths(store, repository)
+    return bool(of_list) or stored_answer(store, repository) is False
+
+
+def declined_paths(store: TaskStore, repository: Repository) -> list[str]:
+    """List the untracked files that a person does not want to send."""
+    start = _id(b"declined", repository)
+    return [os.fsdecode(row.removeprefix(start + b":")) for row in store.agreed_setups(start)]
+
+
+async def store_declined(store: TaskStore, repository: Repository, paths: Iterable[str]) -> None:
+    """Add a no to some untracked files."""
+    start = _id(b"declined", repository)
+    await store.replace_agreed_setups([], [start + b":" + os.fsencode(path) for path in paths])
+
+
+async def first_named(store: TaskStore, repository: Repository, topic: str, names: Collection[str]) -> list[str]:
+    """Return those of some names that no note of a clone has had on a topic; from now on they count as named."""
+    start = _id(b"named", repository)
+    named = set(store.agreed_setups(start)) if names else set()
+    rows = {name: _asked_row(start, f"{topic} {name}") for name in names}
+    new = [name for name, row in rows.items() if row not in named]
+    if new and len(named) < 10 * ASKED_MAX:
+        with suppress(MeshError):  # On a full disk they are named again.
+            await store.replace_agreed_setups([], [rows[name] for name in new])
+    return new
+
+
 async def forget_file_answers(store: TaskStore, repository: Repository) -> None:
-    """Forget all answers about a clone's ignored paths."""
-    rows = [row for word in (b"asked", b"send") for row in store.agreed_setups(_id(word, repository))]
+    """Forget all answers about a clone's files."""
+    words = (b"asked", b"send", b"folder", b"declined", b"named")
+    rows = [row for word in words for row in store.agreed_setups(_id(word, repository))]
     await store.replace_agreed_setups(rows, [])
 
 

@@ -1,149 +1,181 @@
-"""Collects the files and ports that the questions about a clone name."""
+"""Collects the files, machines and ports that the questions about a clone name, and stores the answers."""
 
 from __future__ import annotations
 
 import os
-from collections import Counter, defaultdict
+import sys
+from collections import Counter
 from collections.abc import Collection, Sequence
+from contextlib import suppress
 from pathlib import Path
 
+import trio
 from trio.to_thread import run_sync
 
 from mesh.base.errors import MeshError, Usage
+from mesh.base.names import NodeId, base32
+from mesh.base.ports import Member
 from node.base.git.repository import Repository, find_repository
 from node.base.messages.access import REACHED_PORTS_MAX
-from node.base.messages.extra_files import EXTRA_BYTES_MAX
+from node.base.messages.extra_files import WHOLE_FOLDER_REVISION
+from node.base.messages.tasks import KIND_RUN, AskCapacity
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import upwards
 from node.tasks.environment.services import SERVICE_FILES, service_ports_untrusted
-from node.tasks.requester.clone_answer import agreed_paths, store_file_answer, unasked, usable_paths
-from node.tasks.requester.extra_files import checked_names
-from node.tasks.requester.ignored_here import (
-    OfferedPath,
-    choose_offers,
-    find_unsent,
-    list_ignored,
-    looks_like_settings,
-    without_artifacts,
+from node.tasks.requester.clone_answer import (
+    agreed_paths,
+    awaits_failure,
+    declined_paths,
+    first_named,
+    folder_answer,
+    store_file_answer,
+    store_folder_answer,
+    unasked,
+    usable_paths,
 )
-from node.tasks.requester.path_dependencies import find_dependencies, find_ignored_packages
+from node.tasks.requester.extra_files import checked_names
+from node.tasks.requester.extra_listing import Listing
+from node.tasks.requester.ignored_here import OfferedPath, artifact_test, list_ignored, settings_first
+from node.tasks.requester.path_dependencies import find_dependencies
+from node.tasks.requester.placement import answer_s, request_capacity
+from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX, SECRET, Part, WholeFolder, choose_parts, find_parts
 from node.tasks.state.context import TaskContext
-from node.tasks.state.differences import Files
-from node.tasks.state.left_output import parents
-from node.undo.build_output import TOOL_FOLDERS
 
 OFFERS_MAX = 12
-"""Paths that one question offers; others are named, and need ``--with``."""
-SECRETS_MAX = 4
-"""Of these, the paths that look secret, each of which has a question of its own."""
+"""Secrets and local packages that the questions of one run offer; others are named, and need ``--with``."""
 AGREED_MAX = 24
 """Paths of a clone beyond which none is offered, which leaves room for those of ``--with``."""
 _SETTINGS_BYTES_MAX = 256 << 10
 
 
+def takes_folder(member: Member | None) -> bool:
+    """Check for one of the owner's lasting members, with a version that can get a folder as it is."""
+    if member is None or not (member.mine and member.is_in and "member" in member.roles):
+        return False
+    return not member.is_ephemeral and (member.revision or 0) >= WHOLE_FOLDER_REVISION
+
+
+async def search_folder(
+    context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
+) -> list[Part]:
+    """Search the ignored files of a work tree, but for those that are sent by their names or were declined."""
+    skipped = {*sent, *declined_paths(context.store, repository)}
+    if not ignored or not _can_be_sent(context, repository.top, "."):
+        return []
+    return await run_sync(find_parts, repository.top, ignored, skipped)
+
+
+async def folder_for(
+    context: TaskContext, worker: NodeId, parts: list[Part], artifacts: Sequence[str] = (), start: bytes = b""
+) -> WholeFolder:
+    """Choose what one machine gets of some parts, for a command that starts in a folder and returns some files."""
+    is_same = not any(part.native for part in parts) or await _has_this_system(context, worker)
+    return choose_parts(parts, is_same_system=is_same, is_rebuilt=artifact_test({}, artifacts, start))
+
+
+async def _has_this_system(context: TaskContext, worker: NodeId) -> bool:
+    """Ask a machine once for its system and processor. One that does not answer may have others."""
+    member = context.directory.member(worker)
+    if member is not None and worker not in context.platforms:
+        with trio.move_on_after(answer_s(member)), suppress(MeshError):
+            if platform := (await request_capacity(context, worker, AskCapacity(KIND_RUN, None, 1))).platform:
+                context.platforms[worker] = platform
+    system = "macos" if sys.platform == "darwin" else sys.platform
+    return context.platforms.get(worker) == f"{system}-{os.uname().machine}"
+
+
 async def offers_json(
-    context: TaskContext, cwd: Path, typed: Sequence[str], artifacts: Sequence[str], *, is_first: bool
+    context: TaskContext, cwd: Path, typed: Sequence[str], *, with_folder: bool, is_first: bool, has_failed: bool
 ) -> dict[str, object]:
-    """List the unsent files and the local ports that commands in a folder may need; others need their flags.
+    """List what the questions in a folder offer.
 
     Args:
         context: Shared dependencies of the task code.
         cwd: The folder.
         typed: The command's paths of ``--with``.
-        artifacts: Its patterns of ``--artifact``.
-        is_first: They are for the clone's question, and not for a later one about new ignored files.
+        with_folder: They are for a typed run, which can get the folder as it is.
+        is_first: They are for the clone's first question, and not for a later one.
+        has_failed: A run has failed. Only then is the folder offered to a clone that has answered the old list.
     """
     repository = await find_repository(context.own_git, cwd)
-    if repository is None:
-        return {"paths": [], "ports": []}
+    is_waiting = repository is not None and awaits_failure(context.store, repository)
+    if repository is None or (has_failed and not is_waiting):
+        return {"paths": [], "ports": [], "folder": None}
     top = repository.top
-    start = os.fsencode(await run_sync(lambda: os.path.relpath(cwd.resolve(), top)))
-    unsent, packages = await _unsent(context, repository, checked_names(context, top, cwd, typed))
+    parts = await _unsent(context, repository, checked_names(context, top, cwd, typed))
     dependencies = await find_dependencies(context.own_git, top) if is_first else []
-    offers = await new_offers(context, repository, without_artifacts(unsent, artifacts, start), dependencies + packages)
-    paths = [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers]
-    if not is_first:
-        return {"paths": paths, "ports": []}
-    return {"paths": paths, "ports": await run_sync(_find_ports, top, cwd, offers)}
+    offers = await new_offers(context, repository, parts, dependencies)
+    return {
+        "paths": [{"path": offer.path, "kind": offer.kind, "bytes": offer.size_bytes} for offer in offers],
+        "ports": await run_sync(_find_ports, top, cwd, offers) if is_first else [],
+        "folder": _folder_json(context, repository, parts) if with_folder and has_failed == is_waiting else None,
+    }
 
 
-async def store_sent(context: TaskContext, cwd: Path, typed: Sequence[str], agreed: Sequence[str]) -> None:
-    """Store a person's yes to some paths from the top of a clone; its other ignored files are not offered again."""
+def _folder_json(context: TaskContext, repository: Repository, parts: list[Part]) -> dict[str, object] | None:
+    """Describe the most that a machine can get, and the machines that no question has named yet."""
+    own = filter(takes_folder, context.directory.members())
+    named = [member for member in own if folder_answer(context.store, repository, member.node) is None]
+    folder = choose_parts(parts, is_same_system=True, is_rebuilt=lambda path: False)
+    if not (named and folder.parts):
+        return None
+    sizes = Counter[str]()
+    for part in folder.parts:
+        sizes[part.root if part.root.endswith("/") else part.root[: part.root.rfind("/") + 1]] += part.size_bytes
+    return {
+        "files": len(folder.files),
+        "bytes": sizes.total(),
+        "largest": [{"path": path, "bytes": size_bytes} for path, size_bytes in sizes.most_common(4) if path][:3],
+        "machines": {base32(member.node): member.unique_name for member in named},
+    }
+
+
+async def store_sent(
+    context: TaskContext, cwd: Path, typed: Sequence[str], agreed: Sequence[str], workers: Sequence[NodeId] | None
+) -> None:
+    """Store a person's yes to some paths from the top of a clone; its other secrets are not offered again.
+
+    With ``workers``, the answer is about the folder instead: a yes for these machines, or without any a no.
+    """
     repository = await find_repository(context.own_git, cwd)
     if repository is None:
         raise Usage("this folder is not in a git repository")
     names = checked_names(context, repository.top, repository.top, agreed)
-    unsent, packages = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
-    await store_file_answer(
-        context.store, repository, names, [offer.path for offer in packages + choose_offers(unsent)]
-    )
+    parts = await _unsent(context, repository, checked_names(context, repository.top, cwd, typed))
+    if workers is None:
+        await store_file_answer(context.store, repository, names, _secrets(parts))
+        return
+    await store_folder_answer(context.store, repository, workers)
+    roots = [part.root for part in parts if part.files and part.root.endswith("/")]
+    await first_named(context.store, repository, "sent", roots)  # The question has counted them.
 
 
-async def _unsent(
-    context: TaskContext, repository: Repository, sent: Collection[str]
-) -> tuple[Files, list[OfferedPath]]:
+async def _unsent(context: TaskContext, repository: Repository, sent: Collection[str]) -> list[Part]:
     listed = await list_ignored(context.own_git, context.own_git, repository.top)
-    names = [*sent, *agreed_paths(context.store, repository)]
-    unsent = await find_unsent(repository.top, listed, context.ignored_hashes, names)
-    return unsent, await new_packages(context, repository, listed, names)
+    return await search_folder(context, repository, listed, [*sent, *agreed_paths(context.store, repository)])
 
 
-async def new_packages(
-    context: TaskContext, repository: Repository, ignored: Sequence[str], sent: Collection[str]
-) -> list[OfferedPath]:
-    """Find the packages among the ignored paths that are not sent, and that nobody was asked about."""
-    folders = {path[:-1] for path in ignored if path.endswith("/") and os.path.basename(path[:-1]) not in TOOL_FOLDERS}
-    covering = {*folders, *sent}
-    unsent = [path for path in sorted(folders) if path not in sent and covering.isdisjoint((".", *parents(path)))]
-    new = unasked(context.store, repository, unsent)
-    return await find_ignored_packages(context.own_git, repository.top, new) if new else []
+def _secrets(parts: Sequence[Part]) -> list[str]:
+    paths = (path.removesuffix("/") for part in parts for path, why in part.left_out.items() if why == SECRET)
+    return sorted(paths, key=settings_first)
 
 
 async def new_offers(
-    context: TaskContext, repository: Repository, unsent: Files, dependencies: Sequence[OfferedPath] = ()
+    context: TaskContext, repository: Repository, parts: Sequence[Part], dependencies: Sequence[OfferedPath] = ()
 ) -> list[OfferedPath]:
-    """Choose the paths of one question: those that nobody was asked about, as far as they fit the limits together."""
-    candidates = {offer.path: offer for offer in choose_offers(unsent)}
-    for offer in dependencies:
-        candidates.pop(offer.path, None)
-    new = [*dependencies, *(candidates[path] for path in unasked(context.store, repository, candidates))]
-    room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository))) if new else 0
-    groups = [group for group in _whole_builds(new, unsent) if len(group) <= room] if room > 0 else []
-    return await run_sync(_fitting, context, repository.top, groups, room) if groups else []
-
-
-def _whole_builds(offers: Sequence[OfferedPath], unsent: Files) -> list[list[OfferedPath]]:
-    """Group the paths that are offered all or none, secrets first: folders of one name, and files of one type."""
-    builds = {root.removesuffix("/"): _build_of(root) for root in {file.root for file in unsent.values()}}
-    counts = Counter(builds.values())
-    groups = defaultdict[str, list[OfferedPath]](list)
-    for offer in offers:
-        if offer.kind != "secret":
-            groups[builds.get(offer.path, offer.path)].append(offer)
-    whole = [[offer] for offer in offers if offer.kind == "secret"][:SECRETS_MAX]
-    for build, group in groups.items():
-        # A few files of one type need not belong together, so a no to one does not rule out the next.
-        if counts[build] <= (len(group) if build.endswith("/") else OFFERS_MAX):
-            whole.append(group)
-    return whole
-
-
-def _build_of(root: str) -> str:
-    if root.endswith("/"):
-        return os.path.basename(root[:-1]) + "/"
-    suffix = os.path.splitext(root)[1]
-    return f"*{suffix}" if suffix and not looks_like_settings(root) else root
-
-
-def _fitting(context: TaskContext, top: Path, groups: Sequence[list[OfferedPath]], room: int) -> list[OfferedPath]:
-    offers: list[OfferedPath] = []
-    for group in groups:
-        more = [*offers, *group]
-        if len(more) > room or sum(offer.size_bytes for offer in more) > EXTRA_BYTES_MAX:
-            continue
-        if all(_can_be_sent(context, top, offer.path) for offer in group):
-            offers = more
-    return offers
+    """Choose the local packages, and the secrets that nobody was asked about, as far as an answer has room."""
+    secrets = unasked(context.store, repository, _secrets(parts))
+    if not (secrets or dependencies):
+        return []
+    room = min(OFFERS_MAX, AGREED_MAX - len(agreed_paths(context.store, repository)))
+    offers = list(dependencies)
+    for path in secrets[:OFFERS_MAX]:
+        with suppress(MeshError, OSError):
+            listing = Listing(repository.top)
+            await listing.add(context.own_git, path)
+            if listing.size_bytes <= FOLDER_BYTES_MAX:
+                offers.append(OfferedPath(path, "secret", listing.size_bytes))
+    return [offer for offer in offers if _can_be_sent(context, repository.top, offer.path)][: max(0, room)]
 
 
 def _can_be_sent(context: TaskContext, top: Path, path: str) -> bool:

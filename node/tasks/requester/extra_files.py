@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import shlex
 import stat
-from collections.abc import Collection, Iterator, Sequence
+from collections.abc import Collection, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from dataclasses import replace
 from functools import partial
@@ -22,19 +22,28 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git, GitFailed, last_line
 from node.base.git.plain_folder import commit_folder, list_unignored, make_private_repository
 from node.base.git.repository import Repository, find_repository
+from node.base.git.snapshot import Snapshot
 from node.base.git.tree_check import is_git_name
 from node.base.git.unpack import list_tree
 from node.base.git.untracked import check_new_untracked
 from node.base.messages.agent_config import ATTACHED_BYTES_MAX, ConfigFile
-from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX, EXTRA_PATHS_MAX, ExtraFiles, some_paths
+from node.base.messages.extra_files import (
+    EXTRA_PATH_BYTES_MAX,
+    EXTRA_PATHS_MAX,
+    NEWER_BYTES_MAX,
+    WHOLE_FOLDER_REVISION,
+    ExtraFiles,
+    some_paths,
+)
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.extra_store import store_files
 from node.tasks.requester.ignored_here import has_secret_name
-from node.tasks.requester.newer_sources import find_newer_sources
 from node.tasks.requester.sent_files import SentFiles
+from node.tasks.requester.worker_version import revision_of
 from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import parents
 from node.tasks.state.task import REQUESTED, Key
+from node.undo.build_output import is_named_like_output
 
 
 async def open_plain_folder(context: TaskContext, cwd: Path, typed: Sequence[str]) -> Repository:
@@ -116,41 +125,60 @@ def split_attached(
 
 async def prepare_extra_files(
     context: TaskContext,
-    repository: Repository,
-    tree: str,
+    snapshot: Snapshot,
     names: Sequence[str],
     folder: Path,
     *,
     yes: bool,
     worker: NodeId,
     agreed: Collection[str] = (),
+    of_folder: Mapping[str, os.stat_result] | None = None,
 ) -> tuple[ExtraFiles, list[str], list[str]]:
     """Store the files of ``--with``, and return their part of the offer, their paths, and notes for the user.
 
     Args:
         context: Shared dependencies of the task code.
-        repository: The work tree.
-        tree: Commit of its snapshot.
+        snapshot: The task's tree.
         names: From :func:`checked_names`.
         folder: The task's folder, with the snapshot.
         yes: Untracked files of sibling repositories are sent without asking.
         worker: The machine that gets them.
         agreed: Those of the names that only the clone's answer sends.
+        of_folder: The ignored files of a folder that is sent as it is, or None.
 
     Raises:
         Usage, Refused: The files are too large, need a yes, or cannot be read or stored.
     """
+    repository, tree = snapshot.repository, snapshot.commit
     is_plain, git = _is_plain_folder(context, repository), context.isolated_git
-    extra = ExtraFiles(tuple(map(os.fsencode, names)), _source(context, repository.top), is_plain_folder=is_plain)
-    extra = replace(extra, lasting=tuple(number for number, name in enumerate(names) if name in agreed))
+    all_names = [*names, "."] if of_folder is not None else names
+    lasting = tuple(number for number, name in enumerate(all_names) if name in agreed or name not in names)
+    extra = ExtraFiles(tuple(map(os.fsencode, all_names)), _source(context, repository.top), is_plain_folder=is_plain)
+    extra = replace(extra, lasting=lasting, is_whole=of_folder is not None)
     names = beyond_tree(context, repository, names)
     with _explained():
         tops = {name.partition("/")[0] for name in names} - {".."}
-        listing = Listing(repository.top, await list_tree(git, folder / "sent", tree, tops))
+        in_tree = await list_tree(git, folder / "sent", tree, ["."] if of_folder else tops)
+        listing = Listing(repository.top, in_tree)
         for name in names:
             _check_no_link_in_the_way(listing, name)
             await listing.add(context.own_git, name)
         withheld = _withhold_secrets(listing, names, agreed)
+        optional = {path: state for path, state in (of_folder or {}).items() if path not in in_tree}
+        listing.files |= optional
+        listing.optional = set(optional)
+        notes = list(_notes(extra, listing, withheld))
+        if any(map(_may_be_built, listing.files)):
+            sources = in_tree if of_folder else await list_tree(git, folder / "sent", tree, ["."])
+            if (revision_of(context, worker) or 0) >= WHOLE_FOLDER_REVISION:
+                listing.times = await trio.to_thread.run_sync(listing.list_times, sources)
+                extra = replace(extra, has_times=True)
+            else:
+                built = list(filter(_may_be_built, listing.files))
+                newer = await trio.to_thread.run_sync(listing.list_newer, sources, built)
+                extra = replace(extra, newer=newer[: newer.rfind(b"\0", 0, NEWER_BYTES_MAX) + 1])
+                if extra.newer != newer and any(map(is_named_like_output, built)):
+                    notes.append("many files are newer than the sent build, and an older worker will not see all")
         if listing.files:
             place = context.mirrors.for_extra_files(context.directory.me.owner, b"", extra.source)
             async with context.mirrors.holding(place, context.trees_in_use, sha256=False) as mirror:
@@ -162,9 +190,14 @@ async def prepare_extra_files(
                         SentFiles(context, worker, "", repository.top).in_extra_files, mirror.folder
                     )
                     await check_new_untracked(tuple(listing.untracked), (), find_received)
-                extra = replace(extra, commit=await store_files(git, mirror, listing, names, folder))
-        newer, time_notes = await find_newer_sources(git, folder / "sent", tree, listing)
-        return replace(extra, newer=newer), list(listing.files), [*_notes(extra, listing, withheld), *time_notes]
+                extra = replace(extra, commit=await store_files(git, mirror, listing, extra.names, folder))
+        if moving := sorted(listing.optional.difference(listing.files)):
+            notes.append(f"not sent, since a program is writing them: {some_paths(moving)}")
+        return extra, list(listing.files), notes
+
+
+def _may_be_built(path: str) -> bool:
+    return not (path.endswith((".log", ".db", ".sqlite", ".sqlite3")) or has_secret_name(path))
 
 
 async def list_again(context: TaskContext, top: Path, extra: ExtraFiles | None) -> list[str]:

@@ -23,10 +23,12 @@ from node.base.git.bare import make_bare
 from node.base.git.command import Git
 from node.base.git.mirror import Mirror
 from node.base.git.plain_folder import FIXED_DATES
-from node.base.messages.extra_files import EMPTY_MARK, stored_path
+from node.base.messages.extra_files import EMPTY_MARK, TIMES, stored_path
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.state.ignored_files import SETTLED_NS
 
+_OF_TIMES = ""
+"""Stands for the file TIMES among the paths."""
 _READ_BYTES = 1 << 20
 _CONFIG = {"fastimport.unpackLimit": "0", "pack.compression": "1", "core.bigFileThreshold": "16m"}
 
@@ -49,7 +51,8 @@ async def store_files(git: Git, mirror: Mirror, listing: Listing, names: Collect
     commit, count, known = await trio.to_thread.run_sync(_load, mirror, record)
     states = {path: _state(path, found) for path, found in listing.files.items()}
     ids = {path: known[state] for path, state in states.items() if state in known}
-    if len(ids) == len(states) == count:
+    times = content_id(listing.times, size=16).hex()
+    if len(ids) == len(states) == count and times in known:
         os.utime(mirror.marks / commit)
         return commit
     with tempfile.TemporaryDirectory(prefix="with-", dir=scratch) as folder:
@@ -59,7 +62,7 @@ async def store_files(git: Git, mirror: Mirror, listing: Listing, names: Collect
         commit = await _commit(git, repo, listing, ids)
         mirror.store_pack(repo, commit)
         known = {states[path]: ids[path] for path, found in listing.files.items() if found.st_ctime_ns < settled_ns}
-        (repo / "states").write_text(json.dumps([commit, len(ids), known]))
+        (repo / "states").write_text(json.dumps([commit, len(listing.files), known | {times: ""}]))
         (repo / "states").rename(record)
     return commit
 
@@ -85,16 +88,24 @@ async def _import_files(git: Git, repo: Path, listing: Listing, paths: Sequence[
         with suppress(trio.BrokenResourceError):  # Git's exit code reports the reason.
             await trio.to_thread.run_sync(_feed, process.stdin, listing, paths)
     marks = (line.split() for line in (repo / "marks").read_text().splitlines())
-    return {paths[int(mark[1:]) - 1]: object_id for mark, object_id in marks}
+    marked = [*paths, _OF_TIMES]
+    return {marked[int(mark[1:]) - 1]: object_id for mark, object_id in marks}
 
 
 def _feed(stream: trio.abc.SendStream, listing: Listing, paths: Sequence[str]) -> None:
     waiting = bytearray()
+    if listing.times:
+        waiting += b"blob\nmark :%d\ndata %d\n%s" % (len(paths) + 1, len(listing.times), listing.times)
     for number, path in enumerate(paths, 1):
         found, place = listing.files[path], os.fsencode(f"{listing.top}/{path}")
-        if not stat.S_ISREG(found.st_mode):
-            content = os.readlink(place) if stat.S_ISLNK(found.st_mode) else b""
-            waiting += b"blob\nmark :%d\ndata %d\n%s" % (number, len(content), content)
+        if len(waiting) >= _READ_BYTES:
+            trio.from_thread.run(stream.send_all, bytes(waiting))
+            waiting.clear()
+        if path in listing.optional or not stat.S_ISREG(found.st_mode):
+            if (content := _read_whole(place, found)) is None:
+                del listing.files[path]
+            else:
+                waiting += b"blob\nmark :%d\ndata %d\n%s" % (number, len(content), content)
             continue
         with open(os.open(place, os.O_RDONLY | os.O_NONBLOCK), "rb") as file:
             left_bytes = found.st_size
@@ -111,12 +122,25 @@ def _feed(stream: trio.abc.SendStream, listing: Listing, paths: Sequence[str]) -
     trio.from_thread.run(stream.send_all, bytes(waiting))
 
 
+def _read_whole(place: bytes, found: os.stat_result) -> bytes | None:
+    """Read a link, or a file as it was when it was searched for secrets; None if that has changed since."""
+    if not stat.S_ISREG(found.st_mode):
+        return os.readlink(place) if stat.S_ISLNK(found.st_mode) else b""
+    with suppress(OSError), open(os.open(place, os.O_RDONLY | os.O_NONBLOCK | os.O_NOFOLLOW), "rb") as file:
+        content = file.read(found.st_size)
+        if _state("", os.fstat(file.fileno())) == _state("", found):
+            return content
+    return None
+
+
 async def _commit(git: Git, repo: Path, listing: Listing, ids: dict[str, str]) -> str:
     async def run(*args: str, feed: str = "") -> str:
         env = {"GIT_DIR": str(repo), **FIXED_DATES}
         return (await git.run(list(args), cwd=repo, env=env, feed=os.fsencode(feed))).decode().strip()
 
-    entries = (_entry(path, listing.files[path].st_mode, ids[path]) for path in sorted(ids))
+    entries = [_entry(path, listing.files[path].st_mode, ids[path]) for path in sorted(listing.files)]
+    if listing.times:
+        entries.insert(0, f"100644 {ids[_OF_TIMES]}\t{TIMES}\0")
     await run("update-index", "-z", "--index-info", feed="".join(entries))
     commit = await run("commit-tree", await run("write-tree"), "-m", "the files of --with")
     # A mirror takes only packs.

@@ -1,10 +1,9 @@
-"""Finds the ignored files of a work tree that a task does not get, and chooses those that a question may offer."""
+"""Finds the ignored files of a work tree that a task does not get."""
 
 from __future__ import annotations
 
 import os
 import re
-from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
 from contextlib import suppress
 from dataclasses import dataclass
@@ -16,21 +15,18 @@ from trio.to_thread import run_sync
 from node.base.git.command import Git, GitFailed
 from node.base.git.snapshot import LISTED_BYTES_MAX, SUBMODULE_DEPTH_MAX
 from node.base.git.untracked import is_script_of_secrets, looks_secret
-from node.base.messages.extra_files import EXTRA_PATH_BYTES_MAX
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.differences import Files
 from node.tasks.state.ignored_files import Hashes, find_ignored
 from node.tasks.state.left_output import parents
 
-OFFERED_BYTES_MAX = 100_000_000
-"""Size of an ignored file or folder that a question offers; a larger one is named, and needs ``--with``."""
 _SUBMODULE = "160000 "
 _SETTINGS = re.compile(
     r"(\b|_)(env|envrc|settings|conf|config|local|secrets?|lock|db|sqlite3?)(\b|_)|^\.\w+rc$", re.IGNORECASE
 )
 _SETTINGS_FORMATS = (".cfg", ".ini", ".toml", ".yml", ".yaml", ".json", ".properties", ".mk", ".tfvars")
 
-Kind = Literal["ignored", "secret", "dependency"]
+Kind = Literal["secret", "dependency"]
 
 
 @dataclass(frozen=True, slots=True)
@@ -109,26 +105,3 @@ def artifact_test(unsent: Files, patterns: Sequence[str], start: bytes) -> Calla
             whole = {file.root for file in unsent.values()} - others
             return lambda path: path in whole or matches(path.removesuffix("/"))
     return lambda path: False
-
-
-def without_artifacts(unsent: Files, patterns: Sequence[str], start: bytes) -> Files:
-    """Leave out what the command is expected to write."""
-    is_artifact = artifact_test(unsent, patterns, start)
-    return {path: file for path, file in unsent.items() if not is_artifact(file.root)}
-
-
-def choose_offers(unsent: Files) -> list[OfferedPath]:
-    """Choose the small files and folders, settings first. One that looks secret stands alone."""
-    sizes = defaultdict[str, int](int)
-    for path, file in unsent.items():
-        if path.endswith("/"):  # It was not searched.
-            continue
-        root = file.root.removesuffix("/")
-        is_secret_inside = has_secret_name(path) and not has_secret_name(root)
-        sizes[path if is_secret_inside else root] += file.size_bytes
-    offers = [
-        OfferedPath(path, "secret" if has_secret_name(path) else "ignored", size_bytes)
-        for path, size_bytes in sizes.items()
-        if size_bytes <= OFFERED_BYTES_MAX and len(os.fsencode(path)) <= EXTRA_PATH_BYTES_MAX
-    ]
-    return sorted(offers, key=lambda offer: settings_first(offer.path))

@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import posixpath
 import re
-from collections.abc import Iterator, Sequence
+from collections.abc import Iterator
 from contextlib import suppress
 from pathlib import Path
 
@@ -16,13 +16,10 @@ from node.base.config.sandbox_paths import is_below
 from node.base.git.command import Git
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import EXTRA_FILES_MAX, EXTRA_PATH_BYTES_MAX
-from node.base.messages.tasks import SETUP_PATH
 from node.base.system.files import read_plain
 from node.tasks.environment.detect import TOML_CHARS_MAX, parse_json, parse_toml, upwards
-from node.tasks.environment.tree_files import decode
 from node.tasks.requester.extra_listing import Listing
 from node.tasks.requester.ignored_here import OfferedPath, list_files
-from node.undo.build_output import is_program
 
 SEARCH_S_MAX = 5.0
 """Longest search for them; what was found until then is offered."""
@@ -34,45 +31,6 @@ _MANIFEST = re.compile(
 )
 _UPWARDS = re.compile(r"""["']((?:\./)?\.\./[^"'\[]+)|(?:^|[\s:=]|-e|\}/)((?:\./)?\.\./[^\s\[#;]+)""")
 _WHOLE_PATH = re.compile(r"(?:file:|link:|portal:)?((?:\./)?\.\./.*)")
-_NATIVE = (".node", ".so", ".dylib", ".dll", ".a")
-_ENTRY_POINTS = ("main", "module", "exports", "bin", "types")
-
-
-async def find_ignored_packages(git: Git, top: Path, folders: Sequence[str]) -> list[OfferedPath]:
-    """Choose those of some ignored folders that hold the entry points of packages, and no native code."""
-    offers = []
-    for folder in await trio.to_thread.run_sync(lambda: [path for path in folders if _has_entry_point(top, path)]):
-        listing = Listing(top)
-        with suppress(MeshError, OSError):
-            await listing.add(git, folder)
-            if not await trio.to_thread.run_sync(_has_native_code, listing):
-                offers.append(OfferedPath(folder, "dependency", listing.size_bytes))
-    return offers
-
-
-def _has_native_code(listing: Listing) -> bool:
-    return any(
-        path.endswith(_NATIVE) or is_program(f"{listing.top}/{path}", state.st_mode)
-        for path, state in listing.files.items()
-    )
-
-
-def _has_entry_point(top: Path, folder: str) -> bool:
-    """Check for the built files of a member of a Node workspace, or for Composer's packages, which nothing installs."""
-    if os.path.basename(folder) == "vendor":
-        return os.path.isfile(top / folder / "autoload.php") and not (top / SETUP_PATH).exists()
-    packages = [above for above in upwards(folder)[1:] if os.path.isfile(top / above / "package.json")]
-    roots = upwards(packages[0])[1:] if packages else []
-    if not any(
-        (top / root / "pnpm-workspace.yaml").exists() or "workspaces" in _manifest(top / root) for root in roots
-    ):
-        return False
-    entries = _strings(list(map(_manifest(top / packages[0]).get, _ENTRY_POINTS)))
-    return any(is_below(posixpath.normpath(f"{packages[0]}/{entry}"), folder) for entry in entries)
-
-
-def _manifest(package: Path) -> dict[str, object]:
-    return parse_json(decode(read_plain(package / "package.json", TOML_CHARS_MAX, follow=True) or b""))
 
 
 async def find_dependencies(git: Git, top: Path) -> list[OfferedPath]:

@@ -24,6 +24,7 @@ from node.base.messages.ignored import IgnoredFiles
 from node.base.operations.call import Call
 from node.base.operations.protocol import NOTE
 from node.tasks.requester.clone_answer import is_first_note
+from node.tasks.requester.folder_notes import is_news_in_folder
 from node.tasks.requester.ignored_here import (
     artifact_test,
     find_unsent,
@@ -35,6 +36,7 @@ from node.tasks.requester.older_builds import OlderBuild, find_older_builds, typ
 from node.tasks.requester.place import place_notes
 from node.tasks.requester.receive_packages import other_packages
 from node.tasks.requester.told_notes import Told, ToldNotes
+from node.tasks.requester.unsent_variables import VARIABLES_MAX, find_unsent_variables
 from node.tasks.state.context import TaskContext
 from node.tasks.state.differences import Difference, Files, OtherPackage, compare, compare_parts
 from node.tasks.state.ignored_files import is_of_editor
@@ -89,6 +91,16 @@ class RunNotes:
         self.memory.start_of(task.key).held_back.append(note)
         return False
 
+    async def of_variables(self, task: Task) -> list[str]:
+        """Return a note about the caller's variables that a new task lacks and may miss, if that is news."""
+        names = self.call.texts("variables", count_max=VARIABLES_MAX, bytes_max=VARIABLES_MAX * 64)
+        if not (names and task.origin and self.call.flag("in_words")) or self.call.agent is not None:
+            return []
+        unsent = await find_unsent_variables(self.context, task, names, self.memory.of(task))
+        new = [name for name in unsent if await self._is_first(task, f"variable {name}")]
+        advice = "put NAME=VALUE before the command, or use --env"
+        return [f"set here, but not for the task: {', '.join(new)}; {advice}"] if new else []
+
     async def while_running(self, task: Task) -> list[str]:
         """Return the notes about new differences, for a task that may never end."""
         differences = await self._differences(task, is_known=task.ignored is not None)
@@ -105,6 +117,10 @@ class RunNotes:
         packages, of_packages = await self._packages(task)
         result = shown | {"differences": _differences_json(differences, packages, is_complete=is_complete)}
         older = await find_older_builds(self.context, task, {*(start.unsent or ()), *_sent_names(task)})
+        if start.not_in_folder is not None:  # The others were sent.
+            older = [build for build in older if not {build.path, f"{build.path}/"}.isdisjoint(start.not_in_folder)]
+        if task.ignored and task.ignored.install_failed:
+            result["install_failed"] = True
         if result["differences"] is not None:
             result["differences"]["older_builds"] = [escaped_exactly(build.path) for build in older]
         if not self.call.flag("in_words"):
@@ -114,10 +130,14 @@ class RunNotes:
         has_failed = task.state in ("failed", "timed_out")
         notes = list(start.held_back) if has_failed else []
         if differences is not None:
+            if start.not_in_folder is not None:
+                differences = list(filter(is_news_in_folder, differences))
             # What earlier parts have changed is named at the end of the whole run.
             new = [] if self.call.flag("later_part") else told.new_differences(differences)
             notes += self._sentences(task, differences if has_failed else new)
-        if of_packages and (told.is_new(tuple(packages or [of_packages])) or has_failed):
+        # Packages that only the install there has added say nothing about a success.
+        is_relevant = not packages or any(package.here for package in packages)
+        if of_packages and (has_failed or (is_relevant and told.is_new(tuple(packages or [of_packages])))):
             notes.append(of_packages)
         if task.state != "cancelled":
             notes += [note for note in place_notes(task, self._name(task)) if await self._is_first(task, note)]

@@ -38,7 +38,7 @@ class Series:
         self._submitter = submitter
         self._kept = kept
         self.run = context.entropy(RUN_BYTES)
-        self._extra_files: dict[tuple[bytes, ...], ExtraFiles] = {}
+        self._extra_files: dict[object, ExtraFiles] = {}
         self._with_workspace: set[tuple[NodeId, str]] = set()
 
     def take(self, draft: Draft) -> None:
@@ -47,7 +47,10 @@ class Series:
         context, task = self._context, draft.task
         if task is None or task.spec.extra_files is None:
             return
-        extra_files = self._extra_files.setdefault(task.spec.extra_files.paths, task.spec.extra_files)
+        own = task.spec.extra_files
+        # What a machine gets depends on its version and its system.
+        alike = own.paths, own.is_whole, own.has_times, context.platforms.get(task.worker) if own.is_whole else None
+        extra_files = self._extra_files.setdefault(alike, own)
         draft.task = replace(task, spec=replace(task.spec, extra_files=extra_files))
         if (mirror := context.extra_mirror_of(draft.task)) is not None:
             self._kept.enter_context(context.mirrors.keeping(mirror.folder))

@@ -21,12 +21,12 @@ from node.base.git.bare import copy_bare
 from node.base.git.history import History
 from node.base.git.repository import Repository, find_repository
 from node.base.git.snapshot import Snapshot, take_snapshot
-from node.base.git.untracked import UntrackedFile, check_new_untracked
+from node.base.git.untracked import NeedsYes, UntrackedFile, check_new_untracked
 from node.base.messages.access import DEFAULT_ACCESS, Access
 from node.base.messages.agent_config import ConfigFile
 from node.base.messages.agents import AgentSpec
 from node.base.messages.auto_setup import AutoSetup
-from node.base.messages.extra_files import ExtraFiles
+from node.base.messages.extra_files import EXTRA_PATHS_MAX, ExtraFiles
 from node.base.messages.place import IN_TOP, Place
 from node.base.messages.private_paths import USUAL_UMASK
 from node.base.messages.tasks import (
@@ -56,15 +56,19 @@ from node.tasks.requester.clone_answer import (
     CloneOptions,
     agreed_paths,
     applicable_options,
+    awaits_failure,
+    declined_paths,
+    folder_answer,
     forget_file_answers,
     is_unanswered,
     store_answer,
+    store_declined,
     store_later_answer,
     stored_answer,
     stored_options,
     usable_paths,
 )
-from node.tasks.requester.clone_question import new_offers, new_packages
+from node.tasks.requester.clone_question import folder_for, new_offers, search_folder, takes_folder
 from node.tasks.requester.extra_files import (
     beyond_tree,
     checked_names,
@@ -73,7 +77,8 @@ from node.tasks.requester.extra_files import (
     prepare_extra_files,
     split_attached,
 )
-from node.tasks.requester.ignored_here import find_unsent, list_ignored, without_artifacts
+from node.tasks.requester.folder_notes import first_notes
+from node.tasks.requester.ignored_here import find_unsent, list_ignored
 from node.tasks.requester.place import own_place, start_rule
 from node.tasks.requester.private_paths import with_private_paths
 from node.tasks.requester.send_pack import copy_all_objects
@@ -89,6 +94,7 @@ from node.tasks.requester.validate import (
     with_assignments,
     with_shard,
 )
+from node.tasks.requester.whole_folder import Part, WholeFolder
 from node.tasks.requester.worker_version import too_old_for_options
 from node.tasks.requester.workspace import with_workspace
 from node.tasks.state.agent_spec import check_prompt
@@ -147,6 +153,7 @@ class RunRequest:
         is_typed: A person typed the command, and no script reads its answer.
         is_repeated: Several tasks follow each other on the machine, so they get a kept workspace without an option.
         without_folder: Where the command starts if the worker lacks its folder.
+        declines: That person has said no to the untracked files that need a yes.
         shell: Those of the caller's variables that describe its place.
     """
 
@@ -182,6 +189,7 @@ class RunRequest:
     may_offer_auto: bool = False
     is_typed: bool = False
     is_repeated: bool = False
+    declines: bool = False
     without_folder: int = IN_TOP
     shell: Mapping[str, str] = field(default_factory=dict)
 
@@ -195,6 +203,8 @@ class SubmittedTask:
         notes: Notes for the user, one line each.
         left_out: The line, if any, that names what its agent has at home and not in the task.
         unsent: The ignored files that it does not get; None if they were not listed.
+        declined: The untracked files that it does not get.
+        not_in_folder: If it gets its folder as it is, the reason for each path that is left out.
     """
 
     task: Task
@@ -202,6 +212,8 @@ class SubmittedTask:
     notes: tuple[str, ...]
     left_out: tuple[str, ...] = ()
     unsent: Files | None = None
+    declined: tuple[str, ...] = ()
+    not_in_folder: Mapping[str, str] | None = None
 
 
 @dataclass(slots=True)
@@ -210,6 +222,8 @@ class Draft:
 
     Attributes:
         task: The task, once it is prepared. It has a folder, and is not recorded.
+        parts: The ignored files of a typed run, if they were searched.
+        whole: Those that it gets, if it gets its folder as it is.
     """
 
     request: RunRequest
@@ -221,6 +235,8 @@ class Draft:
     unsent: Files | None = None
     snapshot: Snapshot | None = None
     task: Task | None = None
+    parts: list[Part] | None = None
+    whole: WholeFolder | None = None
 
 
 def _with_plain_prompt(request: RunRequest) -> RunRequest:
@@ -378,16 +394,40 @@ class TaskSubmitter:
         if ignored is None:
             ignored = await list_ignored(git_for(context, repository), context.own_git, repository.top)
         sent = beyond_tree(context, repository, extra.names) if extra else []
-        draft.unsent = await find_unsent(repository.top, ignored, context.ignored_hashes, sent)
+        if extra and extra.is_whole:
+            sent.remove(".")
+        listed = list(draft.whole.left_out) if draft.whole else ignored
+        draft.unsent = await find_unsent(repository.top, listed, context.ignored_hashes, sent)
+        request = draft.request
         if (
-            not draft.request.may_offer
-            or not self._would_send_offers(draft.request)
-            or (extra and extra.is_plain_folder)
+            not (request.may_offer and self._would_send_offers(request))
+            or "." in sent
+            or is_from_plain_folder(task.spec)
         ):
             return
-        unsent = without_artifacts(draft.unsent, task.spec.artifacts, task.spec.folder)
-        if await new_offers(context, repository, unsent, await new_packages(context, repository, ignored, sent)):
+        parts = await search_folder(context, repository, ignored, sent) if draft.parts is None else draft.parts
+        is_open = self._is_at_home(request) and folder_answer(context.store, repository, request.node) is None
+        is_open = is_open and not awaits_failure(context.store, repository)
+        if await new_offers(context, repository, parts) or (
+            is_open and (await folder_for(context, request.node, parts)).parts
+        ):
             raise Refused("git ignores files that the command may need", reason="ignored", hint="add --with PATH")
+
+    def _is_at_home(self, request: RunRequest) -> bool:
+        """Check for a typed run of the work tree on one of the person's own lasting machines."""
+        is_plain = not (request.cluster or request.ref or request.access.isolated or request.terminal)
+        return request.is_typed and is_plain and takes_folder(self._context.directory.member(request.node))
+
+    async def _choose_folder(self, draft: Draft, snapshot: Snapshot) -> None:
+        """Add the ignored files to a draft whose clone sends its folder as it is."""
+        context, request, repository = self._context, draft.request, snapshot.repository
+        if not (request.cwd and self._is_at_home(request) and folder_answer(context.store, repository, request.node)):
+            return
+        names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
+        if "." not in names and len(names) < EXTRA_PATHS_MAX:
+            draft.parts = await search_folder(context, repository, snapshot.ignored or (), names)
+            start = folder_in(repository.top, request.cwd)
+            draft.whole = await folder_for(context, request.node, draft.parts, request.artifacts, start)
 
     async def _draft(self, request: RunRequest, repository: Repository | None) -> Draft:
         context = self._context
@@ -410,8 +450,12 @@ class TaskSubmitter:
         context, request = self._context, draft.request
         folder, repository = context.folder_of(draft.key), snapshot.repository if snapshot else None
         # These come first, since a lock file among them decides the install.
-        extra_files, extra_paths, extra_notes = await self._extra_files(request, snapshot, folder)
+        if snapshot is not None:
+            await self._choose_folder(draft, snapshot)
+        extra_files, extra_paths, extra_notes = await self._extra_files(request, snapshot, folder, draft.whole)
         auto_setup, setup_notes = await self._agree_on_setup(request, snapshot, folder, extra_paths)
+        if auto_setup is not None and self._is_at_home(request):
+            auto_setup = dataclasses.replace(auto_setup, goes_on=True)
         if repository is not None and self._would_offer_auto(request, repository):
             raise Refused("the agent would ask before each command", reason="auto", hint="add --auto")
         if snapshot and request.detach and not self._is_linked(request.node):
@@ -463,7 +507,12 @@ class TaskSubmitter:
             notes = (*notes, "git there shows your changes as committed; to keep them uncommitted, add --keep-dirty")
         if task.agent_depth:
             notes = (*notes, limits_note(task))
-        return SubmittedTask(task, snapshot.untracked if snapshot else (), notes, left_out, draft.unsent)
+        if snapshot is None:
+            return SubmittedTask(task, (), notes, left_out, draft.unsent)
+        if draft.whole and request.compares:
+            notes = (*notes, *await first_notes(context.store, snapshot.repository, draft.whole))
+        not_in_folder = draft.whole.left_out if draft.whole else None
+        return SubmittedTask(task, snapshot.untracked, notes, left_out, draft.unsent, snapshot.declined, not_in_folder)
 
     async def with_present_tree(self, spec: TaskSpec, request: RunRequest, folder: Path) -> tuple[TaskSpec, Snapshot]:
         """Give the specification of an earlier task the files of its work tree as they are now.
@@ -499,7 +548,7 @@ class TaskSubmitter:
         if request.calling_agent or not is_trusted_command(spec) or not context.is_mine(request.node):
             return spec
         place = await trio.to_thread.run_sync(own_place, context, spec, top, request.shell, request.is_typed)
-        return dataclasses.replace(spec, place=place)
+        return dataclasses.replace(spec, place=dataclasses.replace(place, is_detached=request.detach))
 
     async def _with_layout(self, request: RunRequest, spec: TaskSpec, snapshot: Snapshot) -> tuple[TaskSpec, list[str]]:
         spec = dataclasses.replace(spec, place=dataclasses.replace(spec.place, environments=snapshot.environments))
@@ -565,9 +614,10 @@ class TaskSubmitter:
         return dataclasses.replace(request, with_paths=paths), files
 
     async def _extra_files(
-        self, request: RunRequest, snapshot: Snapshot | None, folder: Path
+        self, request: RunRequest, snapshot: Snapshot | None, folder: Path, whole: WholeFolder | None = None
     ) -> tuple[ExtraFiles | None, list[str], list[str]]:
-        if not (request.with_paths or request.agreed_paths):
+        of_folder = whole.files if whole and whole.parts else None
+        if not (request.with_paths or request.agreed_paths or of_folder):
             return None, [], []
         if snapshot is None or request.cwd is None:
             raise Usage("--with sends files, and --no-tree sends none", hint="leave out one of them")
@@ -577,7 +627,7 @@ class TaskSubmitter:
         names = checked_names(context, repository.top, request.cwd, (*request.with_paths, *request.agreed_paths))
         agreed = set(names).difference(checked_names(context, repository.top, request.cwd, request.with_paths))
         return await prepare_extra_files(
-            context, repository, snapshot.commit, names, folder, yes=request.yes, worker=request.node, agreed=agreed
+            context, snapshot, names, folder, yes=request.yes, worker=request.node, agreed=agreed, of_folder=of_folder
         )
 
     async def _with_answer(
@@ -716,7 +766,9 @@ class TaskSubmitter:
                 received &= await SentFiles(self._context, one.node, one.cluster, repository.top).in_trees(paths)
             return received
 
-        snapshot = await take_snapshot(
+        may_decline = all(map(self._is_at_home, requests))
+        take = partial(
+            take_snapshot,
             git_for(self._context, repository),
             repository,
             sent,
@@ -730,6 +782,15 @@ class TaskSubmitter:
             with_layout=True,
             is_environment=is_environment if self._may_install(run_request, repository) else None,
         )
+        declined = declined_paths(self._context.store, repository) if may_decline else []
+        try:
+            snapshot = await take(declined=declined)
+        except NeedsYes as refusal:
+            if not (may_decline and run_request.declines and refusal.declined):
+                raise
+            await store_declined(self._context.store, repository, refusal.declined)
+            await remove_folder(sent)
+            snapshot = await take(declined=[*declined, *refusal.declined])
         self._sent[repository.top] = sent
         if len(self._sent) > REPOSITORIES_MAX:
             del self._sent[next(iter(self._sent))]

@@ -5,7 +5,7 @@ The memory is not stored: after a restart of the node, or beyond a limit, a note
 
 from __future__ import annotations
 
-from collections.abc import Hashable, Iterable
+from collections.abc import Hashable, Iterable, Mapping
 from dataclasses import dataclass, field
 
 from node.tasks.state.differences import Difference, Files, OtherPackage
@@ -50,10 +50,12 @@ class Start:
     Attributes:
         unsent: The ignored files that it did not get; None if they were not listed.
         held_back: Its notes that were told before, and come again if it fails.
+        not_in_folder: If it got its folder as it is, the reason for each path that was left out.
     """
 
     unsent: Files | None = None
     held_back: list[str] = field(default_factory=list)
+    not_in_folder: Mapping[str, str] | None = None
 
 
 class ToldNotes:

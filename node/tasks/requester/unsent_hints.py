@@ -5,7 +5,7 @@ from __future__ import annotations
 import os
 import re
 import shlex
-from collections.abc import Collection, Iterator
+from collections.abc import Collection, Iterator, Mapping
 from contextlib import suppress
 from pathlib import Path
 
@@ -19,8 +19,9 @@ from node.base.system.files import read_plain
 from node.base.system.tree_paths import TreePaths
 from node.tasks.environment.detect import upwards
 from node.tasks.requester.clone_answer import is_first_note, is_unanswered, store_later_answer
+from node.tasks.requester.folder_notes import mentioned_hint
 from node.tasks.requester.ignored_here import find_unsent, list_ignored
-from node.tasks.requester.path_dependencies import find_dependencies, find_ignored_packages
+from node.tasks.requester.path_dependencies import find_dependencies
 from node.tasks.state.builds import is_configured_build
 from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import SEARCHED_BYTES, Clues, find_clues_untrusted
@@ -28,6 +29,10 @@ from node.tasks.state.output_reader import read_tail
 from node.tasks.state.task import Task
 
 _MADE_THERE = frozenset((".git", ".venv", "venv", "node_modules", "__pycache__", "site-packages"))
+_REFUSED_ACCESS = re.compile(
+    rb"(?i)permission denied|not permitted|read-only file system|\bE(ACCES|PERM|ROFS|CONNREFUSED|NETUNREACH)\b|"
+    rb"connection refused|(can ?not|could ?not|couldn't|failed to) (connect|resolve host)|network is unreachable"
+)
 _ENV_BYTES_MAX = 1 << 20
 _DEFINED = re.compile(r"(?m)^[\ufeff \t]*(?:export +)?(\w+) *=")
 
@@ -56,26 +61,30 @@ def missing_build(context: TaskContext, task: Task) -> str:
     return next((path for path in paths if not path.startswith("..") and is_configured_build(top / path)), "")
 
 
-async def unsent_hint(context: TaskContext, task: Task) -> str:
-    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one."""
+async def unsent_hint(context: TaskContext, task: Task, not_in_folder: Mapping[str, str] | None = None) -> str:
+    """Name the unsent file that a failed command's output points to, and the flag that sends it; empty without one.
+
+    ``not_in_folder`` has the paths that were left out of a folder that was sent as it is.
+    """
+    output = os.fsdecode(_output_to_explain(context, task) or b"")
+    if hint := mentioned_hint(not_in_folder or {}, output, os.fsdecode(task.spec.folder)):
+        return hint
     top = os.fsdecode(task.origin)
     clues = _clues(context, task)
     with suppress(MeshError, OSError):  # The task's own result must reach the person, with or without a hint.
         if (clues.paths or clues.variables) and (repository := await find_repository(context.own_git, Path(top))):
-            return await _find_unsent(context, task, repository, clues)
+            return await _find_unsent(context, task, repository, clues, not_in_folder)
     return ""
 
 
 async def sandbox_tip(context: TaskContext, task: Task) -> str:
-    """Say once for each clone that the sandbox may be the cause of a failure, whatever else is suspected."""
+    """Say once for each clone that the sandbox may be the cause of a failure that shows refused access."""
     output = _output_to_explain(context, task)
     is_explained = task.reason not in ("", "exit") or "--as-me" in task.detail
     if output is None or is_explained or not task.caps.sandbox or task.spec.cluster or _names_own_path(task):
         return ""
-    # Most failed assertions have other causes, so they must not use up the tip for a program that cannot start.
-    occasion = "failed assertion" if b"assert" in output.lower() else "other failure"
     with suppress(MeshError):
-        if await is_first_note(context.store, task.origin, occasion):
+        if _REFUSED_ACCESS.search(output) and await is_first_note(context.store, task.origin, "refused access"):
             return "it ran isolated from your home and services there; if it needs them, add --as-me"
     return ""
 
@@ -104,18 +113,22 @@ async def take_as_me_offer(context: TaskContext, task: Task) -> bool:
     return False
 
 
-async def _find_unsent(context: TaskContext, task: Task, repository: Repository, clues: Clues) -> str:
+async def _find_unsent(
+    context: TaskContext, task: Task, repository: Repository, clues: Clues, not_in_folder: Mapping[str, str] | None
+) -> str:
     top, start = repository.top, os.fsdecode(task.spec.folder)
-    sent = task.spec.extra_files.names if task.spec.extra_files else []
+    extra = task.spec.extra_files
+    sent = [name for name in extra.names if not (extra.is_whole and name == ".")] if extra else []
+    is_whole = not_in_folder is not None or bool(extra and extra.is_whole)
     existing = await run_sync(lambda: list(dict.fromkeys(_existing(top, start, clues, sent))))
     unsent = [path for path in existing if path.startswith("../")]
-    if inside := [f"./{path}" for path in existing if path not in unsent]:
+    if inside := [f"./{path}" for path in existing if path not in unsent and not is_whole]:
         with suppress(GitFailed):  # It also fails if none is ignored.
             feed = os.fsencode("\0".join(inside))
             ignored = await context.own_git.run(["check-ignore", "--stdin", "-z"], cwd=top, feed=feed)
             unsent += [path.removeprefix("./") for path in os.fsdecode(ignored).split("\0")[:-1]]
     git = context.own_git
-    listed = await list_ignored(git, git, top)
+    listed = list(not_in_folder or ()) if is_whole else await list_ignored(git, git, top)
     ignored_files = await find_unsent(top, listed, context.ignored_hashes, sent)
     for path in sorted(ignored_files, key=lambda path: (path.count("/"), path)):
         is_settings = os.path.basename(path).startswith(".env")
@@ -126,11 +139,6 @@ async def _find_unsent(context: TaskContext, task: Task, repository: Repository,
             continue
         is_named = any(is_below(path, offer.path) for path in unsent) or _names_package(clues, offer.path)
         if is_named or task.reason == "setup":
-            return _hint(top, start, offer.path)
-    folders = [path[:-1] for path in listed if path.endswith("/") and not any(is_below(path, name) for name in sent)]
-    for offer in await find_ignored_packages(git, top, folders):
-        package = os.path.dirname(offer.path)
-        if any(is_below(path, offer.path) for path in unsent) or (package and _names_package(clues, package)):
             return _hint(top, start, offer.path)
     for root in sorted({file.root.removesuffix("/") for file in ignored_files.values()}):
         if any(is_below(path, root) for path in unsent):

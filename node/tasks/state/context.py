@@ -138,6 +138,7 @@ class TaskContext:
         discarding: Held while the output of a discarded workspace is set aside.
         space: Signals to the keeper of the disk budget.
         ignored_hashes: Hashes of ignored files by their states, so that an unchanged file is read once.
+        platforms: System and processor of the machines that were asked for them.
     """
 
     read_settings: Callable[[], RunSettings]
@@ -176,6 +177,7 @@ class TaskContext:
     discarding: trio.Lock = field(default_factory=trio.Lock)
     space: SpaceSignals = field(default_factory=SpaceSignals)
     ignored_hashes: dict[tuple[int, ...], bytes] = field(default_factory=dict)
+    platforms: dict[NodeId, str] = field(default_factory=dict)
     builds: KnownBuilds = field(default_factory=KnownBuilds)
     signals: TaskSignals = field(default_factory=TaskSignals)
     locks: TaskLocks = field(default_factory=TaskLocks)

@@ -36,7 +36,6 @@ class IgnoredFile:
     """
 
     root: str
-    size_bytes: int
     content: bytes
     stamp: bytes
     is_plain: bool

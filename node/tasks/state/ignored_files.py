@@ -31,7 +31,7 @@ from node.undo.build_output import (
 )
 
 FOLDER_FILES_MAX = 1_000
-"""Files in one ignored folder that are compared or offered; a larger folder is only named."""
+"""Files in one ignored folder that are compared; a larger folder is only named."""
 FILES_MAX = 10_000
 """Files after which further ignored folders are only named."""
 HASHED_BYTES_MAX = 4 << 20
@@ -43,7 +43,7 @@ SETTLED_NS = 2_000_000_000
 """Age below which a file is read again by the next task: on some disks, a further change would not alter its time."""
 OF_EDITOR = re.compile(r"\..*\.sw[a-px]|4913|.*~|\.#.*|#.*#|.*___jb_(tmp|old)___|\.DS_Store")
 """Swap, lock and backup files, which change while a person only types."""
-_EDITORS_FOLDERS = (".idea", ".vscode", ".vs", ".zed", ".history", ".metals", ".bloop", ".bsp", ".ropeproject")
+EDITORS_FOLDERS = (".idea", ".vscode", ".vs", ".zed", ".history", ".metals", ".bloop", ".bsp", ".ropeproject")
 _INDEX = re.compile(
     r"(^|/)(\.ipynb_checkpoints|\.clangd|\.aider\.[^/]*|\.dmypy\.json|\.yarn/install-state\.gz|\.nx/workspace-data|"
     r"compile_commands\.json|coverage\.xml|\.[^/]*\.cache|"
@@ -87,18 +87,19 @@ def is_environment(folder: str) -> bool:
 
 def is_of_editor(path: str) -> bool:
     """Check whether an ignored path belongs to an editor, a tool's index or an agent, which gets its files anyway."""
-    return not _private_names().isdisjoint(path.split("/")) or _INDEX.search(path) is not None
+    return not private_names().isdisjoint(path.split("/")) or _INDEX.search(path) is not None
 
 
 @cache
-def _private_names() -> set[str]:
+def private_names() -> set[str]:
+    """Return the names of the editors' and the agents' own files and folders."""
     agents = map(get_agent, TASK_AGENTS)
-    return {*_EDITORS_FOLDERS, *(name for agent in agents for name in (agent.folder, *agent.instruction_files))}
+    return {*EDITORS_FOLDERS, *(name for agent in agents for name in (agent.folder, *agent.instruction_files))}
 
 
 def unread_file(root: str, state: os.stat_result) -> IgnoredFile:
     """Describe a file or folder without its content."""
-    return IgnoredFile(root, state.st_size, b"", b"%d %d" % (state.st_size, state.st_mtime_ns), is_plain=False)
+    return IgnoredFile(root, b"", b"%d %d" % (state.st_size, state.st_mtime_ns), is_plain=False)
 
 
 class _NotSearched(Exception):
@@ -132,7 +133,7 @@ class _Search:
         for path, state in states.items():
             content = self._content(path, state)
             stamp = content or unread_file(root, state).stamp
-            self.files[path] = IgnoredFile(root, state.st_size, content, stamp, stat.S_ISREG(state.st_mode))
+            self.files[path] = IgnoredFile(root, content, stamp, stat.S_ISREG(state.st_mode))
 
     def _walk(self, start: str) -> Iterator[tuple[str, os.stat_result]]:
         waiting = [start]

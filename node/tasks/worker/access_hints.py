@@ -13,13 +13,12 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.failure_clues import find_clues_untrusted
 from node.tasks.state.task import Task
 from node.tasks.worker.access import reachable_ports
-from node.tasks.worker.place import home_paths, is_persons_command, named_in_command
+from node.tasks.worker.place import home_paths, is_persons_command
 from node.tasks.worker.project_environment import load_environment, shown_binds
 from node.tasks.worker.setup_script import INSIDE_HOME
 
 _NO_GPU = re.compile(rb"(?i)no (cuda|gpu|nvidia|hip)|(cuda|gpu)s? (is |are )?(not |un)available|nvidia-smi has failed")
 _NO_CONDA_ENVIRONMENT = re.compile(rb"Environment(Location|Name)NotFound|libmamba The given prefix does not exist")
-_OUTSIDE_PROJECT = re.compile(rb"outside (of )?(repository|main module|base path)|No test(s| files) found")
 _IN_EVERY_TASK = ("PATH", "HOME", "USER", "LOGNAME", "LANG", "TERM", "TMPDIR", "PWD")
 
 
@@ -32,8 +31,6 @@ def access_hint(context: TaskContext, task: Task, output: bytes, *, in_setup: bo
     """Name the cause that the end of such a task's output points to, and the flag; empty without one. It blocks."""
     clues, access, machine = find_clues_untrusted(output), task.spec.access, context.directory.me.name
     is_sandboxed = context.sandbox != "none"
-    if _OUTSIDE_PROJECT.search(output) and named_in_command(task, home_paths(context, task)):
-        return "the working folder has another path there, so this program needs a relative path "
     if clues.ports and is_sandboxed and task.caps.network_of(context.settings.network) == NETWORK_ON:
         given = () if in_setup else (*access.ports, *access.optional_ports)
         listening = reachable_ports(context).difference(given)

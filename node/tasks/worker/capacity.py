@@ -97,11 +97,11 @@ class CapacityServer:
         )
         if not requester.mine:
             return capacity
+        platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
+        capacity = replace(capacity, platform=platform)
         if asked.step is not None:
-            platform = f"{capacity.system}-{cluster.machine if cluster else os.uname().machine}"[:32]
             capacity = replace(
                 capacity,
-                platform=platform,
                 has_sandbox=context.sandbox != "none",
                 brake=wait.reason if wait else "",
                 network=context.settings.network,

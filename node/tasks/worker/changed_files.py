@@ -20,8 +20,10 @@ from node.base.system.open_at import open_file
 from node.tasks.state.left_output import folders_of
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.workspace_parts import CHANGED, DROPPED
+from node.undo.build_output import is_tool_file
 
 _RECORD = "changed.json"
+_OF_TYPESCRIPT = (".js", ".mjs", ".cjs", ".jsx", ".map", ".d.ts", ".d.mts", ".d.cts", ".tsbuildinfo")
 
 
 def read_changed(workspace: Path) -> dict[str, str]:
@@ -59,12 +61,15 @@ def drop_outdated(workspace: Path, sent: Mapping[str, str]) -> dict[str, str]:
     outdated = {path for path, version in record.items() if sent.get(path) != version}
     if not outdated:
         return record
+    if any(path.endswith(".tsbuildinfo") for path in outdated):  # It describes the output that comes with it.
+        outdated.update(path for path in record if path.endswith(_OF_TYPESCRIPT))
     if (workspace / CHANGED).is_dir():
         there = find_states(workspace / CHANGED, outdated)
         # Its user may have fetched it, and then it is no only copy.
         fetched = [path for path in there if path in sent and _has_id(workspace / CHANGED, path, sent[path].split()[1])]
-        delete_paths(workspace / CHANGED, fetched)
-        if only_copies := there.keys() - set(fetched):
+        replaceable = {*fetched, *filter(is_tool_file, there)}
+        delete_paths(workspace / CHANGED, replaceable)
+        if only_copies := there.keys() - replaceable:
             move_files(workspace / CHANGED, workspace / DROPPED / "files", only_copies)
         delete_empty_folders(workspace / CHANGED, folders_of(there))
     record = {path: version for path, version in record.items() if path not in outdated}

@@ -25,6 +25,7 @@ from mesh.base.errors import Refused
 from mesh.base.printable import escaped_exactly
 from node.base.config.sandbox_paths import is_below
 from node.base.git.command import GitFailed, last_line
+from node.base.git.snapshot import LISTED_BYTES_MAX
 from node.base.git.unpack import FILE_MODE, FOLDER_MODE, TAKE_CONFIG, list_tree
 from node.base.git.untracked import looks_secret
 from node.base.messages.extra_files import (
@@ -32,6 +33,7 @@ from node.base.messages.extra_files import (
     EMPTY_MARK,
     INSIDE,
     MACHINE_BOUND,
+    TIMES,
     ExtraFiles,
     shown_path,
     some_paths,
@@ -44,6 +46,7 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.set_aside import keep_only_copies
 from node.tasks.state.task import Task
 from node.tasks.worker.changed_files import blob_id_of, drop_outdated, keep_changed, put_changed, read_changed
+from node.tasks.worker.file_times import plan_times, set_source_times
 from node.tasks.worker.listed_paths import delete_empty_folders, delete_paths, find_states, move_files
 from node.tasks.worker.siblings import EXTRA, gather_siblings, spread_siblings
 from node.tasks.worker.workspace_parts import OTHER_FILES, WORKSPACE
@@ -66,8 +69,10 @@ Entries = Mapping[str, str]
 """Git's mode and id of each file, by its path from the task's folder."""
 
 
-async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
+async def place_extra_files(context: TaskContext, task: Task, after_ns: int = 0) -> list[str]:
     """Write the files of a task whose tree is checked out, and return the patterns that keep them out of its result.
+
+    The files that get new times get them after ``after_ns``, the end of the last task in this tree.
 
     Raises:
         Refused, OSError: They cannot all be written.
@@ -80,21 +85,48 @@ async def place_extra_files(context: TaskContext, task: Task) -> list[str]:
         return patterns
     try:
         stored = await list_tree(context.isolated_git, folder / EXTRA / "repo", extra.commit, ["."])
+        times = stored.pop(TIMES, "") if extra.has_times else ""
         entries = await _clear_the_way(context, task, _checked_entries(extra, stored))
         lasting = {shown_path(path): entries[path] for path in _lasting(extra, entries)}
         changed = {stored_path(path) for path in await run_sync(drop_outdated, folder / WORKSPACE, lasting)}
-        await _fill_store(context, folder, {path: entry for path, entry in entries.items() if path not in changed})
+        unchanged = {path: entry for path, entry in entries.items() if path not in changed}
+        written = await _fill_store(context, folder, unchanged)
+        times_ns = await _plan_times(context, task, times, written, after_ns) if times else {}
     except GitFailed as failed:
         if (mirror := context.extra_mirror_of(task)) is not None:
             mirror.mark_damaged()
         message = f"the files of --with cannot be written ({last_line(failed.text)}); run the command again"
         raise Refused(message, reason="bad_tree") from failed
     patterns += await run_sync(_ignore_patterns, folder, extra, entries)
-    await run_sync(_place, folder, entries, changed, unpack_masks(task.spec.private_paths))
+    await run_sync(_place, folder, entries, changed, unpack_masks(task.spec.private_paths), times_ns)
     if extra.newer:
-        await run_sync(_touch_newer, folder, extra, entries)
+        times_ns = await run_sync(_newer_times, folder, extra, entries)
+    further = set(map(_path_in_tree, entries)) if times_ns else set()
+    if of_sources := {path: at_ns for path, at_ns in times_ns.items() if path not in further}:
+        await run_sync(set_source_times, folder, of_sources, len(str(task.spec.tree)) // 2)
     spread_siblings(context.for_task(task.spec), task)
     return patterns
+
+
+async def _plan_times(
+    context: TaskContext, task: Task, entry: str, written: Collection[str], after_ns: int
+) -> dict[str, int]:
+    folder = context.folder_of(task.key)
+    repo = folder / EXTRA / "repo"
+    listed = await context.isolated_git.run(
+        ["cat-file", "blob", entry.split()[-1]], cwd=repo, env={"GIT_DIR": str(repo)}, stdout_bytes_max=LISTED_BYTES_MAX
+    )
+    # Output of an unknown age may lie in the real home, or in the cache of a setup script.
+    if not after_ns and (task.spec.access.as_me or task.spec.setup):
+        after_ns = time.time_ns()
+    try:
+        return await run_sync(plan_times, folder / WORKSPACE, listed, set(map(_path_in_tree, written)), after_ns)
+    except ValueError:
+        raise Refused("the task came with an invalid list of times", reason="bad_tree") from None
+
+
+def _path_in_tree(path: str) -> str:
+    return shown_path(path.removeprefix(f"{EXTRA}/"))
 
 
 async def lasting_versions(context: TaskContext, task: Task) -> dict[str, str]:
@@ -144,7 +176,7 @@ async def _withdraw(context: TaskContext, task: Task, extra: ExtraFiles) -> str:
     if not (placed := await run_sync(_read_placed, folder)):
         return ""
     gather_siblings(folder, extra)
-    changed, deleted = await run_sync(_take_back, folder, placed)
+    changed, deleted = await run_sync(_take_back, folder, placed, _lasting(extra, placed))
     if (changed or deleted) and (folder / WORKSPACE).is_dir():
         changed = await run_sync(_keep_lasting, folder, extra, placed, changed, deleted)
         if reset := sorted(set(deleted) - _lasting(extra, deleted)):
@@ -226,7 +258,8 @@ async def _clear_the_way(context: TaskContext, task: Task, entries: Entries) -> 
     ]
     taken = {*sent, *_folders_of(sent)}.intersection(obstacles)
     if left := [path for path in obstacles if path not in taken]:
-        await _remove(context, task, left, "--with replaced output of an earlier run")
+        sender = "your ignored files" if task.spec.extra_files and task.spec.extra_files.is_whole else "--with"
+        await _remove(context, task, left, f"{sender} replaced output of an earlier run")
     return {path: entry for path, entry in entries.items() if taken.isdisjoint({path, *_folders_of([path])})}
 
 
@@ -260,27 +293,29 @@ def _replace_last_copy(folder: Path, copy: Copy) -> None:
 
 
 def _some_placed(paths: list[str]) -> str:
-    return some_paths([shown_path(path.removeprefix(f"{EXTRA}/")) for path in paths])
+    return some_paths(list(map(_path_in_tree, paths)))
 
 
 def _add_note(folder: Path, note: str) -> None:
     (folder / EXTRA / _NOTE).write_text(f"{_read(folder, _NOTE)}{note}. ", encoding="utf-8")
 
 
-async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> None:
-    """Make the store hold exactly some files. Under their names there, no attribute makes git convert them."""
+async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> list[str]:
+    """Make the store hold exactly some files, and return those that it lacked.
+
+    Under their names there, no attribute makes git convert them.
+    """
     store, repo = _store(folder), folder / EXTRA / "repo"
     store.mkdir(mode=0o700, exist_ok=True)
     if beside := [item for item in entries.items() if not is_below(item[0], INSIDE)]:
         (folder / EXTRA / _SIBLINGS).write_text(content_id(ascii(beside).encode(), size=16).hex())
         with suppress(FileNotFoundError):
             (store / siblings_digest(folder)).rename(folder / EXTRA / BESIDE)
-    wanted, stored = (
-        {_name_in_store(*item): item[1] for item in entries.items()},
-        set(await run_sync(os.listdir, store)),
-    )
+    wanted = {_name_in_store(path, entry): path for path, entry in entries.items()}
+    stored = set(await run_sync(os.listdir, store))
     await remove_parts(store, stored.difference(wanted))
-    if missing := "".join(f"{wanted[name]}\t{name}\n" for name in sorted(wanted.keys() - stored)):
+    lacking = sorted(wanted.keys() - stored)
+    if missing := "".join(f"{entries[wanted[name]]}\t{name}\n" for name in lacking):
         git, env = context.isolated_git, {"GIT_DIR": str(repo), "GIT_WORK_TREE": str(store)}
         (repo / "index").unlink(missing_ok=True)
         try:
@@ -289,6 +324,7 @@ async def _fill_store(context: TaskContext, folder: Path, entries: Entries) -> N
         except BaseException:
             store.rename(repo / context.entropy(8).hex())  # A later task must not get a half-written file.
             raise
+    return [wanted[name] for name in lacking]
 
 
 def _ignore_patterns(folder: Path, extra: ExtraFiles, entries: Entries) -> list[str]:
@@ -309,7 +345,9 @@ def _state(found: os.stat_result) -> str:
     return f"{found.st_ino} {found.st_size} {found.st_mtime_ns} {found.st_ctime_ns}"
 
 
-def _place(folder: Path, entries: Entries, changed: Collection[str], masks: Mapping[str, int]) -> None:
+def _place(
+    folder: Path, entries: Entries, changed: Collection[str], masks: Mapping[str, int], times_ns: Mapping[str, int]
+) -> None:
     placed = {}
     try:
         with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
@@ -324,6 +362,8 @@ def _place(folder: Path, entries: Entries, changed: Collection[str], masks: Mapp
                         elif name != EMPTY_MARK:
                             os.rename(_name_in_store(path, entry), name, src_dir_fd=store, dst_dir_fd=at)
                             _set_mode(at, path, entry, masks)
+                            if at_ns := times_ns.get(_path_in_tree(path)):
+                                os.utime(name, ns=(at_ns, at_ns), dir_fd=at, follow_symlinks=False)
                             state = _state(os.lstat(name, dir_fd=at))
                         placed[path] = entry, state
     finally:
@@ -331,17 +371,12 @@ def _place(folder: Path, entries: Entries, changed: Collection[str], masks: Mapp
         (folder / EXTRA / "new").rename(folder / EXTRA / _PLACED)
 
 
-def _touch_newer(folder: Path, extra: ExtraFiles, entries: Entries) -> None:
-    """Make the sources newer than the placed files that are so at home, or ``make`` would test an old build."""
+def _newer_times(folder: Path, extra: ExtraFiles, entries: Entries) -> dict[str, int]:
+    """Choose times after the placed files for the sources that a requester of version 0.7.0 names."""
     placed_ns = max((found.st_mtime_ns for found in find_states(folder, entries).values()), default=0)
+    sources = find_states(folder / INSIDE, os.fsdecode(extra.newer).split("\0")[:-1])
     now_ns = max(time.time_ns(), placed_ns + 1)
-    with opened_folder(folder / INSIDE) as top:
-        for path in extra.newer.split(b"\0")[:-1]:
-            with suppress(OSError), inner_place(top, path) as (at, name):
-                found = os.lstat(name, dir_fd=at)
-                # A touched link would cost the workspace, and a touched .gitignore its cleaning.
-                if stat.S_ISREG(found.st_mode) and not name.startswith(b".git") and found.st_mtime_ns <= placed_ns:
-                    os.utime(name, ns=(now_ns, now_ns), dir_fd=at, follow_symlinks=False)
+    return {path: now_ns for path, found in sources.items() if found.st_mtime_ns <= placed_ns}
 
 
 def _set_mode(at: int, path: str, entry: str, masks: Mapping[str, int]) -> None:
@@ -349,7 +384,7 @@ def _set_mode(at: int, path: str, entry: str, masks: Mapping[str, int]) -> None:
     git_mode = int(entry.split()[0], 8)
     if not stat.S_ISREG(git_mode):
         return
-    name = shown_path(path.removeprefix(f"{EXTRA}/"))
+    name = _path_in_tree(path)
     mode = (FILE_MODE | git_mode & 0o111) & ~masks.get(name, 0)
     if looks_secret(name):
         mode &= stat.S_IRWXU
@@ -361,12 +396,14 @@ def _named(path: str) -> Iterator[None]:
     try:
         yield
     except OSError as error:
-        name = escaped_exactly(shown_path(path.removeprefix(f"{EXTRA}/")))
+        name = escaped_exactly(_path_in_tree(path))
         raise Refused(f"the files of --with cannot be written in ./{name}: {error.strerror}", reason="path") from error
 
 
-def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> tuple[list[str], list[str]]:
-    """Move the untouched files into the store.
+def _take_back(
+    folder: Path, placed: Mapping[str, tuple[str, str]], lasting: Collection[str]
+) -> tuple[list[str], list[str]]:
+    """Move the untouched files into the store. Those that are ``lasting`` keep the time that a task gave them.
 
     Returns:
         The paths at which the task has put something else, and the files that it has deleted.
@@ -379,14 +416,14 @@ def _take_back(folder: Path, placed: Mapping[str, tuple[str, str]]) -> tuple[lis
     with opened_folder(folder) as top, opened_folder(_store(folder)) as store:
         for parent, paths in groupby(files, os.path.dirname):
             with suppress(FileNotFoundError), inner_place(top, os.fsencode(f"{parent}/any")) as (at, _):
-                changed += [path for path in paths if not _take_file(at, store, path, *placed[path])]
+                changed += [path for path in paths if not _take_file(at, store, path, *placed[path], path in lasting)]
         # The store tells what was taken, also before a restart of the node.
         taken = {name.removesuffix(_TOUCHED) for name in os.listdir(store)}
     missing = [path for path in files if _name_in_store(path, placed[path][0]) not in taken]
     return changed, sorted(set(missing).difference(changed))
 
 
-def _take_file(at: int, store: int, path: str, entry: str, state: str) -> bool:
+def _take_file(at: int, store: int, path: str, entry: str, state: str, is_lasting: bool) -> bool:
     """Take a file out of its open folder, unless its content has changed; returns True if it is gone."""
     name = os.path.basename(path)
     with suppress(FileNotFoundError):
@@ -395,7 +432,8 @@ def _take_file(at: int, store: int, path: str, entry: str, state: str) -> bool:
             os.rename(name, _name_in_store(path, entry), src_dir_fd=at, dst_dir_fd=store)
         elif state.split()[1:2] == [str(found.st_size)] and blob_id_of(at, name) == entry.split()[1]:
             # Only its mode, times or number of links have changed.
-            os.rename(name, _name_in_store(path, entry) + _TOUCHED, src_dir_fd=at, dst_dir_fd=store)
+            ending = "" if is_lasting and found.st_nlink == 1 else _TOUCHED
+            os.rename(name, _name_in_store(path, entry) + ending, src_dir_fd=at, dst_dir_fd=store)
         else:
             return False
     return True

@@ -125,6 +125,8 @@ def build_job_spec(
         own["TERM"] = known_term(tty.term)
     elif task.spec.place.term and is_persons_command(context, task):
         own["TERM"] = known_term(task.spec.place.term)
+    if task.spec.place.is_typed and is_persons_command(context, task):
+        own.setdefault("PYTHONUNBUFFERED", "1")  # Python holds back what it prints into a pipe, and a kill loses that.
     binds, network = (
         (*task_binds(str(folder)), *sibling_binds(context, task), *project.binds, *granted.binds, *agent_setup.binds),
         task.caps.network_of(settings.network),
@@ -172,7 +174,7 @@ def build_job_spec(
     appended = "".join(f"\n\n{text}" for text in below if text)
     if task.spec.agent is not None:
         appended = prompt_for(task.spec.agent.agent, appended, Author.OTHER)
-    notes = [*granted.notes, *agent_setup.notes, *_place_notes(context, task, cwd, sandbox)]
+    notes = [*granted.notes, *agent_setup.notes, *_place_notes(context, task, cwd, sandbox, sandbox_spec.cwd)]
     job = JobSpec(
         argv=_with_home(agent_setup.argv, context.shell.home) if task.spec.access.as_me else agent_setup.argv,
         env=own,
@@ -195,15 +197,19 @@ def build_job_spec(
     return job if task.spec.access.as_me else _with_limits(job, settings, is_mine=context.is_mine(task.key.requester))
 
 
-def _place_notes(context: TaskContext, task: Task, cwd: Path, sandbox: SandboxLaunch | None) -> Iterator[str]:
+def _place_notes(
+    context: TaskContext, task: Task, cwd: Path, sandbox: SandboxLaunch | None, start: str
+) -> Iterator[str]:
     tree = context.folder_of(task.key) / "tree"
     if task.spec.folder and cwd == tree:
         missing = escaped_exactly(os.fsdecode(task.spec.folder))
         yield f"{missing}/ was not sent, so this starts in the project's top folder"
     for path in named_in_command(task, home_paths(context, task)):
+        machine, shown = context.directory.me.name, escaped_exactly(path)
         if sandbox is None or (path, str(tree)) not in sandbox.moved:
-            machine = context.directory.me.name
-            yield f"{escaped_exactly(path)} means {machine}'s own files, not those that you sent; use a relative path"
+            yield f"{shown} means {machine}'s own files, not those that you sent; use a relative path"
+        elif not is_below(start, path):
+            yield f"the working folder on {machine} is not in {shown}, so a program may skip that; use a relative path"
 
 
 def _settings_binds(context: TaskContext, task: Task) -> list[Bind]:
@@ -428,6 +434,7 @@ def build_setup_step(context: TaskContext, task: Task, setup: SetupState, env: M
         # A check shares its home with its setup, so it may pass where a step's agent cannot work.
         watches_home=task.spec.step is not None and bool(setup.entry) and has_own_setup(task),
         outcomes=f"{kept}/{RECORD}/{OUTCOMES}",
+        cleans_up=task.spec.auto_setup is not None and task.spec.auto_setup.goes_on,
     )
     return JobStep(words, env if sandbox is None else sandbox.env, folder / "tree", sandbox)
 

@@ -28,13 +28,14 @@ from node.tasks.launcher.executor_handle import has_started
 from node.tasks.state.artifact_patterns import from_top, matcher
 from node.tasks.state.context import TaskContext
 from node.tasks.state.events import Exited, WorkerEvent
+from node.tasks.state.ignored_files import is_environment
 from node.tasks.state.left_output import bounded, folders_of, group_files
 from node.tasks.state.task import Task
 from node.tasks.worker.collect_script import RESULT_INDEX, STATUS, STATUS_BYTES_MAX, ignored_in
 from node.tasks.worker.home_files import find_home_files
 from node.tasks.worker.job import start_folder
 from node.tasks.worker.kept_secrets import HOLDS_SECRET, in_copy_note, logins_and_settings
-from node.tasks.worker.listed_paths import delete_paths, files_with, move_files, with_whole_folders
+from node.tasks.worker.listed_paths import delete_paths, files_with, find_states, move_files, with_whole_folders
 from node.tasks.worker.setup_cache import read_made
 from node.tasks.worker.uncollected import MARK, is_kept, list_ignored, tracked_files
 from node.tasks.worker.workspace.discard import note_for_old_requester, sentence_of
@@ -72,6 +73,7 @@ async def keep_left_files(
             note = _some("not in the result, and deleted on the worker", [*inside, *outside, *unreadable])
             return replace(event, note=note + event.note) if isinstance(event, Exited) else event
         note = _some("cannot be read, and was not saved for undo", unreadable)
+        note += _some("not kept, as a tool's cache", await run_sync(_marked_folders, folder, roots or set(), inside))
         shared = folders_of(roots or ())
         if inside and is_kept(folder):  # The whole tree stays where it is.
             left = replace(left, tree=_summary(inside, shared))
@@ -167,6 +169,13 @@ def _find(context: TaskContext, task: Task, folder: Path, roots: set[str] | None
         }
 
     return written(inside), written(outside), unreadable
+
+
+def _marked_folders(folder: Path, roots: set[str], kept: Found) -> list[str]:
+    """List the ignored folders of which nothing is kept, since the command has marked them as caches."""
+    tags = find_states(folder / "tree", (f"{root}/CACHEDIR.TAG" for root in roots - folders_of(kept)))
+    marked = (path.removesuffix("CACHEDIR.TAG") for path in sizes_since(tags, _started_ns(folder) - 1))
+    return [path for path in marked if not is_environment(f"{folder}/tree/{path[:-1]}")]
 
 
 def _make_room(folder: Path, inside: Found, outside: Found) -> list[str]:

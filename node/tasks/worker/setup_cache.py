@@ -145,13 +145,14 @@ class SetupState:
         return not self.ready or bool(self.again)
 
 
-async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
+async def restore_setup(context: TaskContext, task: Task, after_ns: int = 0) -> SetupState | None:
     """Copy this machine's ``tasks.carry`` files into a task's tree, work out its environment, and restore the setup
     cache if there is an entry for it.
 
     Args:
         context: Shared dependencies of the task code.
         task: A task with a checked-out tree, not started yet.
+        after_ns: A time after all writes of earlier tasks in that tree, or 0.
 
     Returns:
         State of its setup script; None if it has none.
@@ -161,7 +162,7 @@ async def restore_setup(context: TaskContext, task: Task) -> SetupState | None:
 
     If cancelled: the tree may hold some of the files.
     """
-    folder, project = context.folder_of(task.key), await prepare_tree(context, task)
+    folder, project = context.folder_of(task.key), await prepare_tree(context, task, after_ns)
     if not (task.spec.setup or project.installs):
         return None
     key = await trio.to_thread.run_sync(cache_key, context, task, project)
@@ -250,7 +251,7 @@ def _restore(
         _check_own_setup(task, project, changed, record, kept, places)
         if not restore_copy(entry, kept, folder, tree, home, project.keep):
             return None
-        reasons = _carry_record(folder, project, record, changed, sources)
+        reasons = _carry_record(folder, project, record, changed, sources, set(changed.files))
         for install in project.installs:
             if install.is_repeated and not reasons[install]:
                 reasons[install] = "this is a new checkout of a project that the install builds"
@@ -268,15 +269,18 @@ def _load_record(place: Path, project: ProjectEnvironment, *, is_marked: bool) -
 
 
 def _carry_record(
-    folder: Path, project: ProjectEnvironment, record: SetupRecord, tree: ChangedTree, sources: bytes
+    folder: Path, project: ProjectEnvironment, record: SetupRecord, tree: ChangedTree, sources: bytes, reset: set[str]
 ) -> dict[Install, str]:
-    """Make an earlier setup's record that of a task, and return the reason, if any, to repeat each install."""
+    """Make an earlier setup's record that of a task, and return the reason, if any, to repeat each install.
+
+    The ``reset`` files were sent, and are no longer as an install may have left them.
+    """
     written = {path for outcome in record.outcomes.values() for path in outcome.written}
     gone = written.difference(find_states(folder / "tree", written))
     SetupRecord(sources, record.read, without_files(record.outcomes, gone)).save(folder / "kept")
     reasons = {}
     for install in project.installs:
-        reasons[install] = reason_to_repeat(install, record.outcomes, tree.files, gone)
+        reasons[install] = reason_to_repeat(install, record.outcomes, reset, gone)
         has_unknown_inputs = install.tool not in INSTALLERS and record.read is None
         if has_unknown_inputs and written and tree.changed and not reasons[install]:
             reasons[install] = f"{escaped_exactly(min(tree.changed))} changed, and the setup may have read it"
@@ -298,6 +302,7 @@ async def resume_setup(
         OutdatedSetup: The whole setup must run again, in a new checkout.
     """
     folder = context.folder_of(task.key)
+    is_whole = task.spec.extra_files is not None and task.spec.extra_files.is_whole
 
     def resume() -> tuple[Install, ...]:
         record = _load_record(folder / WORKSPACE, project, is_marked=is_marked)
@@ -305,7 +310,8 @@ async def resume_setup(
         with opened_folder(folder / "tree") as tree:
             changed = compare(tree, _tops(task, folder), record.sources, sources, was_written=was_written)
             _check_own_setup(task, project, changed, record, tree, {path: path for path in installed})
-            reasons = _carry_record(folder, project, record, changed, sources)
+            lasting = placed_in_tree(folder).keys() - changed.changed if is_whole else set()
+            reasons = _carry_record(folder, project, record, changed, sources, set(changed.files) - lasting)
             return renew(changed, project.installs, installed, reasons)
 
     return await trio.to_thread.run_sync(resume)
@@ -371,9 +377,9 @@ async def list_sources(context: TaskContext, task: Task) -> bytes:
     return listed + os.fsencode("".join(f"{entry.replace(' ', ' blob ')}\t{path}\0" for path, entry in placed.items()))
 
 
-async def prepare_tree(context: TaskContext, task: Task) -> ProjectEnvironment:
+async def prepare_tree(context: TaskContext, task: Task, after_ns: int = 0) -> ProjectEnvironment:
     """Put the files of ``--with`` and ``tasks.carry`` into a task's tree, and work out its environment."""
-    extra_patterns = await place_extra_files(context, task)
+    extra_patterns = await place_extra_files(context, task, after_ns)
     if task.spec.empty_folders:
         # Only now, since a folder of ``--with`` is ignored as a whole only if the tree lacks it.
         await trio.to_thread.run_sync(make_empty_folders, context.folder_of(task.key) / "tree", task.spec)

@@ -107,38 +107,35 @@ def test_ignored_files_of_a_submodule_are_named(fleet: Fleet):
     assert fleet.differences(top) == {"lib/local.cfg": "not_sent"}
 
 
-def test_small_files_are_offered_by_one_rule_and_secrets_apart(fleet: Fleet):
+def test_secrets_are_offered_once_and_an_agreed_folder_is_sent_without_them(fleet: Fleet):
     files = ["hc/local_settings.py", "uv.lock", "data/rows.csv", "data/id_rsa", ".env", "secrets/a", "dist/a", "huge/a"]
-    top = fleet.project("offers", dict.fromkeys([*files, ".claude/settings.local.json"], "123"), "link *.txt2")
+    top = fleet.project("offers", dict.fromkeys([*files, ".claude/settings.local.json"], "123"), "link *.pem")
     os.truncate(top / "huge/a", 2 << 30)
     (top / "link").symlink_to(fleet.laptop.user / ".gitconfig")
 
     def offers() -> dict[str, str]:
         return {offer["path"]: offer["kind"] for offer in fleet.call("run.offers", top, later=True)["paths"]}
 
-    secret, plain = [".env", "secrets", "data/id_rsa"], ["hc", "uv.lock", "data"]
-    assert offers() == dict.fromkeys(secret, "secret") | dict.fromkeys(plain, "ignored")
+    assert offers() == dict.fromkeys([".env", "secrets", "data/id_rsa", ".claude"], "secret")
     fleet.call("run.answer", top, send=["data"])
     assert offers() == {}
     ran = fleet.sh(top, "ls data")
     assert (ran.out, "only if --with names them: data/id_rsa" in ran.err) == ("rows.csv\n", True)
     assert fleet.sh(top, "ls data", "--with data").out == "id_rsa\nrows.csv\n"
     assert fleet.sh(top, "test ! -e data", "--ref HEAD").out == ""
-    write(top, {f"{number}.local.txt2": "" for number in range(20)})
+    write(top, {f"hc/{number}.pem": "" for number in range(20)})
     assert len(offers()) == OFFERS_MAX
     fleet.call("run.answer", top)
     assert offers() == {}, "the rest is named, and does not come as further questions"
 
 
-def test_indexes_artifacts_and_half_a_build_are_not_offered(fleet: Fleet):
+def test_indexes_and_artifacts_are_not_named(fleet: Fleet):
     built = [f"p{number}/lib/index.js" for number in range(OFFERS_MAX + 1)]
     generated = [f"src/m{number}_pb2.py" for number in range(OFFERS_MAX + 1)]
     of_tools = [".ipynb_checkpoints/a.ipynb", "CLAUDE.local.md", "GTAGS", "compile_commands.json", "coverage.xml"]
     files = dict.fromkeys([*built, *generated, *of_tools, "src/reports/a.xml", "src/reports/b.xml", "src/tags"], "1")
     top = fleet.project("noise", files | {"tags": "!_TAG_FILE_FORMAT", "src/z_settings.py": "1"})
     write(top, {f"p{number}/index.ts": "" for number in range(OFFERS_MAX + 1)})
-    offers = fleet.call("run.offers", top / "src", later=True, artifacts=["reports/*.xml"])["paths"]
-    assert [offer["path"] for offer in offers] == ["src/z_settings.py", "src/tags"]
     brief = fleet.sh(top / "src", options="--artifact reports/*.xml").err
     named, more = re.findall(r"not sent to mini: (src/z_settings.py.*) and (\d+) more", brief)[0]
     assert len(named.split(", ")) + int(more) == len(built) + len(generated) + 2
@@ -191,6 +188,7 @@ def test_a_change_to_an_agreed_file_stays_until_the_copy_here_changes(fleet: Fle
 def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_get_them(fleet: Fleet, writer: str):
     top = fleet.project(f"overlap-{writer}", {"app.db": "home\n"})
     fleet.call("run.answer", top, send=["app.db"])
+    saved_before = set(fleet.mini.home.glob("undo/**/app.db"))
     write_row = "echo row >>app.db"
     if writer != "server":
         fleet.sh(top, write_row)
@@ -211,7 +209,8 @@ def test_a_run_beside_a_server_names_the_changes_that_it_misses_and_later_runs_g
     if writer == "both":
         fleet.laptop.run("apply", beside, "--artifact", "app.db", "--yes", cwd=top)
         assert read() == ("home\nbeside\n", 0)
-        assert [path.read_text() for path in fleet.mini.home.glob("undo/**/app.db")] == ["home\nrow\n"]
+        saved = set(fleet.mini.home.glob("undo/**/app.db")) - saved_before
+        assert [path.read_text() for path in saved] == ["home\nrow\n"]
 
 
 def test_static_files_are_no_secrets_for_a_word_in_their_name(fleet: Fleet):

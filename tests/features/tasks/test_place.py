@@ -2,7 +2,6 @@
 
 from __future__ import annotations
 
-import json
 import re
 import shlex
 import shutil
@@ -53,10 +52,13 @@ class Person:
     """Types the commands, and answers yes to the questions that have one of some words; else with Enter."""
 
     agrees_to: tuple[str, ...] = ()
+    refuses: tuple[str, ...] = ()
     asked: list[str] = field(default_factory=list)
 
     def answer(self, question: str) -> str:
         self.asked.append(question)
+        if any(word in question for word in self.refuses):
+            return "n\n"
         return "y\n" if any(word in question for word in self.agrees_to) else "\n"
 
 
@@ -112,6 +114,7 @@ def test_a_command_in_an_ignored_folder_has_the_result_from_home_or_does_not_sta
 
 
 def test_a_sent_folder_is_asked_about_only_if_it_has_more_at_home(fleet: Fleet, person: Person):
+    person.refuses = ("the folder as it is",)
     top = fleet.project("bare", {"out/a.o": "", "obj/a.o": ""})
     write(top, {"logs/.gitkeep": "", "out/.gitkeep": "", "..odd/a": ""})
     (top / "empty").mkdir()
@@ -163,7 +166,8 @@ def test_absolute_paths_lead_to_the_files_as_at_home(fleet: Fleet, tmp_path: Pat
     for path in (top, tmp_path / "link"):
         script = f"find {path}/src; echo 1 >{path}/src/app.py; cat src/app.py"
         assert there(fleet, top, script, PWD=str(path)) == here(top, script)
-    assert fleet.laptop.run("run", "mini", "--", f"{top}/check", cwd=top).out == "checked\n"
+    ran = fleet.laptop.run("run", "mini", "--", f"{top}/check", cwd=top)
+    assert (ran.out, "use a relative path" in ran.err) == ("checked\n", True)
     assert fleet.sh(top, "pwd", "--auto-setup").out == "/tree/paths\n"
     assert there(fleet, top, f"ls {top}", "--isolated")[0]
 
@@ -265,19 +269,6 @@ def test_nothing_of_the_project_runs_for_its_version_and_no_unused_pin_is_advise
     assert not (tmp_path / "ran").exists()
 
 
-def test_the_entry_points_of_a_workspace_are_offered_once_unless_they_are_native(fleet: Fleet, person: Person):
-    built = ("p/core/dist/a.js", "p/core/coverage/a.js", "p/fast/dist/a.js", "p/fast/dist/a.node")
-    top = fleet.project("workspace", dict.fromkeys(built, "1"), "dist coverage")
-    manifest = "\ufeff" + json.dumps({"exports": {".": [{"import": "./dist/a.js"}], "./b": None}})
-    write(top, {"pnpm-workspace.yaml": ""} | {f"p/{name}/package.json": manifest for name in ("core", "fast", "ui")})
-    person.agrees_to = ("needs p/core/dist",)
-    assert fleet.sh(top, "ls p/*/*/a.js", "--no-setup").out == "p/core/dist/a.js\n"
-    write(top, {"p/core/dist/a.js": "2", "p/ui/dist/a.js": "3"})
-    for _ in range(2):
-        assert fleet.sh(top, "cat p/*/*/a.js", "--no-setup").out == "2"
-    assert [question.split()[3] for question in person.asked] == ["p/core/dist", "p/ui/dist"]
-
-
 def test_an_environment_that_git_does_not_ignore_stays_here_and_never_comes_back(fleet: Fleet):
     top = fleet.project("venv", {}, "lib/")
     subprocess.run([sys.executable, "-m", "venv", "--without-pip", top / "new/env"], check=True)
@@ -326,12 +317,14 @@ def test_notes_are_about_the_command(fleet: Fleet):
     assert "older build" in fleet.laptop.run("run", "mini", "--warm", "--", "cat", "dist/a.js", cwd=top).err
 
 
-def test_other_suspects_do_not_hide_the_sandbox(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
+def test_the_sandbox_is_suspected_only_after_refused_access(fleet: Fleet, monkeypatch: pytest.MonkeyPatch):
     monkeypatch.setattr("node.cli.commands.run.command.live_argument", lambda _: {"live": True})
     top = fleet.project("suspects", {"config.ini.php": ""})
     write(top, {"composer.json": "{}"})
     notes = fleet.sh(top, "cat config.ini.php", "--auto-setup", code=1).err
-    assert all(words in notes for words in ("composer.json was not", "add --with config.ini.php", "add --as-me")), notes
+    assert all(words in notes for words in ("composer.json was not", "add --with config.ini.php")), notes
+    assert "--as-me" not in notes
+    assert "add --as-me" in fleet.sh(top, "touch /usr/x", code=1).err
 
 
 def test_after_a_no_to_the_setup_an_environment_is_sent(fleet: Fleet, person: Person, monkeypatch: pytest.MonkeyPatch):
@@ -364,8 +357,8 @@ def test_in_a_large_tree_a_file_that_appears_between_two_runs_is_named(fleet: Fl
 
 
 @pytest.mark.skipif(not shutil.which("npm", path=PATH), reason="needs npm")
-def test_a_failed_install_of_another_language_does_not_stop_a_typed_run(fleet: Fleet, person: Person):
+def test_a_failed_install_does_not_stop_a_typed_run(fleet: Fleet, person: Person):
     top = fleet.project("two-languages", {})
     write(top, {"package.json": "{"})
     assert there(fleet, top, "python3 -V") == here(top, "python3 -V")
-    assert there(fleet, top, "npm test") == (125, "")
+    assert there(fleet, top, "npm test") == (1, "")

@@ -156,7 +156,7 @@ def test_the_answer_holds_for_the_person_alone(scene: Scene, key: bytes, reached
     assert "links are sent only if" in scene.run(shop, "--", "test", "!", "-e", ".env").err
 
 
-def test_a_typed_run_asks_once_about_new_ignored_files_and_about_each_secret(scene: Scene):
+def test_a_typed_run_asks_once_about_the_folder_and_about_its_secrets(scene: Scene):
     shop = scene.clone("later")
     scene.answer(shop)
     names = ["local_settings.py", "deploy.pem", "later.cfg"]
@@ -168,15 +168,15 @@ def test_a_typed_run_asks_once_about_new_ignored_files_and_about_each_secret(sce
 
     (shop / "local_settings.py").write_text("DEBUG = True\n")
     (shop / "deploy.pem").write_text("key\n")
-    screen = typed(("Git ignores local_settings.py", b"y"), ("may hold secrets", b"n"))
-    assert "Git ignores deploy.pem (4B), which may hold secrets that tasks could read" in screen
+    screen = typed(("get the folder as it is", b"y"), ("may hold secrets", b"n"))
+    assert "Git ignores deploy.pem (4B), which may hold secrets or private data that tasks could read" in screen
     assert "has: local_settings.py." in screen
-    assert "not sent to mini: deploy.pem" in screen
+    assert "deploy.pem (may be private)" in screen
     assert typed() == "before has: local_settings.py. exit=0"
     (shop / "later.cfg").touch()
-    assert "not sent to mini: later.cfg" in scene.run(shop, "--", "true").err, "a script is not asked"
-    assert "has: local_settings.py." in typed(("Git ignores later.cfg", b""))
-    again = typed(("[Y/n]", b"n"), options=("--ask-setup",))
+    assert "later.cfg" in scene.run(shop, "--", "true").err.partition("not sent to mini")[2], "a script gets none"
+    assert "has: later.cfg local_settings.py." in typed()
+    again = typed(("[Y/n", b"n"), options=("--ask-setup",))
     assert "has: ." in again
 
 

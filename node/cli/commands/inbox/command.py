@@ -13,7 +13,7 @@ from node.cli.client import NodeError, call
 from node.cli.commands.inbox.item_text import has_choices, item_notes, quoted_text, ready_words
 from node.cli.commands.inbox.results import list_results, print_results
 from node.cli.commands.rule.suggest import mention_new
-from node.cli.console import Console, age, counted, shown
+from node.cli.console import Console, age, counted, shown, size
 from node.cli.lists import Listing, fields, filters_of
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_report import answer_command
@@ -83,8 +83,10 @@ def _print_inbox(console: Console, found: list[replies.InboxItem], arguments: ar
     now = datetime.now(UTC)
     found = sorted(map(offered, found), key=lambda row: not row["actionable"])
     ready = [] if arguments.id or arguments.limit or filters_of(arguments) else _ready(console)
-    runs = sum(bool(row.get("is_run")) for row in ready)
-    ready = [row for row in ready if not row.get("is_run") and (console.on_terminal or row["kind"] != "copy")]
+    # The output of a detached run was named nowhere yet, so it gets a row.
+    counted_runs = [row for row in ready if row.get("is_run") and not row.get("left_bytes")]
+    runs = len(counted_runs)
+    ready = [row for row in ready if row not in counted_runs and (console.on_terminal or row["kind"] != "copy")]
     if runs:
         empty = "no prompts wait for you"
     rows = [
@@ -122,6 +124,9 @@ def _ready_lines(console: Console, row: Mapping[str, Any]) -> list[str]:
     short = row["id"][:12]
     take = f"hivemesh job accept {short}" if row["kind"] == "job" else f"hivemesh apply {short}"
     title = quoted_text({"command": row["title"].partition("\n")[0], "form": "text", "complete": True}, console.columns)
+    if row.get("left_bytes"):
+        words = f"a detached run left {size(row['left_bytes'])}B of output"
+        return [words, *title, console.advice(f"hivemesh show {short}, or hivemesh inbox dismiss {short}")]
     return [ready_words(row), *title, console.advice(f"hivemesh diff {short}, then {take}")]
 
 

@@ -8,7 +8,7 @@ from typing import Any
 from mesh.base.errors import Usage
 from node.base import replies
 from node.cli.client import call
-from node.cli.console import Console, counted, shown
+from node.cli.console import Console, counted, shown, size
 from node.cli.names.labels import labelled
 from node.cli.shared.tasks.task_report import first_line
 from node.cli.table import Column, machine, print_table, time_ago
@@ -33,7 +33,9 @@ def register(name: str, parser: argparse.ArgumentParser) -> None:
 def list_results(console: Console, *, with_copies: bool = True) -> list[dict[str, Any]]:
     """List all results that wait, the oldest first."""
     ready: Any = call(console.home, "ready", {"all": True})
-    return [row for row in ready if row["kind"] == "result" or (with_copies and row["kind"] == "copy")]
+    if with_copies:
+        return [row for row in ready if row["kind"] in ("result", "copy")]
+    return [row for row in ready if row["kind"] == "result" and row["files_changed"]]  # A script may apply each.
 
 
 def print_results(console: Console, results: list[dict[str, Any]]) -> None:
@@ -44,7 +46,7 @@ def print_results(console: Console, results: list[dict[str, Any]]) -> None:
             time_ago(row["since"]),
             machine(row),
             row["project"],
-            row["files_changed"],
+            row["files_changed"] or f"{size(row.get('left_bytes') or 0)}B output" if row["kind"] == "result" else None,
             first_line(row["title"]),
         )
         for row in labelled(console, results)

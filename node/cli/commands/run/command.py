@@ -17,6 +17,7 @@ from node.cli.tree_questions import (
     add_setup_options,
     agrees_to_as_me,
     agrees_to_empty_folder,
+    agrees_to_folder,
     ask_until_started,
     with_questions,
 )
@@ -29,6 +30,7 @@ UNCHECKED_CHARS_MAX = 10_000
 """Characters of a command, and of its variables, up to which only the node checks them; more may not fit into a request
 to it.
 """
+_NAMES_MAX = 1_000
 _OF_PLACE = ("PATH", "PWD", "TZ", "TERM", "JAVA_HOME", "VIRTUAL_ENV", "CONDA_DEFAULT_ENV")
 
 
@@ -303,6 +305,8 @@ def start(
             return finish({**task, "hint": None})
         task = ask_until_started(submit, args, console)
     code = finish(task)
+    if task["state"] == "failed" and operation == replies.RUN and agrees_to_folder(task, args, console):
+        return finish(ask_until_started(submit, args, console))
     if task.get("offers_as_me") and agrees_to_as_me(args, console):
         return finish(ask_until_started(submit, args, console))
     return code
@@ -322,6 +326,7 @@ def _task_arguments(work: dict[str, object], arguments: argparse.Namespace, cons
         args["typed"] = True
     if "argv" in work:
         args["shell"] = [f"{name}={console.environ[name]}" for name in _OF_PLACE if name in console.environ]
+        args["variables"] = [name for name in console.environ if len(name) < 64 and name.isidentifier()][:_NAMES_MAX]
     if arguments.ref == "":
         raise Usage("--ref needs the name of a commit", hint="--ref main, or --committed-only for HEAD")
     if arguments.history is not None:

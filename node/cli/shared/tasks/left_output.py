@@ -20,6 +20,7 @@ _CAUSES = {
     "fresh": "because of --fresh",
     "changed": "since it does not fit the sent files or their .gitignore",
     "replaced": "since a run changed it there, and now your copy has changed or is not sent",
+    "detached": "since nobody has fetched it from a detached run",
     "unusable": "since the workspace was replaced",
     "killed": "since a killed task may leave half-written files",
     "evicted": "since the workspace was old or space was short",
@@ -36,6 +37,9 @@ def output_lines(task: replies.Task) -> list[str]:
         lines.append(f"saved for undo on {machine}, {cause}: {_some(copy)}{until(copy.get('until'))}")
         if copy["reason"] in ("returned", "outside"):  # Each run may repeat these, so they get one line.
             lines[-1] += f"; there: hivemesh undo {shown(copy['id'])}"
+            continue
+        if copy["reason"] == "detached" and copy["task"]:  # The file itself has stayed in place.
+            lines[-1] += f"; {_apply_command(copy['task'], copy)}"
             continue
         if count := copy.get("replaced_files"):
             lines.append(f"  this replaced {counted(count, 'file')} of an earlier run, whose saved version is now gone")

@@ -58,7 +58,7 @@ def row(task: replies.Task, now: datetime, machine: str) -> tuple[object, ...]:
         where,
         task["exit_code"],
         None if cost is None else dollars(cost),
-        None if parts else result(task.get("result")),
+        None if parts else _result_and_output(task),
         again + first_line(what(task)),
     )
 
@@ -123,6 +123,14 @@ def result(found: replies.Result | None) -> str | None:
     if artifacts:
         parts.append(counted(artifacts if isinstance(artifacts, int) else len(artifacts), "artifact"))
     return ", ".join(parts) or "no change"
+
+
+def _result_and_output(task: replies.Task) -> str | None:
+    summary, left = result(task.get("result")), task.get("left")
+    if not (left and left["paths"]) or task.get("output_deleted"):
+        return summary
+    output = f"{size(sum(path['bytes'] for path in left['paths']))}B output"
+    return output if summary in (None, "no change") else f"{summary}, {output}"
 
 
 def details(

@@ -48,6 +48,7 @@ REASONS = {
     "fresh": "run --fresh",
     "changed": "the update of a workspace",
     "replaced": "a sent file that changed on both machines",
+    "detached": "a later run in the workspace of a detached one",
     "unusable": "a new checkout for a workspace",
     "killed": "a task that was killed",
     "evicted": "the clean-up of workspaces",
@@ -173,7 +174,7 @@ def _save(context: TaskContext, folder: Path) -> OutputCopy | None:
     )
     if reason != "ended":  # No task will get that workspace again.
         folder.with_name(f"{name}.{id_}.{reason}.note").write_bytes(encode(copy))
-    if reason not in ("ended", "returned"):
+    if reason not in ("ended", "returned", "detached"):
         folder.with_name(f"{name}-start.{reason}.note").write_bytes(encode(copy))
     return copy
 

@@ -45,7 +45,7 @@ async def record_ignored(
     ignored = IgnoredFiles()
     if listed or carried:
         ignored = await run_sync(_describe, tree, listed, state.installed, carried, hashes)
-    elsewhere = {path: IgnoredFile(path, 0, b"", b"", is_plain=False) for path in missed}
+    elsewhere = {path: IgnoredFile(path, b"", b"", is_plain=False) for path in missed}
     ignored = replace(ignored, elsewhere=summarize(elsewhere, ELSEWHERE_MAX))
     (tree.folder / _LIST).write_bytes(encode(ignored))
 
@@ -58,7 +58,7 @@ def _describe(
     own = find_ignored(tree.path, listed, hashes, {*placed, *installed, *carried}.__contains__)
     # The files of tasks.carry are this machine's secrets, so not even their hashes leave it.
     own |= {path: unread_file(path, state) for path, state in find_states(tree.path, carried - placed).items()}
-    changed = {path: IgnoredFile(path, 0, b"", b"", is_plain=False) for path in changed_paths}
+    changed = {path: IgnoredFile(path, b"", b"", is_plain=False) for path in changed_paths}
     changed |= find_ignored(tree.path, changed_paths, hashes, lambda path: False)
     for path, file in changed.items():
         if not os.path.lexists(tree.path / path):

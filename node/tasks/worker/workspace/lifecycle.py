@@ -17,6 +17,7 @@ import time
 from collections.abc import Mapping
 from contextlib import suppress
 from dataclasses import asdict, dataclass, field, replace
+from itertools import filterfalse
 from pathlib import Path
 
 import trio
@@ -29,7 +30,7 @@ from mesh.base.printable import escaped_exactly
 from node.base.agents.catalog import GATE, QUESTIONS, TASK_AGENTS
 from node.base.agents.registry import get_agent
 from node.base.messages.ignored import Build
-from node.base.messages.output import LeftOutput, LeftPath
+from node.base.messages.output import NAMED_MAX, LeftOutput, LeftPath
 from node.base.messages.place import IN_EMPTY
 from node.base.messages.private_paths import unpack_masks
 from node.base.system.cache import remove_aside
@@ -83,7 +84,9 @@ from node.tasks.worker.workspace.output import find_output, list_files, lost_in_
 from node.tasks.worker.workspace.stable_folder import SUFFIX, move_in
 from node.tasks.worker.workspace.state import WorkspaceState, load_state, read_state
 from node.tasks.worker.workspace.tree import KeptTree
+from node.tasks.worker.workspace.unfetched import copy_unfetched, note_unfetched
 from node.tasks.worker.workspace_parts import CHANGED, WORKSPACE, UnusableWorkspace
+from node.undo.build_output import is_tool_file
 
 WORKSPACES_MAX = 32
 """Workspaces that a machine keeps; beyond that, the least recently used one is deleted, first among those of agents.
@@ -165,7 +168,8 @@ class Workspaces:
         if state is None:
             await tree.check_out()
             await tree.set_modes(unpack_masks(task.spec.private_paths))
-            setup = await restore_setup(self._context, task)
+            # Undo may have put output there, which is older than a checkout.
+            setup = await restore_setup(self._context, task, time.time_ns() if self._place(name).exists() else 0)
             project = load_environment(tree.folder)
             state = WorkspaceState(name, boot_id(), _tools(project), note=note, key=project.key, stamps=project.stamps)
             if await self._take_restored(task, tree, name) and setup is not None:
@@ -221,7 +225,8 @@ class Workspaces:
             if has_started(tree.folder):
                 left = await self._find_written(task, tree, state)
                 if (tree.folder / WORKSPACE / CHANGED).exists():
-                    left += await run_sync(_changed_by, task, tree)
+                    changed = await run_sync(_changed_by, task, tree)
+                    left += group_files(changed, folders_of(changed) if len(changed) <= NAMED_MAX else ())
                 if secrets:
                     await self._find_secrets(task, tree, secrets)
                 kept = {*_home_caches(tree), *_AGENTS_OWN}
@@ -314,6 +319,8 @@ class Workspaces:
                 state.wrote_ns = written.last_ns or state.wrote_ns
                 if written.builds:
                     state.makers = {os.fsdecode(build.path): build.task.hex() for build in written.builds}
+                if task.spec.place.is_detached and has_started(tree.folder):
+                    await run_sync(_note_unfetched, task, tree, written.paths)
                 is_set_up = exit_.outcome == "unstarted" if exit_ else self._unused.get(task.key, False)
                 await self._pack(tree, state, written.paths, is_set_up=is_set_up or has_started(tree.folder))
                 discard_dropped(self._context, tree.folder, "changed")
@@ -428,6 +435,9 @@ class Workspaces:
             raise UnusableWorkspace("that machine was restarted")
         for part in ("tree", "home"):
             (own / part).rename(folder / part)
+        if not await run_sync(copy_unfetched, own, tree.path):
+            state.note += f"the disk lacks room for a copy of the output of {state.last_task[:12]}. "
+        discard_dropped(self._context, folder, "detached")
         if await tree.update(state.altered, state.ended_ns, state.installed):
             state.note += "files were deleted since the last run; if old output of theirs is in the way, add --fresh. "
         await tree.set_modes(dict.fromkeys(state.private, 0) | unpack_masks(task.spec.private_paths))
@@ -460,7 +470,7 @@ class Workspaces:
 
     async def _resume_setup(self, task: Task, tree: KeptTree, state: WorkspaceState) -> SetupState | None:
         """Decide what of a setup runs again. Its files never enter the setup cache, which a job's checks use too."""
-        project = await prepare_tree(self._context, task)
+        project = await prepare_tree(self._context, task, state.ended_ns)
         if state.key not in ("", project.key) and await _has_only_gained_other_tools(tree, state, project):
             project.key = state.key
         if _tools(project) != state.tools:
@@ -529,13 +539,18 @@ def _home_caches(tree: KeptTree) -> set[str]:
     return {*caches, *_CACHES}
 
 
-def _changed_by(task: Task, tree: KeptTree) -> list[LeftPath]:
+def _changed_by(task: Task, tree: KeptTree) -> dict[str, int]:
     """List the sent files that a task's command changed, that stay in its workspace, and that its result lacks."""
     is_returned, started_ns = matcher(_artifacts(task, tree)), tree.started_ns()
-    changed = list_files(tree.folder / WORKSPACE / CHANGED, lambda path, name: False)
+    changed = list_files(tree.folder / WORKSPACE / CHANGED, lambda path, name: is_tool_file(path))
     # They were moved since, so only the time of their last write tells.
     sizes = {path: state.st_size for path, state in changed.items() if state.st_mtime_ns > started_ns}
-    return group_files({path: size for path, size in sizes.items() if not is_returned(path)}, folders_of(sizes))
+    return {path: size for path, size in sizes.items() if not is_returned(path)}
+
+
+def _note_unfetched(task: Task, tree: KeptTree, written: set[str]) -> None:
+    is_returned = matcher(_artifacts(task, tree))
+    note_unfetched(tree.folder / WORKSPACE, {*_changed_by(task, tree), *filterfalse(is_returned, written)})
 
 
 def _artifacts(task: Task, tree: KeptTree) -> list[str]:

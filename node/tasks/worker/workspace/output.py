@@ -16,6 +16,7 @@ from node.base.git.bare import IDENTITY
 from node.base.messages.output import LeftPath
 from node.base.system.files import opened_folder, opened_inner
 from node.tasks.state.artifact_patterns import matcher
+from node.tasks.state.builds import BUILD_MARKS
 from node.tasks.state.left_output import folders_of, group_files, parents
 from node.tasks.worker.workspace.files import DEPENDENCIES
 from node.undo.build_output import is_tool_file, is_tool_folder
@@ -25,6 +26,7 @@ DEPTH_MAX = 100
 HOME_BYTES_MIN = 5_000_000
 """Size from which the loss of a hidden folder in a task's home is named; nearly every tool leaves a smaller one."""
 SHARED_IN_HOME = (".cache", ".config", ".local", ".local/share", ".local/state", "Library", "Library/Caches")
+_CARGO_MARK = ".rustc_info.json"
 _DOWNLOADS = (b"huggingface/", b"torch/", b"whisper/", b"ms-playwright/", b".keras/", b".ollama/")
 
 Found = dict[str, os.stat_result]
@@ -44,12 +46,15 @@ def list_files(
         without_tools: Skip the folders that are a tool's own.
     """
 
-    def walk(at: int, prefix: str) -> Iterator[tuple[str, os.stat_result]]:
+    def walk(at: int, prefix: str, in_cargo: bool = False) -> Iterator[tuple[str, os.stat_result]]:
         names = os.listdir(at)
         if not (unknown := [name for name in names if prefix + name not in known]):
             return
-        # CMake's folder has the programs for which the task was run.
-        if prefix and without_tools and "CMakeCache.txt" not in names and is_tool_folder(f"{top}/{prefix[:-1]}"):
+        # The folder of CMake, Meson or Cargo has the programs for which the task was run.
+        in_cargo = in_cargo or (without_tools and _CARGO_MARK in names)
+        if in_cargo:
+            unknown = [name for name in unknown if _leads_to_program(at, name, in_profile=".fingerprint" in names)]
+        elif prefix and without_tools and set(BUILD_MARKS).isdisjoint(names) and is_tool_folder(f"{top}/{prefix[:-1]}"):
             return
         for name in unknown:
             if is_skipped(path := prefix + name, name):
@@ -62,7 +67,7 @@ def list_files(
                     and os.access(name, os.R_OK | os.X_OK, dir_fd=at)
                 ):
                     with opened_inner(at, name) as inner:
-                        yield from walk(inner, f"{path}/")
+                        yield from walk(inner, f"{path}/", in_cargo)
                 elif stat.S_IFMT(found.st_mode) in (stat.S_IFREG, stat.S_IFLNK, stat.S_IFDIR):
                     yield path, found
 
@@ -70,6 +75,14 @@ def list_files(
         return {}
     with opened_folder(top) as start:
         return dict(walk(start, ""))
+
+
+def _leads_to_program(at: int, name: str, *, in_profile: bool) -> bool:
+    """Check a name in Cargo's folder. Its final programs and libraries lie directly in the folder of a profile."""
+    mode = os.lstat(name, dir_fd=at).st_mode
+    if not in_profile:
+        return stat.S_ISDIR(mode)
+    return stat.S_ISREG(mode) and (bool(mode & stat.S_IXUSR) or name.endswith((".a", ".wasm")))
 
 
 def find_output(tree: Path, sent: Container[str], within: set[str] | None = None) -> Found:
@@ -89,7 +102,7 @@ def find_output(tree: Path, sent: Container[str], within: set[str] | None = None
         if name == ".git":
             # A repository in an ignored folder may have commits of its own. Those of sent submodules have this file.
             return path == name or os.path.lexists(tree / path / IDENTITY)
-        return name in DEPENDENCIES or is_tool_file(path)
+        return name in (*DEPENDENCIES, "meson-private") or is_tool_file(path)
 
     return list_files(tree, is_skipped, sent, without_tools=True)
 

@@ -36,12 +36,14 @@ from node.tasks.state.context import TaskContext
 from node.tasks.state.left_output import deleted_words
 from node.tasks.state.task import WORKED, Key, Task
 from node.tasks.worker.listed_paths import find_states
+from node.tasks.worker.place import is_persons_command
 from node.tasks.worker.uncollected import is_kept, tracked_files
 from node.tasks.worker.workspace.discard import place_of
 from node.tasks.worker.workspace.lifecycle import Workspaces
 from node.tasks.worker.workspace.output import find_matches
 from node.tasks.worker.workspace.stable_folder import workspace_name
 from node.tasks.worker.workspace.state import sent_paths
+from node.tasks.worker.workspace.unfetched import note_fetched
 from node.tasks.worker.workspace_parts import CHANGED, IGNORED_FILES, WORKSPACE
 from node.undo.output_copies import read_manifest
 from node.undo.store import list_copies, read_copy
@@ -77,7 +79,8 @@ class FileSender:
         context = self.context
         task = context.store.get(Key(WORKED, conversation.channel.peer, TaskId(request.task), request.attempt))
         name = workspace_name(context.folder_of(task.key)) if task else ""
-        if task is None or not task.final or not (name or task.spec.agent or task.left):
+        is_running = task and request.while_running and task.state == "running" and is_persons_command(context, task)
+        if task is None or not (is_running or (task.final and (name or task.spec.agent or task.left))):
             raise Refused(
                 "it knows no workspace of that task; see hivemesh undo there, or task list --unclaimed",
                 reason="no_result",
@@ -103,6 +106,8 @@ class FileSender:
                     await _send_file(conversation, top, path, listed, task)
                 else:
                     left_out += 1
+            if name and task.final:
+                await run_sync(note_fetched, place_of(context, name), task.text_id, list(map(os.fsdecode, found)))
             return FilesEnd(left_out, deleted=deleted)
 
     def _shared_in_copies(self, task: Task, name: str) -> set[int]:
@@ -130,7 +135,9 @@ class FileSender:
         """List the places that may have a task's files, the oldest first, each with the paths to leave out."""
         context = self.context
         own, place, in_use = context.folder_of(task.key), place_of(context, name), context.folder / name
-        if not name and is_kept(own) and context.is_mine(task.key.requester):
+        if not task.final and name:
+            return [(own / "tree", sent_paths(own / WORKSPACE))]
+        if not name and (is_kept(own) or not task.final) and context.is_mine(task.key.requester):
             return [(own / "tree", set(tracked_files(own, task)))]
         if not name:
             path = str(own.parent.resolve() / own.name / IGNORED_FILES)
@@ -154,11 +161,15 @@ def _refuse_later_versions(
     """Refuse to send a later task's file in place of one that was deleted."""
     named = {file.path for file in deleted.paths.largest}
     for path, (_, status) in files.items():
-        is_newer = status.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
-        if path in named or (is_newer and deleted.paths.more):
+        if path in named or (is_later(status, task) and deleted.paths.more):
             name = escaped_exactly(os.fsdecode(path))[-60:]
             advice = f"the {name} that is there is a later task's; apply that task, or name other files"
             raise Refused(f"this task's {deleted_words(deleted)}; {advice}", reason="no_result")
+
+
+def is_later(file: os.stat_result, task: Task) -> bool:
+    """Check whether a file was written after a task's end, and so by another task."""
+    return task.final and file.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
 
 
 def _age_if_older_ms(file: os.stat_result, task: Task) -> int:
@@ -175,12 +186,12 @@ async def _send_file(conversation: Conversation, top: int, path: bytes, listed: 
     with inner_place(top, path) as (at, name), os.fdopen(open_file(at, os.fsdecode(name)), "rb") as file:
         if not os.path.samestat(listed, os.fstat(file.fileno())):
             raise changed
-        is_newer = listed.st_mtime_ns // 1_000_000 > (task.ended_ms or 0)
+        is_newer = is_later(listed, task)
         is_program = bool(listed.st_mode & stat.S_IXUSR)
         await conversation.send(FileStart(path, listed.st_size, is_program, is_newer, _age_if_older_ms(listed, task)))
         left_bytes = listed.st_size
         while left_bytes and (data := await run_sync(file.read, min(left_bytes, _READ_BYTES))):
             await conversation.send_bytes(FileChunk, data, CHUNK_BYTES_MAX)
             left_bytes -= len(data)
-        if left_bytes or os.fstat(file.fileno()).st_mtime_ns != listed.st_mtime_ns:
+        if left_bytes or (task.final and os.fstat(file.fileno()).st_mtime_ns != listed.st_mtime_ns):
             raise changed

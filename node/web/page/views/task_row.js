@@ -1,7 +1,7 @@
 // A task as a row of a list.
 
 import { h } from "../dom.js";
-import { age, counted, cut, dollars, isOver, link, taskTitle, words } from "../format.js";
+import { age, bytes, counted, cut, dollars, isOver, link, taskTitle, words } from "../format.js";
 import { agentName, machineName, projectName } from "../state.js";
 import { dot, meta, tone } from "../widgets.js";
 
@@ -21,12 +21,13 @@ export const attemptWord = (/** @type {Task} */ task) => task.attempt > 1 && `at
 
 export function taskRow(/** @type {Task} */ task, chosen) {
   const changed = task.result?.files_changed;
+  const left = task.output_deleted ? 0 : task.left?.paths.reduce((sum, path) => sum + path.bytes, 0);
   return h("li", { key: `${task.task} ${task.attempt}` },
     h("a.row.task", { href: link("tasks", task.task), "data-row": true, "aria-current": chosen && "true" },
       dot(task.state),
       h("span.what",
         h("span.line", { class: task.prompt || task.job ? "title" : "mono" }, cut(taskTitle(task), 200)),
-        meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), agentName(task), task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), dollars(task.cost_usd))),
+        meta(attemptWord(task), task.parts?.machines.join(", ") ?? machineName(task), projectName(task), agentName(task), task.exit_code > 0 && `exit ${task.exit_code}`, changed > 0 && counted(changed, "file"), left > 0 && `${bytes(left)} output`, dollars(task.cost_usd))),
       h("span.toned.number", { class: tone(task.state) }, stateWord(task)),
       h("span.dim.number", age(task.ended_at ?? task.started_at ?? task.created_at))));
 }

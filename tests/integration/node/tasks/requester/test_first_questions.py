@@ -20,20 +20,15 @@ from node.tasks.state.agent_spec import AgentRequest, checked_agent_request
 from tests.integration.node.tasks.requester.test_import_result import pair
 
 
-@pytest.mark.parametrize(
-    ("typed", "chosen"),
-    [("Y\nn\n", range(12)), ("\n\n", []), ("", []), ("12, 1 1\n", [0, 11]), ("13\n0\ny 2\n-1\n2\n\n", [1])],
-)
-def test_one_question_shows_all_ordinary_files_and_takes_a_choice(typed: str, chosen, monkeypatch, capsys):
-    paths = [f"{'long/' * 12}{number}.cfg" for number in range(12)]
-    offers = [{"path": path, "kind": "ignored", "bytes": 1} for path in paths]
+@pytest.mark.parametrize(("typed", "chosen"), [("Y\n", [0, 1, 2]), ("\n", []), ("", []), ("c\ny\n\ny\n", [0, 2])])
+def test_one_question_shows_all_secrets_and_takes_a_choice(typed: str, chosen, monkeypatch, capsys):
+    paths = [f"{'long/' * 12}{number}.pem" for number in range(3)]
     monkeypatch.setattr("sys.stdin", io.StringIO(typed))
     monkeypatch.setattr(Console, "may_ask", lambda self: True)
-    agreed = _ask_for_files([{"path": ".env", "kind": "secret", "bytes": 1}, *offers], Console(None, {}))
+    agreed = _ask_for_files([{"path": path, "kind": "secret", "bytes": 1} for path in paths], Console(None, {}))
     assert agreed == [paths[number] for number in chosen]
-    screen = capsys.readouterr().err
-    assert screen.count("Git ignores") == 2
-    assert all(f" {number}  {path} (1B)" in screen for number, path in enumerate(paths, 1))
+    first_question = capsys.readouterr().err.partition("[y/N")[0]
+    assert all(path in first_question for path in paths)
 
 
 async def test_auto_is_offered_once_and_not_after_an_answer_of_an_earlier_version(tmp_path: Path):

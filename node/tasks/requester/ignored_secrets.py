@@ -1,0 +1,62 @@
+"""Tells by name and content which ignored files need a yes of their own: secrets, databases, dumps and state."""
+
+from __future__ import annotations
+
+import os
+import re
+
+from mesh.base.known_secrets import ANY_TOKEN, REGISTRY_SETTINGS, TEMPLATE_ENDINGS, is_home_secret, is_secret_name
+from node.base.git.untracked import is_script_of_secrets, looks_secret
+from node.tasks.state.ignored_files import private_names
+from query.indexing.secret_scan import secret_ranges
+
+DATABASE_MARKS = frozenset(("PG_VERSION", "ibdata1", "WiredTiger", "appendonly.aof"))
+"""Files by which the folder of a database server is known."""
+SETTINGS_BYTES_MAX = 64 << 10
+"""Size of an ignored file up to which a password in an assignment counts, however plain it is."""
+_PRIVATE_NAME = re.compile(
+    r"(?i)(\.(sql|dump|dmp|pgdump|bson|rdb|aof|db|sqlite3?|duckdb|mdb|har|state|session|keytab)|history|"
+    r"(^|[-_.])(cookies?|storage_?state|auth)\.(txt|json|jar))([-.](wal|shm|journal|gz|bz2|xz|zst|zip|bak|old|\d+))*$"
+)
+_TOOLS_SETTINGS = tuple(f"/{path}" for path in (*REGISTRY_SETTINGS, ".mcp.json"))
+_PRIVATE_FOLDERS = (".auth", ".vagrant", ".pulumi", ".wrangler", ".cursor", "backups", "dumps")
+_COMPILED = (".o", ".lo", ".obj", ".Po", ".Plo", ".d", ".class", ".gcno", ".gcda", ".trs", ".d.ts", ".d.ts.map")
+"""Endings of files that are named after their source, such as ``token.o``."""
+_DATABASE_STARTS = (b"SQLite format 3", b"PGDMP", b"REDIS0", b"--\n-- PostgreSQL", b"-- MySQL dump", b"-- MariaDB dump")
+_ASSIGNMENT = re.compile(
+    rb"(?im)(?:pass(?:w(?:or)?d|phrase)|_pass|secret|token|credentials?|(?:api|access|private|secret)[-_]?key)"
+    rb"""(?:_\w{1,20})?["']?[ \t]*(?:=>|[:=,>])[ \t]*(?:["'][^\s"'$<{%]{4,}["']|[\w!#*+/=@^~-]{6,}[ \t\r]*(?:$|</))"""
+)
+"""Also matches the plain words that the general search takes for names."""
+_PIECE_BYTES, _OVERLAP_BYTES = 1_000_000, 16_000
+
+
+def has_private_name(path: str, *, is_folder: bool) -> bool:
+    """Check the last name of a path, and whether it leads to a known login."""
+    name = os.path.basename(path)
+    if name in private_names() or is_home_secret(path) or f"/{path}".endswith(_TOOLS_SETTINGS):
+        return True
+    if is_folder:
+        return name in _PRIVATE_FOLDERS or looks_secret(name)
+    if name.endswith(_COMPILED):
+        return is_secret_name(name)
+    return looks_secret(name) or is_script_of_secrets(name) or _PRIVATE_NAME.search(name) is not None
+
+
+def has_private_content(name: str, content: bytes, *, is_built: bool) -> bool:
+    """Search a file for a database's header, a key, a token and, unless a build wrote it, a password."""
+    if content.startswith((b"\xff\xfe", b"\xfe\xff")):
+        content = content.decode("utf-16", "replace").encode()
+    if content.startswith(_DATABASE_STARTS):
+        return True
+    if b"\0" in content[:4096]:
+        return False
+    only_tokens = is_built or name.endswith(TEMPLATE_ENDINGS)
+    if not only_tokens and len(content) <= SETTINGS_BYTES_MAX and _ASSIGNMENT.search(content):
+        return True
+    for at in range(0, len(content), _PIECE_BYTES):
+        text = content[at : at + _PIECE_BYTES + _OVERLAP_BYTES].decode("ascii", "replace")
+        for start, end in secret_ranges(text):
+            if not only_tokens or re.search(f"{ANY_TOKEN}|PRIVATE KEY", text[start:end]):
+                return True
+    return False

@@ -1,0 +1,271 @@
+"""A typed run gets the folder as it is, without its secrets; no step of ours ends it, and its output is a result."""
+
+from __future__ import annotations
+
+import json
+import os
+import re
+import shutil
+import sqlite3
+from collections.abc import Iterator, Mapping
+from contextlib import closing
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import pytest
+
+from node.base.home.paths import find_home
+from node.cli.client import call
+from node.cli.console import Console
+from node.tasks.requester import clone_question
+from node.tasks.requester.whole_folder import FOLDER_BYTES_MAX
+from tests.fakes.trees import write
+from tests.features.fleet import open_network
+from tests.process.nodes import Node, Ran, git, repository, until
+
+
+@dataclass
+class Person:
+    """Types runs on a laptop, and presses Enter at each question unless there are other answers."""
+
+    laptop: Node
+    mini: Node
+    answers: list[str] = field(default_factory=list)
+    questions: list[str] = field(default_factory=list)
+    is_typing: bool = True
+
+    def project(self, name: str, tracked: Mapping[str, str], patterns: str) -> Path:
+        top = repository(self.laptop, name)
+        write(top, {".gitignore": "\n".join(patterns.split()), **tracked})
+        git(self.laptop, top, "add", "-A")
+        git(self.laptop, top, "commit", "-qm", "files")
+        return top
+
+    def sh(self, top: Path, script: str = "true", *options: str, code: int | None = 0, **environ: str) -> Ran:
+        self.questions.clear()
+        words = ("run", "mini", *options, "--", "sh", "-c", script)
+        return self.laptop.run(*words, cwd=top, code=code, timeout_s=240, **environ)
+
+    def files(self, top: Path, *options: str) -> set[str]:
+        listing = "find . -name .git -prune -o ! -type d -print -o -type d -empty -print"
+        found = {path.removeprefix("./") for path in self.sh(top, listing, *options).out.splitlines()}
+        return found - set(git(self.laptop, top, "ls-files").splitlines())
+
+
+@pytest.fixture(scope="module")
+def machines(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Node, ...]]:
+    with open_network(tmp_path_factory.mktemp("folder")) as network:
+        yield tuple(network.mesh("laptop", "mini"))
+
+
+@pytest.fixture
+def person(machines: tuple[Node, ...], monkeypatch: pytest.MonkeyPatch) -> Person:
+    person = Person(*machines)
+
+    def read_answer(_: Console, question: str) -> str:
+        person.questions.append(question)
+        return person.answers.pop(0) if person.answers else "\n"
+
+    monkeypatch.setattr(Console, "is_typed", lambda _: person.is_typing)
+    monkeypatch.setattr(Console, "may_ask", lambda _: person.is_typing)
+    monkeypatch.setattr(Console, "read_answer", read_answer)
+    return person
+
+
+def test_enter_sends_the_folder_but_not_what_works_only_here(person: Person):
+    top = person.project("enter", {"src/a.c": ""}, "data *.o .venv node_modules build other huge link later *.pyc")
+    sent = {"data/rows.csv": "1", "src/a.o": "1"}
+    unsent = [
+        ".venv/pyvenv.cfg",
+        "node_modules/a/b.js",
+        "build/CMakeCache.txt",
+        "other/.git/HEAD",
+        "huge/a",
+        "src/a.pyc",
+    ]
+    write(top, sent | dict.fromkeys(unsent, "1"))
+    os.truncate(top / "huge/a", FOLDER_BYTES_MAX + 1)
+    (top / "data/empty").mkdir()
+    write(top.parent, {"outside/key": "walrus"})
+    (top / "link").symlink_to("../outside")
+    first = person.sh(top)
+    [question] = person.questions
+    assert "runs on mini can get the folder as it is, with its 4 ignored files (2B), such as data/ (1B)" in question
+    assert re.findall(r"[\w.]+/", first.err.partition("not sent: ")[2]) == [
+        *(".venv/", "node_modules/", "build/", "huge/", "other/")
+    ]
+    assert person.files(top) == {*sent, "data/empty", "link"}
+    assert b"walrus" not in person.mini.bytes_at_rest()
+    assert (person.sh(top).err, person.questions) == ("", [])
+    assert "huge was not sent (too large); add --with huge" in person.sh(top, "cat huge/a", code=1).err
+
+    write(top, {"later/a": "new"})
+    assert person.sh(top, "cat later/a")[1:] == ("new", "ignored, and sent from now on: later/\n")
+    assert (person.sh(top).err, person.questions) == ("", [])
+    assert person.files(top, "--ref", "HEAD") == set()
+    person.is_typing = False
+    assert person.files(top) == set()
+
+
+def test_new_times_leave_the_state_of_git_as_it_is_here(person: Person):
+    top = person.project("state", {"a.c": "1", "b.c": "1"}, "*.o")
+    write(top, {"a.o": "1", "new.c": "1"})
+    git(person.laptop, top, "add", "--intent-to-add", "new.c")
+    for text in "23":
+        write(top, {"a.c": text})
+        assert person.sh(top, "git status --short").out == git(person.laptop, top, "status", "--short")
+
+
+def test_no_planted_secret_reaches_the_worker(person: Person):
+    mark = "Walrus7Tusk"
+    planted = {
+        ".env": f"A={mark}",
+        "data/id_rsa": mark,
+        "data/secrets/a": mark,
+        "data/notes.txt": f"-----BEGIN OPENSSH PRIVATE KEY-----\n{mark}{mark}\n",
+        "data/call.log": f"GET /?t=ghp_{mark * 3}",
+        "dist/app.js": f"fetch('/', {{key: 'sk-ant-{mark * 3}'}})",
+        "src/local_settings.py": f"SECRET_KEY = '{mark}'\n",
+        "local.yml": f"db:\r\n  password: {mark}\r\n",
+        "local.json": json.dumps({"url": f"postgres://ana:{mark}@db/shop"}),
+        "local.xml": f"<password>{mark}</password>",
+        "dump.sql.gz": mark,
+        "terraform.tfstate": mark,
+        "pg/PG_VERSION": "15",
+        "pg/base/1": mark,
+        "CLAUDE.local.md": mark,
+        ".claude/settings.local.json": mark,
+        ".idea/dataSources.xml": mark,
+        ".bundle/config": mark,
+    }
+    patterns = {path.partition("/")[0] for path in planted} - {"src"}
+    top = person.project("planted", {"src/a.py": ""}, f"{' '.join(patterns)} local_settings.py")
+    write(top, planted | {"data/rows.csv": "1", "dist/b.js": "1"})
+    (top / "data/wide.txt").write_text(f"token = {mark}\n", encoding="utf-16")
+    with closing(sqlite3.connect(top / "data/shop")) as database:
+        database.execute(f"CREATE TABLE {mark} (a)")
+    assert person.files(top) == {"data/rows.csv", ".bundle"}, "and no half of a build"
+    assert [question.rpartition("[")[2][:3] for question in person.questions] == ["Y/n", "y/N"]
+    write(top, {"data/rows.csv": f"api_key={mark}\n"})
+    assert (person.files(top), len(person.questions)) == ({"data", ".bundle"}, 1)
+    assert mark.encode() not in person.mini.bytes_at_rest()
+    stored = [git(person.mini, repo, "cat-file", "--batch-all-objects", "--batch-check") for repo in _mirrors(person)]
+    ids = [git(person.laptop, top, "hash-object", path).strip() for path in planted]
+    assert stored
+    assert not [object_id for object_id in ids if object_id in "".join(stored)]
+
+
+def _mirrors(person: Person) -> list[Path]:
+    return [objects.parent for objects in person.mini.home.glob("repos/*/*/objects")]
+
+
+def test_a_build_for_another_system_stays_here_as_a_whole(person: Person, monkeypatch: pytest.MonkeyPatch):
+    top = person.project("native", {"a.c": ""}, "*.o Makefile config.h configure app *.mo")
+    write(
+        top, dict.fromkeys(["Makefile", "config.h", "configure", "de.mo"], "1") | {"a.o": "\x7fELF", "app": "\x7fELF"}
+    )
+    assert person.files(top) == {"Makefile", "config.h", "configure", "de.mo", "a.o", "app"}
+
+    async def has_this_system(*_: object) -> bool:
+        return False
+
+    monkeypatch.setattr(clone_question, "_has_this_system", has_this_system)
+    assert person.files(top) == {"configure", "de.mo"}
+
+
+def test_a_no_is_kept_and_an_earlier_answer_is_asked_again_after_a_failure(person: Person):
+    top = person.project("no", {}, "data")
+    write(top, {"data/a": "1"})
+    person.answers = ["c\n", "y\n", "n\n"]
+    assert (person.files(top), len(person.questions)) == (set(), 3)
+    assert (person.sh(top, "cat data/a", code=1).out, person.questions) == ("", [])
+
+    top = person.project("earlier", {}, "data local.cfg")
+    write(top, {"data/a": "1", "local.cfg": "2"})
+    answer = {"node": "mini", "argv": ["true"], "cwd": str(top), "tree": True, "may_install": True}
+    home = find_home(str(person.laptop.home), {})
+    call(home, "run", answer | {"always_with": ["local.cfg"]}, timeout_s=None, on_event=lambda event: None)
+    assert (person.files(top), person.questions) == ({"local.cfg"}, [])
+    assert (person.sh(top, "cat data/a local.cfg").out, len(person.questions)) == ("2" + "12", 1), "it runs twice"
+    assert (person.files(top), person.questions) == ({"data/a", "local.cfg"}, [])
+
+
+def test_a_no_to_untracked_files_leaves_them_out_and_each_run_says_so(person: Person):
+    top = person.project("untracked", {}, "")
+    write(top, {".env": "A=1", "dump.bin": "", "new.py": ""})
+    os.truncate(top / "dump.bin", 60_000_000)
+    assert (person.files(top), len(person.questions)) == ({"new.py"}, 3)
+    for _ in range(2):
+        assert person.sh(top).err == "not sent, as you answered: .env, dump.bin; --ask-setup asks again\n"
+        assert person.questions == []
+    person.is_typing = False
+    assert "would be sent: .env" in person.sh(top, code=125).err
+
+
+@pytest.mark.skipif(not shutil.which("npm"), reason="needs npm")
+def test_a_failed_install_leaves_no_environment_and_the_last_line_says_so(person: Person):
+    manifest = {"name": "a", "scripts": {"postinstall": "mkdir -p node_modules/half; exit 1"}}
+    top = person.project("install", {"package.json": json.dumps(manifest)}, "node_modules")
+    done = person.sh(top, "test ! -e node_modules")
+    assert done.err.splitlines()[-1] == "hivemesh: done on mini, but the install failed"
+    assert "the install failed" in person.sh(top, "exit 3", code=3).err.splitlines()[-1]
+    person.is_typing = False
+    person.sh(top, code=125)
+
+
+def test_a_variable_that_the_project_reads_is_named_once_and_stays_here(person: Person):
+    top = person.project("variable", {"t.sh": 'echo "$RUN_SLOW $HOME $GIVEN"'}, "")
+    environ = {"RUN_SLOW": "walrus-1", "UNRELATED": "1", "GIVEN": "1"}
+    first, second = (person.sh(top, "GIVEN=1 sh t.sh", **environ) for _ in range(2))
+    assert (first.err.partition(";")[0], second.err) == ("set here, but not for the task: RUN_SLOW", "")
+    assert b"walrus-1" not in person.mini.bytes_at_rest() + person.laptop.bytes_at_rest()
+
+
+def test_a_detached_runs_output_is_shown_can_be_fetched_early_and_outlasts_the_next_run(person: Person):
+    laptop = person.laptop
+    top = person.project("train", {"t.py": "import time\nprint('epoch 1')\ntime.sleep(600)\n"}, "runs")
+    task = person.sh(top, "mkdir runs; echo half >runs/last; python3 t.py; echo first >runs/last", "-d").out.strip()
+    until("its line arrives", lambda: "epoch 1" in laptop.run("logs", task).out)
+    assert "half written" in laptop.run("apply", task, "--artifact", "runs/last", cwd=top).err
+    assert (top / "runs/last").read_text() == "half\n"
+    shutil.rmtree(top / "runs")
+    laptop.run("stop", task, "--yes")
+    laptop.run("wait", task, code=None)
+
+    task = person.sh(top, "mkdir -p runs; echo first >runs/last", "-d").out.strip()
+    laptop.run("wait", task)
+    assert "6B output" in next(line for line in laptop.run("task", "list").out.splitlines() if task[:8] in line)
+    assert "a detached run left 6B of output" in laptop.run("inbox").out
+    second = person.sh(top, "cat runs/last; echo second >runs/last")
+    assert (second.out, f"apply {task[:12]} --artifact runs" in second.err) == ("first\n", True)
+    laptop.run("apply", task, "--artifact", "runs", cwd=top)
+    assert ((top / "runs/last").read_text(), person.questions) == ("first\n", [])
+    assert "6B of output" not in laptop.run("inbox").out
+
+
+def test_no_fetch_gives_a_later_runs_file_without_a_word(person: Person, tmp_path: Path):
+    top = person.project("later", {}, "runs")
+    person.sh(top, "mkdir runs; echo first | tee runs/last runs/own")
+    task = person.laptop.ask("task", "list")[0]["task"]
+    person.sh(top, "sleep 0.02; echo second >runs/last")
+    person.laptop.run("apply", task, "--artifact", "runs", cwd=top)
+    assert (os.listdir(top / "runs"), "another run's version: runs/last" in person.questions[0]) == (["own"], True)
+    until("it is at rest", lambda: not list(person.mini.home.glob("tasks/*/tree")))
+    copied = person.mini.run("apply", task, "--into", str(tmp_path / "copy"))
+    assert (os.listdir(tmp_path / "copy/runs"), "later run has written it: runs/last" in copied.err) == (["own"], True)
+
+
+def test_the_builds_of_meson_and_cargo_are_kept_and_a_marked_folder_is_named(person: Person):
+    person.is_typing = False
+    top = person.project("marked", {}, "build target other")
+    script = """mkdir -p build/meson-private target/release/.fingerprint target/release/deps other
+        for folder in build target other; do echo 1 >$folder/CACHEDIR.TAG; done
+        echo 1 | tee build/report.txt other/a target/.rustc_info.json target/release/app target/release/deps/app-1
+        chmod +x target/release/app target/release/deps/app-1"""
+    assert "not kept, as a tool's cache: other/" in person.sh(top, script).err
+    applied = person.laptop.ask("apply", person.laptop.ask("task", "list")[0]["task"], "--artifact", ".", cwd=top)
+    assert [file["path"] for file in applied["files"]] == [
+        "build/CACHEDIR.TAG",
+        "build/report.txt",
+        "target/release/app",
+    ]
