@@ -202,9 +202,9 @@ def test_a_script_on_a_terminal_is_not_asked(scene: Scene):
         window = windows.open([*words, "false"], scene.laptop.environ)
         window.wait("exit=1")
         assert "not sent to mini: .env" in window.screen()
-        assert "--as-me" in window.screen(), "the difference is only a guess at the cause"
+        assert "--as-me" not in window.screen(), "nothing shows refused access"
         (shop / ".env").unlink()
-        for line, has_tip in (("false", False), ("echo AssertionError; false", True), ("echo assert; false", False)):
+        for line, has_tip in (("echo AssertionError; false", False), ("touch /usr/x", True), ("touch /usr/y", False)):
             window = windows.open([*words, line], scene.laptop.environ)
             window.wait("exit=1")
             assert ("--as-me" in window.screen()) == has_tip
