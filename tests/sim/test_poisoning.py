@@ -63,7 +63,7 @@ class Scene:
         self.world, self.ana, self.cat = world, world.machines[0], world.machines[4]
         services = {
             LESSONS: HiveHandlers(self.ana.curator, SimpleNamespace(progress=lambda: None), self.ana.replica, "", None),
-            TRUST: ViewHandlers(self.ana.curator, self.ana.replica, "", None),
+            TRUST: ViewHandlers(self.ana.curator, self.ana.replica, ""),
         }
         self.verbs = {
             one.name: getattr(service, one.handler)
