@@ -15,7 +15,7 @@ FIRST_PAUSE_S = 60
 PAUSE_S_MAX = 30 * 60
 """Longest pause between two tries while a model's service fails."""
 _STATUS = re.compile(r'(?:^|API Error: |\bstatus:? |rejected \(|"code": ?)([45][0-9]{2})\b')
-_LOGIN = re.compile(r"run /login|sign in again|token has expired", re.IGNORECASE)
+_LOGIN = re.compile(r"run /login|sign in again|token has expired|token (has been )?revoked", re.IGNORECASE)
 _REFUSAL = re.compile(r"content.filter|(was|has been) flagged|usage polic", re.IGNORECASE)
 _INCOMPLETE = "Incomplete response returned"
 """The service itself has ended the reply, although Codex words that as a lost connection."""
@@ -42,6 +42,12 @@ def cause_of(error: str, status: int | None = None) -> Cause:
     if status is None:
         return "outage" if _OUTAGE.search(error) and _INCOMPLETE not in error else "other"
     return "outage" if status in (0, 408, 429) or status >= 500 else "other"
+
+
+def is_forbidden(error: str) -> bool:
+    """Tell whether an error states the status with which a service or a network's filter refuses a request."""
+    stated = _STATUS.search(error)
+    return stated is not None and stated[1] == "403"
 
 
 def names_used_up_quota(error: str) -> bool:

@@ -7,7 +7,7 @@ from dataclasses import dataclass
 from typing import Literal
 
 from node.base.agents.registry import title_of
-from node.base.agents.service_errors import Cause
+from node.base.agents.service_errors import Cause, is_forbidden
 from node.inbox.items.choices import Asked, Choice
 from node.limits.quota.question import DISMISS
 from node.sessions.status.fold import Evidence
@@ -29,6 +29,7 @@ _HEADLINES: dict[CutShort, str] = {
     "limit": "{agent} was stopped by a limit that no longer holds",
     "limit_and_end": "{agent} was stopped by a limit, and its process has ended since",
 }
+_FORBIDDEN = "{agent} has stopped: the network or its model's service refused the request"
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +93,10 @@ def was_lost(body: SessionBody, seen: TranscriptState, terminal: Terminal) -> bo
 def headline(turn: BrokenTurn, machine: str) -> str:
     """Describe the cause in one line."""
     project = "" if turn.body.project == NO_PROJECT else f" in {turn.body.project}"
-    return _HEADLINES[turn.cause].format(agent=title_of(turn.body.agent) + project, machine=machine)
+    is_refused = turn.cause == "other" and is_forbidden(turn.error)
+    return (_FORBIDDEN if is_refused else _HEADLINES[turn.cause]).format(
+        agent=title_of(turn.body.agent) + project, machine=machine
+    )
 
 
 def question_of(turn: BrokenTurn, machine: str) -> Asked:

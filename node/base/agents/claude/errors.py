@@ -9,7 +9,9 @@ def stated_cause(text: str, *, error: object, api_error: object, status: object,
     """Read the typed fields of an error; None if they tell nothing, as in old versions."""
     if stop_reason == "refusal":
         return "refusal"
-    if error == "authentication_failed":
+    if api_error == "request_forbidden":  # Also a web filter's page; its ``error`` is ``authentication_failed``.
+        return "other"
+    if error == "authentication_failed" and (status != 403 or api_error == "token_revoked"):
         return "login"
     # A network's login page is an unexpected response.
     if error == "server_error" or api_error in ("connection_failed", "stream_idle_timeout", "unexpected_response"):

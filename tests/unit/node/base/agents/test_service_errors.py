@@ -4,6 +4,7 @@ from __future__ import annotations
 
 import pytest
 
+from node.base.agents.claude import errors as claude
 from node.base.agents.codex.errors import stated_cause
 from node.base.agents.service_errors import cause_of, names_used_up_quota, pause_s
 
@@ -29,6 +30,20 @@ from node.base.agents.service_errors import cause_of, names_used_up_quota, pause
 )
 def test_the_status_decides_the_cause(error: str, status: int | None, cause: str):
     assert cause_of(error, status) == cause
+
+
+@pytest.mark.parametrize(
+    ("text", "api_error", "cause"),
+    [
+        ("API Error: 403 Blocked", "request_forbidden", "other"),
+        ("API Error: 403 Request not allowed", None, "other"),
+        ("words of tomorrow", "token_revoked", "login"),
+        ("OAuth token revoked · Please run /login", None, "login"),
+    ],
+)
+def test_a_refusal_by_a_network_or_a_service_is_no_expired_login(text: str, api_error: str | None, cause: str):
+    fields = {"error": "authentication_failed", "api_error": api_error, "status": 403, "stop_reason": None}
+    assert claude.stated_cause(text, **fields) == cause
 
 
 def test_a_throttle_is_no_used_up_quota():
