@@ -16,6 +16,16 @@ from node.base.messages.inbox import PERMISSION, QUESTION
 from node.inbox.items.call_text import EDIT_TOOLS, PLAN_ACTION, PLAN_TOOL
 
 _WHOLE_CHARS = 40
+_SINGLE_CHARS = 64
+_SINGLE = re.compile(r"[\w ./:=@,+~*-]+", re.ASCII)
+"""One command, in which no word hides another."""
+_STAKE = re.compile(
+    r"(?:\b|_)(?:delete|destroy|drop|truncate|remove|rm|purge|prune|reset|force|hard|push|deploy|publish|apply|prod"
+    r"|production)(?:\b|_)|^-[rRf]{1,3}$",
+    re.IGNORECASE,
+)
+_STAKES = 4
+_STAKE_CHARS = 32
 _PARSED_CHARS = 2_000
 _NAMED = 5
 _ACTION = re.compile(rf"(\w+)(?:, working on [^,]+,)? (?:wants to use ([^\s;]+)|({PLAN_ACTION})|(asks \w+ questions?))")
@@ -61,7 +71,8 @@ def item_title(row: replies.InboxItem) -> str:
 @lru_cache(256)
 def _commands(line: str) -> str:
     """Name all programs of a line or none, so that a harmless start cannot stand for the rest."""
-    if 0 < len(line) <= _WHOLE_CHARS and not re.search(r"[\n#]", line):
+    whole_chars = _SINGLE_CHARS if _SINGLE.fullmatch(line) else _WHOLE_CHARS
+    if 0 < len(line) <= whole_chars and not re.search(r"[\n#]", line):
         return line
     reading = read_line_untrusted(line, "/", {"HOME": HOME})
     commands = [command for command in reading.invocations if command.words and not command.is_guessed]
@@ -74,9 +85,20 @@ def _commands(line: str) -> str:
 
 
 def _command_name(command: Invocation) -> str:
-    count = 2 if command.words[1:] and _WORD.fullmatch(command.words[1]) else 1
-    name = " ".join(command.words[:count])
-    return f"{name} …" if command.words[count:] else name
+    """Keep the first words of a command, and those that say what is at stake."""
+    words = command.words
+    count = 2 if words[1:] and _WORD.fullmatch(words[1]) else 1
+    stakes = [at for at in range(count, len(words)) if _STAKE.search(words[at][:_PARSED_CHARS])][:_STAKES]
+    kept = list(words[:count])
+    for at in range(count, len(words)):
+        kept += _stakes_in(words[at]) if at in stakes else ["…"]
+    return re.sub("…( …)+", "…", " ".join(kept))
+
+
+def _stakes_in(word: str) -> list[str]:
+    if len(word) <= _STAKE_CHARS and _SINGLE.fullmatch(word):
+        return [word]
+    return ["…", *(f"{found.strip('_')} …" for found in _STAKE.findall(word[:_PARSED_CHARS])[:2])]
 
 
 def _file_title(verb: str, text: str) -> str:

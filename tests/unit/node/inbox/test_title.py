@@ -8,6 +8,7 @@ from node.inbox.items.call_text import call_text_untrusted
 from node.inbox.items.title import item_title
 
 LONG = "some/folder/" * 4
+DELETE = "kubectl --context prod -n shop delete deployment api"
 
 
 @pytest.mark.parametrize(
@@ -15,7 +16,11 @@ LONG = "some/folder/" * 4
     [
         ("Bash", {"command": "git push", "description": "List files"}, "Run git push?"),
         ("Bash", {"command": "# harmless\ngit push"}, "Run git push?"),
-        ("Bash", {"command": f"ls {LONG}; git push -f"}, "Run ls … and git push …?"),
+        ("Bash", {"command": f"ls {LONG}; git push -f"}, "Run ls … and git push -f?"),
+        ("Bash", {"command": DELETE}, f"Run {DELETE}?"),
+        ("Bash", {"command": f"{DELETE} --timeout=30s --wait"}, "Run kubectl … prod … delete …?"),
+        ("Bash", {"command": f"git push {LONG} main --force-with-lease"}, "Run git push … --force-with-lease?"),
+        ("Bash", {"command": f"psql {LONG} -c 'begin; DROP TABLE orders'"}, "Run psql … DROP …?"),
         ("Bash", {"command": f"ls {LONG}; pwd; id; w; df; rm x"}, "Run 6 commands?"),
         ("Bash", {"command": f"date > {LONG}x"}, "Run date, and write to a file?"),
         ("Bash", {"command": f"ls {LONG}; $NEXT"}, "Run this command?"),
