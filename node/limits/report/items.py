@@ -202,6 +202,8 @@ def _of_sessions(rows: Sequence[Entry], sources: ItemSources) -> Iterator[Report
         _text(row.fields, "session"): row for row in own if row.fields.get("session") not in restarted
     }.items():
         body, status = sources.sessions.get(session), row.fields.get("status")
+        if body and body.background and status == "working":
+            status = body.turn_status
         was_used = session in worked and (body is None or body.last_words or body.output)
         cut_short = body.cut_short if body else row.fields.get("cut_short")
         if why := next(
@@ -235,8 +237,8 @@ def _of_brakes(rows: Sequence[Entry], sources: ItemSources) -> Iterator[ReportIt
             words, end = _BRAKES[row.event]
             why = ": ".join(filter(None, (words, _text(row.fields, "reason", "rule", "why"))))
             is_lifted = row.event == "limit.reached" and not sources.holds(_text(row.fields, "rule"))
-            over = "over now; " if is_lifted or last_at.get((end, *subject(row)), -1) > at else ""
-            yield _session_item(row, sources, over + why, f"new work of {_text(row.fields, 'agent') or 'all agents'}")
+            if not is_lifted and last_at.get((end, *subject(row)), -1) < at:
+                yield _session_item(row, sources, why, f"new work of {_text(row.fields, 'agent') or 'all agents'}")
         elif row.event == "inbox.expired" and row.fields.get("reason") == "timed_out":
             yield _session_item(
                 row, sources, f"nobody answered in time: {_text(row.fields, 'command', 'what')}", "a request"

@@ -2,11 +2,14 @@
 
 from __future__ import annotations
 
+from dataclasses import replace
+
 from node.base.journal.store import Entry
 from node.base.messages.report import Attendance, Span
 from node.limits.report.absence import DEFAULT_MS, joined, reported, start_ms, unreported_since_ms
 from node.limits.report.attendance_file import AttendanceFile
 from node.limits.report.items import ItemSources, items_of
+from tests.fuzz.targets.share import BODY
 
 MINUTE, HOUR = 60_000, 3_600_000
 
@@ -65,9 +68,16 @@ def test_sessions_and_brakes_say_why_they_stopped():
         ("a", ""),
         ("b", "its process died"),
         ("c", "paused: limit usd=5"),
-        ("", "over now; on hold"),
         ("d", "nobody answered in time: make"),
     ]
+
+
+def test_a_session_that_has_left_a_server_running_is_done():
+    rows = [Entry(1, "session.status", {"session": "a", "status": "working"})]
+    for background, wanted in ((False, []), (True, [("a", "")])):
+        sessions = {"a": replace(BODY, status="working", background=background, last_words="It runs.")}
+        items = items_of(rows, ItemSources(sessions, lambda _: None, str, str, str))
+        assert [(item.session, item.why) for item in items] == wanted
 
 
 def test_a_session_that_was_ended_at_its_prompt_is_not_done():
